@@ -151,7 +151,7 @@ class Core:
         self._caught_up_once = False
         self._led_at = started  # when it last heard a leader, or a majority as one
         self._may_propose = False  # leads and hears a majority, as of this turn
-        self._lapsed_since: float | None = None  # since when no majority answers this leader within the lease
+        self._lapse: lease.Lapse | None = None
         self._distance_told = 0  # the term in which the operator was told that the others are too far away
         self.commands_applied = 0
         self.raft = Raft(
@@ -299,6 +299,8 @@ class Core:
         now = self._now()
         self.elections.forgive(stall_s, now)
         self.raft.forgive(stall_s, self.roster.forgive(stall_s, now, self._patience_s))
+        if self._lapse is not None:
+            self._lapse.forgive(stall_s, now)
 
     # The turn.
 
@@ -366,7 +368,7 @@ class Core:
         self._log_entries()
 
     def _lead_members(self, now: float) -> None:
-        if not self._applied_own_term() or self.transfers.holding or self._lapsed_since is not None:
+        if not self._applied_own_term() or self.transfers.holding or self._lapse is not None:
             return
         self.changes.lead(now)
         if not self.roster.own_vote and self.roster.settled():
@@ -382,9 +384,9 @@ class Core:
             self._answered = answered
             self.crowd.round_trip.add(max(0.0, now - answered), now)
         if now - answered < self._lease_s:
-            self._lapsed_since = None
-        elif self._lapsed_since is None:
-            self._lapsed_since = now
+            self._lapse = None
+        elif self._lapse is None:
+            self._lapse = lease.Lapse(now, self._min_s, self._patience_s)
             self.raft.send_soon()
         elif self._cut_off(now):
             self._warn_of_distance(now)
@@ -393,7 +395,7 @@ class Core:
     def _awaits_answers(self) -> bool:
         """Whether somebody waits for what the others answer, besides commits. If not, the next heartbeat is soon enough
         to look at it."""
-        return len(self.reads) > 0 or self._lapsed_since is not None or self.transfers.running
+        return len(self.reads) > 0 or self._lapse is not None or self.transfers.running
 
     def _warn_of_distance(self, now: float) -> None:
         """Once a term: the others do answer, but later than the lease lasts, so this leader will never commit."""
@@ -411,7 +413,7 @@ class Core:
     def _log_entries(self) -> bool:
         """Turn what waits into entries of the log. Returns whether there was any."""
         any_logged = False
-        if self.transfers.holding or self._lapsed_since is not None:
+        if self.transfers.holding or self._lapse is not None:
             return False
         while (packed := self.batch.pack()) is not None:
             commands, parts = packed
@@ -463,7 +465,7 @@ class Core:
             ended = self._leads_term is not None or self.batch.waiting > 0 or len(self.reads) > 0
         if not self.raft.is_leader:
             self.transfers.follow(now, self.leader(now), self.raft.term)
-            self._lapsed_since = None
+            self._lapse = None
         elif self.transfers.outlived(self.raft.term):
             self.transfers.stop()
         if ended and not self.transfers.electing(now):  # else whom to ask is known in a moment
@@ -558,7 +560,7 @@ class Core:
         return now - self.roster.confirmed() < self._lease_s
 
     def _cut_off(self, now: float) -> bool:
-        return self._lapsed_since is not None and now - self._lapsed_since > self._min_s
+        return self._lapse is not None and self._lapse.too_long(now)
 
     def reachable(self, now: float) -> int:
         return self.roster.reachable(now, self._patience_s)
@@ -665,7 +667,7 @@ class Core:
         return NoQuorum(least, len(self.roster.membership.voters), self.roster.membership.quorum)
 
     def _no_progress(self, now: float) -> ConsensusError:
-        if self.reachable(now) < self.roster.membership.quorum or self._lapsed_since is not None:
+        if self.reachable(now) < self.roster.membership.quorum or self._lapse is not None:
             return self._no_quorum(now)
         return Overloaded(self.batch.waiting, self._config.waiting_max, self._config.heartbeat_ms)
 

@@ -34,6 +34,26 @@ def lease_s(election_min_s: float) -> float:
     return vow_s(election_min_s) * LEASE_OF_VOW
 
 
+class Lapse:
+    """A time in which no majority answers a leader within its lease. After `patience_s` of it the leader is cut off."""
+
+    def __init__(self, now: float, patience_s: float, forgiving_s: float) -> None:
+        self._until = now + patience_s
+        self._forgiving_s = forgiving_s
+        self._forgiven_until: float | None = None
+
+    def forgive(self, stall_s: float, now: float) -> None:
+        """The leader did not run for `stall_s`, and could hear no answer. One stall is forgiven whatever its length,
+        more of them for `forgiving_s` (see `Elections.forgive`)."""
+        if self._forgiven_until is None:
+            self._forgiven_until = now + self._forgiving_s
+        if now <= self._forgiven_until:
+            self._until += stall_s
+
+    def too_long(self, now: float) -> bool:
+        return now > self._until
+
+
 class SentTimes:
     """When the numbered requests of the last `kept_s` seconds were sent, rounded down. One mark per 2 ms at most."""
 

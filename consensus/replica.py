@@ -8,6 +8,7 @@ import socket
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from math import inf
 
 import trio
 
@@ -87,6 +88,7 @@ class Replica:
         self._security: LinkSecurity | None = None
         self._wake = trio.Event()
         self._woken: float | None = None  # since when the pump has something to do
+        self._due = inf  # when it is to have its next turn at the latest
         self._turns = Turns(trio.current_time, self._wake_up)
         self._ready = trio.Event()
         self._disk_wanted = trio.Event()
@@ -167,7 +169,7 @@ class Replica:
             failed = not all(isinstance(leaf, trio.Cancelled) for leaf in _leaves(error))
             raise
         finally:
-            self._core = None
+            self._core, self._due = None, inf
             self._turns.end()
             self._ready = trio.Event()
             idle = await self._flusher.stop()
@@ -209,6 +211,7 @@ class Replica:
             timeout_s = self._config.submit_timeout_ms / 1000
         if self._core.raft.is_leader and (refusal := self._pressed()) is not None:
             raise refusal
+        self._notice_stall(self._core)
         self._core.propose(commands, done, timeout_s)
 
     def crowded(self, count: int = 1, *, relief: bool = False) -> Overloaded | None:
@@ -267,6 +270,7 @@ class Replica:
             outcomes.append(outcome)
             finished.set()
 
+        self._notice_stall(core)
         core.read(done)
         try:
             with trio.move_on_after(timeout_s):
@@ -332,6 +336,7 @@ class Replica:
             outcomes.append(outcome)
             ended.set()
 
+        self._notice_stall(core)
         core.transfer(target, done, timeout_s)
         await ended.wait()
         outcome = outcomes[0]
@@ -389,6 +394,7 @@ class Replica:
             outcomes.append(outcome)
             ended.set()
 
+        self._notice_stall(core)
         core.change_members(lambda current: current.changed_by(change), done, timeout_s)
         await ended.wait()
         outcome = outcomes[0]
@@ -413,6 +419,7 @@ class Replica:
     def status(self) -> ReplicaStatus:
         """What this replica knows of itself and of the others, now."""
         if self._core is not None:
+            self._notice_stall(self._core)
             refused = dict(self._links.refusals.counts)
             syncs = self._flusher.latency.percentiles_ms(trio.current_time()) or (None, None)
             status = self._core.status(self._lag_s * 1000)
@@ -480,6 +487,8 @@ class Replica:
     async def _pump(self, core: Core, everything: trio.CancelScope) -> None:
         """The one place where PySyncObj runs: a turn whenever something happened or a time has come."""
         while True:
+            self._notice_stall(core)
+            self._due = inf  # those who are called back in a turn find nobody waiting for one
             core.crowd.unheard_s = self._turns.waiting_s
             core.step()
             self._links.flush()  # the others sync while this node does
@@ -492,21 +501,28 @@ class Replica:
             self._note_readiness(core)
             self._turns.renew()
             ended, due = trio.current_time(), core.next_step()
+            self._due = due
             if due <= ended:
                 await trio.lowlevel.checkpoint()
             else:
                 with trio.move_on_at(due):
                     await self._wake.wait()
             now = trio.current_time()
-            late = now - due
             self._note_delay(now - max(ended, due if self._woken is None else min(due, self._woken)), now)
             if self._wake.is_set():
                 self._wake, self._woken = trio.Event(), None
-            if late > STALL_S:
-                core.stalled(late)
+            if now - due > STALL_S:
+                self._notice_stall(core)
                 # The readers became runnable together with this task: let them hand over what had arrived.
                 await trio.lowlevel.checkpoint()
                 await trio.lowlevel.checkpoint()
+
+    def _notice_stall(self, core: Core) -> None:
+        """Before anybody judges who is silent. After a stall all tasks are runnable, and the pump need not be first."""
+        now = trio.current_time()
+        if now - self._due > STALL_S:
+            core.stalled(now - self._due)
+            self._due = now
 
     async def _take_snapshots(self, core: Core, store: SnapshotStore) -> None:
         """Write a snapshot whenever the log has grown enough, one at a time, and let the log be trimmed."""
