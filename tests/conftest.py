@@ -73,6 +73,11 @@ def pytest_collection_finish() -> None:
     gc.set_threshold(GARBAGE, 20, 50)
 
 
+def pytest_unconfigure() -> None:
+    """DuckDB reports as leaked what is still frozen when Python ends, in fifty lines for each process."""
+    gc.unfreeze()
+
+
 @pytest.fixture(scope="session", autouse=True)
 def processes_are_forked(request: pytest.FixtureRequest) -> Iterator[Nursery]:
     worker = getattr(request.config, "workerinput", None)

@@ -55,8 +55,10 @@ from node.sharing import Sharing
 from node.vitals import Vitals
 from tests.api.described import as_described
 from tests.exchange.driver import YUAN, copper
+from tests.patience import PATIENT
 
 COPPER = "SHFE.cu2701"
+ALONE = PATIENT | {"heartbeat_ms": 5, "election_min_ms": 20, "election_max_ms": 40}  # nobody to miss: elect at once
 PLENTY = 100_000  # megabytes free on the disk of a node
 # A node hashes with cost 12, which takes 0.4 s of CPU for every registration and login; here it is cost 4.
 PASSWORD_COST = 4
@@ -242,17 +244,8 @@ class Exchange:
         member = next(member for member in self.members if member.name == name)
         applied = Applied(self._root / name / "history")
         clock = TestClock()
-        alone = len(self.members) == 1  # nobody to miss: elect at once
-        config = ReplicaConfig(
-            name,
-            "test",
-            self.members,
-            self._root / name,
-            heartbeat_ms=5 if alone else 40,
-            election_min_ms=20 if alone else 300,
-            election_max_ms=40 if alone else 600,
-            submit_timeout_ms=1_500,
-        )
+        timings: dict[str, Any] = ALONE if len(self.members) == 1 else PATIENT
+        config = ReplicaConfig(name, "test", self.members, self._root / name, **timings)
         replica = Replica(config, applied, clock_ns=clock.wall_ns, rng=random.Random(name))
         ask_members = Releases(partial(self._others, name), NO_AUTHORITIES).ask
         free = {name: PLENTY}

@@ -221,7 +221,7 @@ async def test_all_nodes_number_alike_and_a_new_leader_goes_on(tmp_path: Path) -
         async with Trader.connect(leader, alice) as trader:
             start = trader.welcome["event_seq"]
             for _ in range(3):
-                await trader.ask(type="submit_order", **order(account))
+                assert (await trader.ask(type="submit_order", **order(account)))["error"] is None
             seen = await trader.events(6)
         await cluster.stop(leader.name)
         successor = await cluster.leader()
