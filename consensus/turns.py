@@ -10,15 +10,18 @@ What a task does in its turn is not interrupted: it is to be a few milliseconds,
 
 from __future__ import annotations
 
+from bisect import insort
 from collections import deque
 from collections.abc import Callable
+from operator import itemgetter
 from typing import Any, Final
 
 import trio
 
 BUDGET_S: Final = 0.0125  # for clients, between two turns of consensus
 REST_S: Final = 0.01  # at least, for those who are to let others come first
-_ADMITTED_LEAST: Final = 8  # to be sent back costs little; a busy machine can make any turn a long one
+_ADMITTED_LEAST: Final = 64  # to be sent back costs little; a busy machine can make any turn a long one
+_since_of: Final = itemgetter(1)
 
 
 class Turns:
@@ -29,6 +32,7 @@ class Turns:
         self._now = now
         self._hurry = hurry
         self._waiting: deque[tuple[trio.lowlevel.Task, float]] = deque()  # and since when
+        self._called: dict[trio.lowlevel.Task, float] = {}  # were let in, and trio has not run them yet
         self._resting: deque[tuple[trio.lowlevel.Task, float]] = deque()  # and until when
         self._until: float | None = None  # when the budget ends; None: nobody has begun to use it
         self._worked = 0  # turns within this budget
@@ -39,11 +43,13 @@ class Turns:
     @property
     def waiting_s(self) -> float:
         """For how long the first of those who wait has waited."""
+        if self._called:
+            return self._now() - next(iter(self._called.values()))
         return self._now() - self._waiting[0][1] if self._waiting else 0.0
 
     def at_once(self) -> bool:
         """Whether this task need not wait; then it has its turn now."""
-        return not self._waiting and self._may_work()
+        return self._ended or (not (self._waiting or self._called) and self._may_work())
 
     async def take(self) -> None:
         """Wait until there is time for what this task is about to do. Usually that is now, without a checkpoint."""
@@ -53,7 +59,7 @@ class Turns:
         self._waiting.append((trio.lowlevel.current_task(), since))
         await self._let_others_work()
         while not self._may_work():
-            self._waiting.insert(self._sent_back, (trio.lowlevel.current_task(), since))
+            insort(self._waiting, (trio.lowlevel.current_task(), since), key=_since_of)
             self._sent_back += 1
             await self._let_others_work()
 
@@ -102,7 +108,8 @@ class Turns:
 
     def _let_in(self, count: int) -> None:
         for _ in range(min(count, len(self._waiting))):
-            task, _since = self._waiting.popleft()
+            task, since = self._waiting.popleft()
+            self._called[task] = since
             trio.lowlevel.reschedule(task)
 
     async def _let_others_work(self) -> None:
@@ -114,3 +121,4 @@ class Turns:
             return trio.lowlevel.Abort.SUCCEEDED
 
         await trio.lowlevel.wait_task_rescheduled(abort)
+        del self._called[task]

@@ -123,3 +123,34 @@ async def test_who_rests_comes_after_a_turn_that_is_not_too_soon() -> None:
         nursery.start_soon(rest)
         await trio.testing.wait_all_tasks_blocked()
         loop.turns.end()  # nobody is left behind
+
+
+async def test_nobody_overtakes_one_who_was_let_in_and_has_not_run_yet() -> None:
+    loop = Loop()
+    await loop.turns.take()
+    loop.now += BUDGET_S
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(loop.work, 0)
+        await trio.testing.wait_all_tasks_blocked()
+        loop.now += 1.0
+        loop.turns.renew()
+        assert loop.turns.waiting_s == pytest.approx(1.0)
+        assert not loop.turns.at_once()
+    assert loop.turns.waiting_s == 0.0 and loop.turns.at_once()
+
+
+async def test_those_who_are_sent_back_stand_in_the_order_in_which_they_came() -> None:
+    """trio runs them in that order or in the opposite one, by chance."""
+    loop = Loop()
+    await loop.turns.take()
+    loop.now += BUDGET_S
+    came: dict[int, float] = {}
+    async with trio.open_nursery() as nursery:
+        for number in range(TASKS):
+            came[number] = loop.now = loop.now + 1.0
+            nursery.start_soon(loop.work, number)
+            await trio.testing.wait_all_tasks_blocked()
+        while left := came.keys() - loop.worked:
+            assert loop.turns.waiting_s == loop.now - came[min(left)]
+            loop.turns.renew()
+            await trio.testing.wait_all_tasks_blocked()
