@@ -10,6 +10,9 @@ when to come back, and that is later the more are refused: those who do as they 
 served. What takes risk away, a cancel, is refused much later, and so is the only order of a client: a crowd leaves room
 for those who ask for little.
 
+A refusal costs the same whenever it is given. So a leader that has fallen behind with reading hears everybody first,
+and takes only a few meanwhile: no less gets done for it.
+
 What belongs to a commit is no waiting: the way to a majority and back, and its disk. No I/O and no clock.
 """
 
@@ -23,6 +26,8 @@ from consensus.errors import Overloaded
 PATIENCE_S: Final = 0.06  # how long a command may wait, besides what a commit takes
 COMMITS: Final = 2  # a command may have to wait for an entry that was on its way before it
 BURST_S: Final = 0.1  # for so long the oldest may wait longer
+BEHIND: Final = 0.4  # of the patience: where somebody waits longer to be heard, hearing comes first
+HEARING_S: Final = 0.25  # for so long at a time; a line that stays even so is not there because of the orders
 CALM_S: Final = 1.0  # without a refusal, before the next burst is one again
 RELIEF: Final = 3  # times as long the oldest may wait before what takes risk away is refused, too
 FEW: Final = 64  # commands that may wait however long it takes: a slow machine is no crowd
@@ -72,6 +77,8 @@ class Crowd:
         self._changed_at = -inf  # and since when
         self._slower = 1.0  # times as long everything takes here as it should
         self._room = 0  # for how many there is room until the next look
+        self._held_back = 0  # of that room, while hearing comes first
+        self._heard_all_at = -inf
         self._late_since: float | None = None
         self._refused_at = self._looked_at = -inf
         self._refused_before = 0  # when it was looked at last
@@ -97,7 +104,10 @@ class Crowd:
             self._adjust(now, taken)
         many = waiting >= FEW
         stands = many and oldest_s > self.patience_s
-        unheard = many and self.unheard_s > self.patience_s / 2
+        unheard = many and self.unheard_s > self.patience_s
+        behind = self.unheard_s > BEHIND * self.patience_s
+        if not behind or self._refusal is None:
+            self._heard_all_at = now
         if now - self._refused_at > CALM_S:
             self._refusal = None
         if not self._begins(now, late=stands or unheard) and self._refusal is None:
@@ -115,6 +125,7 @@ class Crowd:
             elif waiting <= 2 * FEW:  # so it is not the crowd that they wait for
                 self._slower = min(SLOWER_MAX, self._slower * _SLOWER)
         self._room = int(self._window) - waiting
+        self._held_back = int(self._window) - FEW if behind and now - self._heard_all_at < HEARING_S else 0
         why = f"commands wait for {oldest_s * 1000:.0f} ms here, and more come than can be done"
         self._refusal = Overloaded(waiting, FEW, int(self._retry_ms), why)
         # They are few, and come back soon: told to wait as long as the crowd is, they would miss each moment with room.
@@ -136,7 +147,7 @@ class Crowd:
         if self._refusal is None:
             return None
         refusal = self._refusal_of_few if relief else self._refusal
-        if self._room > 0 or refusal is None:
+        if self._room > self._held_back or refusal is None:
             self._room -= count
             return None
         self.refused += count

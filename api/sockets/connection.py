@@ -31,6 +31,7 @@ from api.sockets.outbox import OUTBOX_BYTES_MAX, Outbox
 from consensus.handshake import WOULD_BLOCK
 
 RECEIVE_BYTES: Final = 16_384  # each read makes a buffer of this size; from 128 KiB on that is a system call of its own
+BACKLOG_BYTES: Final = 4 * RECEIVE_BYTES  # of orders that are refused: no more work than one read of those that are not
 CLOSE_GRACE_S: Final = 1.0  # for the other side's half of the closing handshake
 SLOW_GRACE_S: Final = 5.0  # for a slow client to read up to the close frame
 SIGN_OF_LIFE_S: Final = 0.1  # our client leaves a node that owes an answer and says nothing for four times as long
@@ -104,6 +105,7 @@ class Connection(Generic[Spoken]):
         self.closing = False  # either side
         self.refusing = False  # this side: nothing more of the client counts, also of what was read already
         self.pressing = False  # the client went on sending while it was let rest; set by whoever does that
+        self.next_read_bytes = RECEIVE_BYTES  # likewise, for one read
 
     def read_request(self, head: bytes) -> Request | None:
         """The opening request, from the bytes of its head and whatever came behind; None if it is not one."""
@@ -202,15 +204,16 @@ class Connection(Generic[Spoken]):
                 if self.taker is not None:
                     await self.taker.caught_up()
             await self._turn_to_read()
+            most, self.next_read_bytes = self.next_read_bytes, RECEIVE_BYTES
             try:
-                data = receive_at_once(self._stream, RECEIVE_BYTES)
+                data = receive_at_once(self._stream, most)
             except WOULD_BLOCK as error:
                 self.pressing = False
                 if isinstance(error, ssl.SSLWantWriteError):
                     await trio.lowlevel.wait_writable(self.socket)
                     self._place.more()
                 continue
-            if len(data) == RECEIVE_BYTES:
+            if len(data) == most:
                 self._place.more()
             return data
 

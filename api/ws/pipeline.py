@@ -22,7 +22,7 @@ from api.floor.questions import HoldsLease, OfClient, ReadNow
 from api.floor.requests import ORDERS, QUESTIONS, RELIEF, Order
 from api.services import Services
 from api.sockets import closing
-from api.sockets.connection import Connection
+from api.sockets.connection import BACKLOG_BYTES, Connection
 from api.sockets.encoding import Broadcast
 from api.sockets.tracing import submit
 from api.ws import messages as ms
@@ -37,6 +37,7 @@ log = logging.getLogger(__name__)
 STALE_S: Final = 0.25  # nothing more is read from a socket of which a request has waited for so long
 IN_FLIGHT_MAX: Final = 4_096  # commands of one socket that wait for their commit
 REPLIES_WAITING_MAX: Final = 10_000  # requests whose replies wait for the ones before them
+REPLIES_FEW: Final = 500  # with more of them, no more is read at a time than usual: they all go into the outbox at once
 QUERIES_MAX: Final = 10  # in one array, and answered without a pause: one can take milliseconds
 OVERLOAD_RETRY_MS: Final = 20
 
@@ -163,6 +164,8 @@ class Pipeline:
             self._refused = False
             self._connection.pressing = True  # unless there is nothing to read then
             await self._replica.rest()
+            if self._waiting <= REPLIES_FEW and not self._connection.congested:
+                self._connection.next_read_bytes = BACKLOG_BYTES
         while self._stale() and not self._connection.closing:
             self._answered = trio.Event()
             await self._connection.hold(self._answered)

@@ -6,7 +6,7 @@ from collections import Counter, deque
 
 import pytest
 
-from consensus.crowd import BURST_S, CALM_S, FEW, PATIENCE_S, RELIEF, RETRY_MS_MAX, RETRY_MS_MIN, Crowd
+from consensus.crowd import BURST_S, CALM_S, FEW, HEARING_S, PATIENCE_S, RELIEF, RETRY_MS_MAX, RETRY_MS_MIN, Crowd
 
 MANY = 10 * FEW
 TURN_S = 0.01
@@ -105,9 +105,27 @@ def test_more_may_wait_while_none_does_for_long_and_fewer_where_somebody_is_not_
         crowd.look(now, PATIENCE_S / 2, FEW, 0)
         now += PATIENCE_S
         taken.append(FEW + next(count for count in range(MANY) if crowd.refusal() is not None))
-    assert taken[0] < taken[1] < taken[2] > taken[3] > taken[4]
+    assert taken[0] < taken[1] < taken[2] > taken[8] > taken[9]
     assert taken[-1] == FEW
     assert crowd.refusal(relief=True) is None
+
+
+def test_a_leader_that_is_behind_with_reading_hears_everybody_first_but_not_for_ever() -> None:
+    crowd = Crowd()
+    now = stand(crowd, 0.0, BURST_S + 2 * TURN_S)
+
+    def taken(at: float, unheard_s: float) -> int:
+        crowd.unheard_s = unheard_s
+        crowd.look(at, 0.0, 0, 0)
+        return next(count for count in range(MANY) if crowd.refusal() is not None)
+
+    usual = taken(now, 0.0)
+    assert usual > 2 * FEW
+    assert taken(now + TURN_S, PATIENCE_S / 2) == FEW
+    assert crowd.refusal(relief=True) is None
+    assert taken(now + 2 * TURN_S, 0.0) >= usual, "at once, and no tenth at a time"
+    assert taken(now + 3 * TURN_S, PATIENCE_S / 2) == FEW
+    assert taken(now + 3 * TURN_S + HEARING_S, PATIENCE_S / 2) >= usual
 
 
 @pytest.mark.parametrize(("way", "share"), [(3, 0.95), (30, 0.5)])
