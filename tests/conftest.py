@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import gc
 import os
+import signal
 from collections.abc import Iterator
 from contextlib import suppress
 from importlib import import_module
@@ -25,6 +26,9 @@ LONG_S = 600  # a test that is given so much time takes some
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 # Tests are about the files as they are, replace functions in them, and have no minute to spare for a compiler.
 os.environ["QAEXCHANGE_COMPILED"] = "no"
+# A script that starts the tests with `&` has them ignore Ctrl-C, and with them the commands that they send one to.
+if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
+    signal.signal(signal.SIGINT, signal.default_int_handler)
 gc.set_threshold(GARBAGE, 20, 50)
 
 
