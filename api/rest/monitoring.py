@@ -104,12 +104,11 @@ def _book(instrument: Instrument) -> dict[str, Any]:
 
 
 def _side(instrument: Instrument, name: str, side: Side) -> dict[str, Any]:
-    levels = side.levels.values()
     return {
         f"{name}_price": render.price(instrument, side.levels[side.keys[-1]].price_ticks) if side.keys else None,
-        f"{name}_levels": len(levels),
-        f"{name}_orders": sum(level.count for level in levels),
-        f"{name}_volume": sum(level.volume for level in levels),
+        f"{name}_levels": len(side.levels),
+        f"{name}_orders": side.count,
+        f"{name}_volume": side.volume,
     }
 
 

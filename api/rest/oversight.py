@@ -139,9 +139,7 @@ async def statistics(call: Call) -> Result:
     totals = dict.fromkeys(("total_orders", "total_bids", "total_asks", "total_volume", "total_open_interest"), 0)
     turnover = 0
     for instrument in call.context.machine.instruments.values():
-        counts = [
-            sum(level.count for level in side.levels.values()) for side in (instrument.book.bids, instrument.book.asks)
-        ]
+        counts = instrument.book.bids.count, instrument.book.asks.count
         turnover += instrument.day_turnover_units
         totals["total_bids"] += counts[0]
         totals["total_asks"] += counts[1]

@@ -29,16 +29,23 @@ class Level:
         self.head: Order | None = None
         self.tail: Order | None = None
 
+    def reduce(self, lots: int) -> None:
+        """One of its orders has so many lots less, and keeps its place."""
+        self.volume -= lots
+        self.side.volume -= lots
+
 
 class Side:
     """The bids (direction +1) or the asks (-1) of a book."""
 
-    __slots__ = ("direction", "keys", "levels")
+    __slots__ = ("count", "direction", "keys", "levels", "volume")
 
     def __init__(self, direction: int) -> None:
         self.direction = direction
         self.keys: list[int] = []
         self.levels: dict[int, Level] = {}
+        self.volume = 0  # both of all levels together
+        self.count = 0
 
     def orders(self) -> Iterator[Order]:
         """Level by level, as they came to be occupied, the orders of each oldest first. Nothing may end meanwhile."""
@@ -85,6 +92,8 @@ class Book:
         order.level = level
         level.volume += order.left
         level.count += 1
+        side.volume += order.left
+        side.count += 1
 
     def leave(self, order: Order) -> None:
         """Take a resting order out, wherever it stands. Its references are cleared, so that no cycle is left."""
@@ -102,8 +111,10 @@ class Book:
         order.level = order.before = order.after = None
         level.volume -= order.left
         level.count -= 1
+        side = level.side
+        side.volume -= order.left
+        side.count -= 1
         if level.head is None:
-            side = level.side
             del side.levels[level.key]
             keys = side.keys
             if keys[-1] == level.key:

@@ -248,7 +248,7 @@ def day_limits(instrument: Instrument) -> tuple[int, int]:
     lower, upper = price_limits(instrument.terms, instrument.pre_settlement_ticks)
     lots_max = NOTIONAL_UNITS_MAX // (upper * instrument.tick_value)
     book = instrument.book
-    resting = sum(level.volume for side in (book.bids, book.asks) for level in side.levels.values())
+    resting = book.bids.volume + book.asks.volume
     if max(1, instrument.open_interest + resting) > lots_max:
         lots = 1
         for account in instrument.holders.values():

@@ -157,6 +157,9 @@ def check_book(machine: Machine, instrument: Instrument) -> None:
                 order = order.after
             _demand(count > 0, f"{name}: empty level {level.price_ticks}")
             _demand((volume, count) == (level.volume, level.count), f"{name}: sums of level {level.price_ticks}")
+        levels = side.levels.values()
+        sums = sum(level.volume for level in levels), sum(level.count for level in levels)
+        _demand(sums == (side.volume, side.count), f"{name}: sums of a side")
 
 
 def check_resting(instrument: Instrument) -> None:

@@ -257,7 +257,7 @@ class Matcher:
         """One trade of a call auction: both orders rest, and the price need be neither's."""
         level = taker.level
         assert level is not None
-        level.volume -= taker.left if taker.left <= maker.left else maker.left
+        level.reduce(taker.left if taker.left <= maker.left else maker.left)
         self._trade(taker, maker, price, time_ns, events)
         if not taker.left:
             taker.instrument.book.leave(taker)
@@ -267,7 +267,7 @@ class Matcher:
         lots = taker.left if taker.left <= maker.left else maker.left
         level = maker.level
         assert level is not None
-        level.volume -= lots
+        level.reduce(lots)
         taker.left -= lots
         maker.left -= lots
         taker_fee, taker_profit = clearing.fill(taker, price, lots, events)

@@ -276,7 +276,7 @@ def _modify(state: State, account: Account, command: ModifyOrder, events: list[E
     else:
         level = order.level
         assert level is not None
-        level.volume -= order.left - left
+        level.reduce(order.left - left)
     if order.offset == OPEN:
         order.side.opening += left - order.left
     else:

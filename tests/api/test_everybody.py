@@ -165,3 +165,23 @@ async def test_pages_hold_every_account_once_whoever_has_left_the_state() -> Non
     assert await pages() == await pages(total=len(machine.accounts)) == list(machine.accounts)
     names.append(exchange.account(0, user=user))
     assert await pages() == list(machine.accounts) and names[-1] in machine.accounts
+
+
+class Levels(dict[int, Any]):
+    """Those of one side of a book, of which there may be a million."""
+
+    def values(self) -> Any:
+        raise AssertionError("somebody goes through all prices")
+
+
+async def test_what_rests_in_a_book_is_told_without_going_through_its_prices(node: Node) -> None:
+    admin, theirs = await node.add_trader("root", role=Role.ADMIN)
+    _, ours = await node.add_trader("alice")
+    await node.apply(*(PlaceOrder(ours, COPPER, BUY, 0, 3, 0, ticks) for ticks in (7_000, 6_999, 6_999, 6_998)))
+    await node.apply(PlaceOrder(theirs, COPPER, SELL, 0, 4, 0, 6_999))
+    bids = node.machine.instruments[COPPER].book.bids
+    bids.levels = Levels(bids.levels)
+    async with client(node, admin) as http:
+        assert (await http.get("/admin/market/statistics")).json()["data"]["total_bids"] == 3
+        book, _ = (await http.get("/admin/monitoring/orderbooks")).json()["data"]["orderbooks"]
+    assert (book["bid_levels"], book["bid_orders"], book["bid_volume"], book["ask_volume"]) == (2, 3, 8, 0)
