@@ -4,9 +4,10 @@
 
 Three node processes on loopback, fifty sockets that send prebuilt frames and do not wait when they are told to, and a
 few traders and the judges of `chaos` beside them all the time (`qaexchange chaos run S26`). What the cluster can do is
-measured in the same run, in the same way, right before and right after: a few orders unanswered on every socket. The
-gate of 50 ms for a refusal is for the median: a refusal behind an order that was taken waits for its commit, as replies
-keep their order. A run that breaks a promise ends with an error and no figures.
+measured in the same run, in the same way and for as long, half right before and half right after: a few orders
+unanswered on every socket, and no kill. The gate of 50 ms for a refusal is for the median: a refusal behind an order
+that was taken waits for its commit, as replies keep their order.
+A run that breaks a promise ends with an error and no figures.
 """
 
 from __future__ import annotations

@@ -23,7 +23,6 @@ from node.views import NodeView
 
 TIMES: Final = 4  # what the cluster can do is offered
 CROWD_S: Final = 60.0
-CAPACITY_S: Final = 10.0
 FEW: Final = 100  # orders: fewer say nothing of what the cluster can do
 SETUP_TIMEOUT_S: Final = 60.0
 # The traders are witnesses here: at their usual pace, they and what they ask take a fifth of two cores.
@@ -35,6 +34,8 @@ async def offer(stage: Stage, seconds: float, capacity_s: float) -> None:
     """Find out what the cluster can do, offer four times as much, and kill the leader in the middle of that.
 
     What it can do is asked again afterwards: shared machines change their speed within a minute, by half and more.
+    Both together should last as long as the crowd: in its first seconds a cluster merges no tables and writes no
+    snapshot, and does more than it can keep up.
     """
     urls = stage.rig.urls()
     token, account_id, order = await enter(urls)
@@ -116,14 +117,14 @@ async def leader(stage: Stage) -> NodeView:
 
 
 async def a_crowd(stage: Stage) -> None:
-    await offer(stage, *((4.0, 1.0) if stage.smoke else (CROWD_S, CAPACITY_S)))
+    await offer(stage, *((4.0, 1.0) if stage.smoke else (CROWD_S, CROWD_S / 2)))
 
 
-def crowd_of(seconds: float, capacity_s: float = CAPACITY_S) -> Scenario:
+def crowd_of(seconds: float) -> Scenario:
     """For so long, as a measurement."""
 
     async def script(stage: Stage) -> None:
-        await offer(stage, seconds, capacity_s)
+        await offer(stage, seconds, seconds / 2)
 
     return replace(SCENARIOS[0], script=script)
 
