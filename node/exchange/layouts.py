@@ -111,7 +111,7 @@ INSTRUMENT: Final = Layout(
 )
 CHARGE: Final = Layout(Charge, derived="numerator denominator amount")
 BOOK: Final = Layout(Book, linked="bids asks")
-SIDE: Final = Layout(Side, linked="levels", derived="direction keys")
+SIDE: Final = Layout(Side, linked="levels", derived="direction keys volume count")
 LEVEL: Final = Layout(Level, linked="head", derived="side key price_ticks tail volume count")
 
 ACCOUNT: Final = Layout(
