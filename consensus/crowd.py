@@ -153,6 +153,10 @@ class Crowd:
         self.refused += count
         return refusal
 
+    def room(self) -> tuple[Overloaded | None, int]:
+        """For whoever cannot ask for each command: why they are refused, and how many are taken before that."""
+        return self._refusal, max(0, self._room - self._held_back) if self._refusal is not None else 0
+
     def _adjust(self, now: float, taken: int) -> None:
         """As many as are refused in a while are to come back within the time in which as many can be taken."""
         refused, served = self.refused - self._refused_then, taken - self._taken_then

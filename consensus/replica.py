@@ -219,6 +219,15 @@ class Replica:
         itself has to submit does not ask. `relief`: they take risk away."""
         return self._core.crowd.refusal(count, relief=relief) if self._core is not None else None
 
+    def crowd_room(self) -> tuple[Overloaded | None, int]:
+        """Why commands of clients are refused, if there is a crowd, and how many are taken before that."""
+        return self._core.crowd.room() if self._core is not None else (None, 0)
+
+    def crowded_out(self, count: int) -> None:
+        """So many were refused elsewhere, by what `crowd_room` said."""
+        if self._core is not None:
+            self._core.crowd.refused += count
+
     async def submit(self, commands: Sequence[bytes], *, timeout_s: float | None = None) -> list[Receipt]:
         """Replicate `commands` in order; returns once all of them are committed and applied here.
 

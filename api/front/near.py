@@ -120,6 +120,7 @@ class Near:
         self._under_way: Counter[str] = Counter()  # submissions, by user
         self._caller = lru_cache(CALLERS_MAX)(_caller)
         self._refusals: tuple[Overloaded | None, Overloaded | None] = None, None  # that it was told last
+        self._room = 0  # likewise
         self._crowded = trio.Event()
         self._awaited = False  # the whole front process waits for an answer
         self._nursery: trio.Nursery
@@ -235,16 +236,17 @@ class Near:
 
     def _take_took(self, word: Took) -> None:
         if word.refused:
-            self._replica.crowded(word.refused)
+            self._replica.crowded_out(word.refused)
         self._took(word.spent)
 
     # Whether there is a crowd
 
     def _look_at_crowd(self) -> None:
-        refusals = self._replica.crowded(0), self._replica.crowded(0, relief=True)
-        if refusals != self._refusals:
-            self._refusals = refusals
-            self.link.say(Crowd(*map(told, refusals)))
+        refusal, room = self._replica.crowd_room()
+        of_few = self._replica.crowded(0, relief=True)
+        if (refusal, of_few) != self._refusals or room != self._room:
+            self._refusals, self._room = (refusal, of_few), room
+            self.link.say(Crowd(told(refusal), told(of_few), room))
             self._crowded.set()
 
     async def _follow_crowd(self) -> None:

@@ -43,6 +43,7 @@ class Replica:
         self._listeners: list[RoleListener] = []
         self._refusal: Overloaded | None = None
         self._refusal_of_few: Overloaded | None = None
+        self._room = 0
         self.refused = 0  # orders that the node has not been told of
 
     def take(self, standing: Standing) -> None:
@@ -54,6 +55,7 @@ class Replica:
 
     def take_crowd(self, crowd: Crowd) -> None:
         self._refusal, self._refusal_of_few = heard(crowd.refusal), heard(crowd.of_few)
+        self._room = crowd.room
 
     def status(self) -> ReplicaStatus:
         return self._status
@@ -63,8 +65,10 @@ class Replica:
 
     def crowded(self, count: int = 1, *, relief: bool = False) -> Overloaded | None:
         refusal = self._refusal_of_few if relief else self._refusal
-        if refusal is not None:
-            self.refused += count
+        if refusal is None or self._room > 0:
+            self._room -= count
+            return None
+        self.refused += count
         return refusal
 
     async def turn(self) -> None:

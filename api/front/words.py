@@ -149,6 +149,7 @@ class Crowd(Word, frozen=True, tag=3):
 
     refusal: Refusal | None
     of_few: Refusal | None
+    room: int = 0  # orders that are taken before that: more would be read in full, only to be refused by the node
 
 
 class Replied(Word, frozen=True, tag=4):

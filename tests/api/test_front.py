@@ -199,10 +199,27 @@ async def test_orders_of_a_crowd_are_refused_where_they_come_and_a_node_stops_al
         with trio.fail_after(100):
             async with Trader.connect(node, alice) as trader:
                 monkeypatch.setattr(node.replica, "crowded", refuse_orders)
+                monkeypatch.setattr(node.replica, "crowd_room", lambda: (refuse_orders(), 0))
                 submit = {"type": "submit_order", **order(ours)}
                 assert (await trader.ask(**submit))["success"]
                 await trader.send([submit | {"id": 8}, submit | {"id": 9}])
                 assert [reply["success"] for reply in await trader.reply()] == [True, False]
+
+
+async def test_a_front_process_hands_on_as_many_orders_of_a_crowd_as_there_is_room_for(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The node would take all of them here."""
+    async with exchange(tmp_path, workers=1) as cluster:
+        node = await cluster.leader()
+        alice, ours = await node.add_trader("alice")
+        monkeypatch.setattr(node.replica, "crowd_room", lambda: (refuse_orders(), 3))
+        async with Trader.connect(node, alice) as trader:
+            await trader.send([{"type": "submit_order", "id": number, **order(ours)} for number in range(5)])
+            assert [reply["success"] for reply in await trader.reply()] == [True] * 3 + [False] * 2
+            with trio.fail_after(100):
+                while node.replica.status().crowded_out != 2:  # noqa: ASYNC110 (no event tells it)
+                    await trio.sleep(0.01)
 
 
 async def test_sockets_that_come_together_are_no_more_than_a_user_may_have(
