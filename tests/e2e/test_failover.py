@@ -14,6 +14,7 @@ from api.client import NewOrder, SocketSettings, TrioClient
 from node.local import LocalCluster
 from node.views import Observer
 
+FUNDS = Decimal(400_000_000)  # for all orders that an account may have: some tests place them until a snapshot comes
 SUBMIT_BOUND_S = 20.0  # far above any timeout of ours: without a majority a write is refused, and not in silence
 
 
@@ -24,7 +25,7 @@ async def trader(urls: list[str], name: str) -> AsyncIterator[tuple[TrioClient, 
         await client.register(name, "a good password")
         login = await client.login(name, "a good password")
         account = await client.open_account(name)
-        await client.deposit(account.account_id, Decimal(10_000_000))
+        await client.deposit(account.account_id, FUNDS)
         yield client, account.account_id, login.token
 
 
@@ -196,6 +197,7 @@ async def test_a_node_that_was_away_for_longer_than_the_log_is_kept_is_sent_a_sn
                 # Snapshots beyond what it has: two of them, and the log before the older one is gone.
                 while any(_oldest_snapshot(cluster.config.node_dir(node.name)) < lacking + 20 for node in running):
                     await orders(10)
+                    await trio.sleep(0.05)
             await trio.sleep(0.5)  # the nodes trim what the leader has told them that nobody needs
             cluster.start(away.name)
             pid = cluster.pid(away.name)
