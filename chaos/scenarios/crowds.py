@@ -34,8 +34,7 @@ async def offer(stage: Stage, seconds: float, capacity_s: float) -> None:
     """Find out what the cluster can do, offer four times as much, and kill the leader in the middle of that.
 
     What it can do is asked again afterwards: shared machines change their speed within a minute, by half and more.
-    Both together should last as long as the crowd: in its first seconds a cluster merges no tables and writes no
-    snapshot, and does more than it can keep up.
+    Both together should last as long as the crowd, so that they meet as much of that, and of snapshots and merges.
     """
     urls = stage.rig.urls()
     token, account_id, order = await enter(urls)
