@@ -86,6 +86,7 @@ class Rules(NamedTuple):
     has_factors: bool = False  # logins may ask for a second factor: `factors`
     tells_new_places: bool = False  # NewPlaceSeen
     marks_given_passwords: bool = False  # a password that somebody else chose is known as such
+    checks_askers: bool = False  # what waited for a password counts only if the login that asked still does
 
 
 ONE: Final = Rules(1, "0.1.0", (), close_takes=_closes_history, least_to_close=_as_to_open, words=AS_STORED)
@@ -167,8 +168,16 @@ FIVE: Final = FOUR._replace(
     tells_new_places=True,
     marks_given_passwords=True,
 )
+SIX: Final = FIVE._replace(
+    level=6,
+    release="0.9.0",
+    corrects=(
+        "an address for mail counts if who gave it is still logged in then (it could land behind a new password)",
+    ),
+    checks_askers=True,
+)
 
-LEVELS: Final = (ONE, TWO, THREE, FOUR, FIVE)
+LEVELS: Final = (ONE, TWO, THREE, FOUR, FIVE, SIX)
 FIRST: Final = LEVELS[0]
 NEWEST: Final = LEVELS[-1]
 
