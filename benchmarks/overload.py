@@ -1,6 +1,6 @@
 """Four times the orders that a cluster can do, for a minute, with a kill of the leader in it.
 
-    python -m benchmarks.overload [--seconds S] [--json]
+    python -m benchmarks.overload [--seconds S] [--workers N] [--json]
 
 Three node processes on loopback, fifty sockets that send prebuilt frames and do not wait when they are told to, and a
 few traders and the judges of `chaos` beside them all the time (`qaexchange chaos run S26`). What the cluster can do is
@@ -52,12 +52,12 @@ def cost_of_refusing_us() -> float:
     return (time.thread_time() - began) / ROUNDS / FRAMES * 1e6
 
 
-def measure(seconds: float) -> list[Figure]:
+def measure(seconds: float, workers: int) -> list[Figure]:
     """Raises SystemExit where the run broke a promise, or proves nothing."""
     with tempfile.TemporaryDirectory(prefix="qaexchange-overload-") as parent:
         figures = surroundings(Path(parent))
         place = Path(parent) / "run"
-        run = trio.run(perform, crowd_of(seconds), 1, place)
+        run = trio.run(perform, crowd_of(seconds, workers), 1, place)
         if run.broken or run.stuck:
             raise SystemExit(run.stuck or run.broken)
         verdict = judge(place)
@@ -78,9 +78,13 @@ def measure(seconds: float) -> list[Figure]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seconds", type=float, default=CROWD_S, help="for which the crowd is there")
+    parser.add_argument("--workers", type=int, default=0, help="front processes of each node (`[api] workers`)")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
-    show("Far more orders than a cluster of three nodes can do", measure(options.seconds), options.json)
+    title = "Far more orders than a cluster of three nodes can do"
+    if options.workers:
+        title += f", with {options.workers} front process{'es' if options.workers > 1 else ''} each"
+    show(title, measure(options.seconds, options.workers), options.json)
 
 
 if __name__ == "__main__":

@@ -114,7 +114,8 @@ class Stages:
     def told(self) -> Told:
         looking = self._looks * self._look
         thread, process = time.thread_time_ns() - looking, time.process_time_ns() - looking
-        return Told(dict(self._spent), thread, process, self.commands, self.entries, self.crowd.refused)
+        refused = self.crowd.refused + self.crowd.refused_elsewhere
+        return Told(dict(self._spent), thread, process, self.commands, self.entries, refused)
 
 
 class MeasuredMachine:

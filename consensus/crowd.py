@@ -10,8 +10,12 @@ when to come back, and that is later the more are refused: those who do as they 
 served. What takes risk away, a cancel, is refused much later, and so is the only order of a client: a crowd leaves room
 for those who ask for little.
 
-A refusal costs the same whenever it is given. So a leader that has fallen behind with reading hears everybody first,
-and takes only a few meanwhile: no less gets done for it.
+Whoever insists, and sends on without waiting, gets only what the others leave. A refusal behind an order that was taken
+waits for its commit, so it is better to serve some of them whole for a while, and refuse the rest at once, than to take
+a little of each: once they are let in they do not count as insisting, and there is room for what they send next.
+
+A refusal costs the same whenever it is given. So a leader that falls behind with reading lets in nobody who insists,
+and one that is far behind hears everybody first, and takes only a few meanwhile: no less gets done for it.
 
 What belongs to a commit is no waiting: the way to a majority and back, and its disk. No I/O and no clock.
 """
@@ -26,8 +30,9 @@ from consensus.errors import Overloaded
 PATIENCE_S: Final = 0.06  # how long a command may wait, besides what a commit takes
 COMMITS: Final = 2  # a command may have to wait for an entry that was on its way before it
 BURST_S: Final = 0.1  # for so long the oldest may wait longer
-BEHIND: Final = 0.4  # of the patience: where somebody waits longer to be heard, hearing comes first
+BEHIND: Final = 0.4  # of the patience: where somebody waits longer to be heard, nobody who insists is let in
 HEARING_S: Final = 0.25  # for so long at a time; a line that stays even so is not there because of the orders
+KEPT: Final = 0.4  # of the window: those who insist get nothing of it
 CALM_S: Final = 1.0  # without a refusal, before the next burst is one again
 RELIEF: Final = 3  # times as long the oldest may wait before what takes risk away is refused, too
 FEW: Final = 64  # commands that may wait however long it takes: a slow machine is no crowd
@@ -70,6 +75,7 @@ class Crowd:
         self.round_trip = Least(_USUAL_S)  # to a majority and back
         self.sync = Least(_USUAL_S)
         self.refused = 0  # since the start of this process
+        self.refused_elsewhere = 0  # by others who judge for the same leader; only counted here
         self.unheard_s = 0.0  # for how long the first waits of those from whom nothing was read yet
         self._refusal: Overloaded | None = None  # there is a crowd
         self._refusal_of_few: Overloaded | None = None  # of those who ask for little, too
@@ -77,7 +83,8 @@ class Crowd:
         self._changed_at = -inf  # and since when
         self._slower = 1.0  # times as long everything takes here as it should
         self._room = 0  # for how many there is room until the next look
-        self._held_back = 0  # of that room, while hearing comes first
+        self._held_back = 0  # of that room, from those who insist
+        self._full = False  # somebody was refused since the window was changed
         self._heard_all_at = -inf
         self._late_since: float | None = None
         self._refused_at = self._looked_at = -inf
@@ -87,9 +94,14 @@ class Crowd:
         self._refused_then = self._taken_then = 0
 
     @property
+    def usual_s(self) -> float:
+        """`patience_s` on a machine that is not slow."""
+        return PATIENCE_S + COMMITS * (self.round_trip.value + self.sync.value)
+
+    @property
     def patience_s(self) -> float:
         """How long a command may wait for its receipt while others are let in."""
-        return self._slower * (PATIENCE_S + COMMITS * (self.round_trip.value + self.sync.value))
+        return self._slower * self.usual_s
 
     def lead(self, now: float) -> None:
         """A leadership begins. All clients of the last one come at once, with all that they had: that is no burst."""
@@ -118,14 +130,16 @@ class Crowd:
             self._changed_at = now
             if not (stands or unheard):
                 self._slower = max(1.0, self._slower * _FASTER)
-                if self._room <= 0:
+                if self._full:
                     self._window *= _MORE
             elif self._window > FEW:
                 self._window = max(FEW, self._window * _LESS)
             elif waiting <= 2 * FEW:  # so it is not the crowd that they wait for
                 self._slower = min(SLOWER_MAX, self._slower * _SLOWER)
-        self._room = int(self._window) - waiting
-        self._held_back = int(self._window) - FEW if behind and now - self._heard_all_at < HEARING_S else 0
+            self._full = False
+        hearing = behind and now - self._heard_all_at < HEARING_S
+        self._room = (FEW if hearing and self.unheard_s > self.patience_s else int(self._window)) - waiting
+        self._held_back = int(self._window if hearing else self._window * KEPT)
         why = f"commands wait for {oldest_s * 1000:.0f} ms here, and more come than can be done"
         self._refusal = Overloaded(waiting, FEW, int(self._retry_ms), why)
         # They are few, and come back soon: told to wait as long as the crowd is, they would miss each moment with room.
@@ -141,21 +155,18 @@ class Crowd:
             self._late_since = now
         return now - self._late_since >= BURST_S or now - self._refused_at <= CALM_S
 
-    def refusal(self, count: int = 1, *, relief: bool = False) -> Overloaded | None:
+    def refusal(self, count: int = 1, *, relief: bool = False, insists: bool = False) -> Overloaded | None:
         """Why `count` commands of a client are not taken now, or None. Whoever asks does not take them then. `relief`:
-        they take risk away, or are all that a client asks for."""
+        they take risk away, or are all that a client asks for. `insists`: it was refused, and has not waited."""
         if self._refusal is None:
             return None
         refusal = self._refusal_of_few if relief else self._refusal
-        if self._room > self._held_back or refusal is None:
+        if self._room > (self._held_back if insists and not relief else 0) or refusal is None:
             self._room -= count
             return None
+        self._full = True
         self.refused += count
         return refusal
-
-    def room(self) -> tuple[Overloaded | None, int]:
-        """For whoever cannot ask for each command: why they are refused, and how many are taken before that."""
-        return self._refusal, max(0, self._room - self._held_back) if self._refusal is not None else 0
 
     def _adjust(self, now: float, taken: int) -> None:
         """As many as are refused in a while are to come back within the time in which as many can be taken."""

@@ -214,19 +214,15 @@ class Replica:
         self._notice_stall(self._core)
         self._core.propose(commands, done, timeout_s)
 
-    def crowded(self, count: int = 1, *, relief: bool = False) -> Overloaded | None:
-        """Why `count` commands of a client should not be submitted now, or None (`consensus.crowd`). What the exchange
-        itself has to submit does not ask. `relief`: they take risk away."""
-        return self._core.crowd.refusal(count, relief=relief) if self._core is not None else None
-
-    def crowd_room(self) -> tuple[Overloaded | None, int]:
-        """Why commands of clients are refused, if there is a crowd, and how many are taken before that."""
-        return self._core.crowd.room() if self._core is not None else (None, 0)
+    def crowded(self, count: int = 1, *, relief: bool = False, insists: bool = False) -> Overloaded | None:
+        """Why `count` commands of a client should not be submitted now, or None (`Crowd.refusal`). What the exchange
+        itself has to submit does not ask."""
+        return self._core.crowd.refusal(count, relief=relief, insists=insists) if self._core is not None else None
 
     def crowded_out(self, count: int) -> None:
-        """So many were refused elsewhere, by what `crowd_room` said."""
+        """So many were refused by another process of this node."""
         if self._core is not None:
-            self._core.crowd.refused += count
+            self._core.crowd.refused_elsewhere += count
 
     async def submit(self, commands: Sequence[bytes], *, timeout_s: float | None = None) -> list[Receipt]:
         """Replicate `commands` in order; returns once all of them are committed and applied here.
@@ -259,7 +255,7 @@ class Replica:
         return self._core is None or self._turns.at_once()
 
     async def rest(self) -> None:
-        """Wait a moment, so that others have their turn before this task (`consensus.turns`)."""
+        """As `turn`, but a moment later, so that others have theirs before this task (`consensus.turns`)."""
         if self._core is not None:
             await self._turns.rest()
 

@@ -57,24 +57,16 @@ class Turns:
             return
         since = self._now()
         self._waiting.append((trio.lowlevel.current_task(), since))
-        await self._let_others_work()
-        while not self._may_work():
-            insort(self._waiting, (trio.lowlevel.current_task(), since), key=_since_of)
-            self._sent_back += 1
-            await self._let_others_work()
+        self._hurry()
+        await self._stand()
 
     async def rest(self) -> None:
-        """Let others come first: wait for the first turn of consensus that is not too soon. A timer would cost more."""
+        """As `take`, but let others come first: get in line with the first turn of consensus that is not too soon. A
+        timer would cost more, and to be woken for nothing but to get in line would cost a turn of consensus."""
         if self._ended:
             return
-        task = trio.lowlevel.current_task()
-        self._resting.append((task, self._now() + REST_S))
-
-        def abort(_raise_cancel: Any) -> trio.lowlevel.Abort:
-            self._resting = deque(each for each in self._resting if each[0] is not task)
-            return trio.lowlevel.Abort.SUCCEEDED
-
-        await trio.lowlevel.wait_task_rescheduled(abort)
+        self._resting.append((trio.lowlevel.current_task(), self._now() + REST_S))
+        await self._stand()
 
     def renew(self) -> None:
         """Consensus has had its turn: let in as many as the budget will probably do for."""
@@ -85,7 +77,7 @@ class Turns:
         self._until, self._worked, self._sent_back = None, 0, 0
         now = self._now()
         while self._resting and self._resting[0][1] <= now:
-            trio.lowlevel.reschedule(self._resting.popleft()[0])
+            self._waiting.append((self._resting.popleft()[0], now))
         self._let_in(self._at_a_time)
         if self._waiting:
             self._hurry()
@@ -93,9 +85,9 @@ class Turns:
     def end(self) -> None:
         """There is no consensus any more that anybody would have to wait for."""
         self._ended = True
+        self._waiting += self._resting
+        self._resting.clear()
         self._let_in(len(self._waiting))
-        while self._resting:
-            trio.lowlevel.reschedule(self._resting.popleft()[0])
 
     def _may_work(self) -> bool:
         now = self._now()
@@ -112,13 +104,20 @@ class Turns:
             self._called[task] = since
             trio.lowlevel.reschedule(task)
 
-    async def _let_others_work(self) -> None:
+    async def _stand(self) -> None:
+        """This task is in line, or rests: wait until it is let in and there is time for it."""
         task = trio.lowlevel.current_task()
-        self._hurry()
 
         def abort(_raise_cancel: Any) -> trio.lowlevel.Abort:
             self._waiting = deque(each for each in self._waiting if each[0] is not task)
+            self._resting = deque(each for each in self._resting if each[0] is not task)
             return trio.lowlevel.Abort.SUCCEEDED
 
-        await trio.lowlevel.wait_task_rescheduled(abort)
-        del self._called[task]
+        while True:
+            await trio.lowlevel.wait_task_rescheduled(abort)
+            since = self._called.pop(task)
+            if self._may_work():
+                return
+            insort(self._waiting, (task, since), key=_since_of)
+            self._sent_back += 1
+            self._hurry()

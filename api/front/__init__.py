@@ -14,7 +14,8 @@ processes, which reach the exchange by `api.floor` alone, through a pair of sock
 | `far` | the floor, for sockets in a front process |
 | `near` | answers it, beside the exchange |
 | `ahead`, `placing` | ordinary orders: what a front process does for them, and what is left to the node |
-| `standing` | what a front process knows of its replica: who leads, whether there is a crowd |
+| `standing` | what a front process knows of its replica: who leads, what time it is |
+| `pacing` | which of its sockets is read when, and whether there is a crowd |
 | `spending` | the rates of a user, counted over all processes |
 | `handing` | a connection on its way to another process, and what is said of it until it ends |
 | `secured` | the same for connections over TLS, of which only a front process can tell what they want |

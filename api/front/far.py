@@ -25,6 +25,7 @@ from api.floor.requests import Order
 from api.front import words
 from api.front.ahead import Ahead
 from api.front.link import Link
+from api.front.pacing import Pacing
 from api.front.words import (
     FACTS,
     Answer,
@@ -44,6 +45,8 @@ from api.front.words import (
 from api.sockets.encoding import News
 
 log = logging.getLogger(__name__)
+
+READS: Final = 4  # of the link between two turns of the clients: about all that the kernel holds of it
 
 T = TypeVar("T")
 L = TypeVar("L")
@@ -66,7 +69,7 @@ class Ears:
 
 
 class Far:
-    """`read` and `tell` must run."""
+    """`read`, `tell` and `pacing.run` must run."""
 
     def __init__(self, link: Link[words.OfNode], *, traces: bool = False) -> None:
         """`traces`: the node follows some orders from their requests on, and so it is given those."""
@@ -82,6 +85,7 @@ class Far:
         self._by_number: dict[int, Ears] = {}
         self._came: deque[words.OfNode] = deque()  # what nobody has been told yet
         self._wake = trio.Event()
+        self.pacing = Pacing(link, hurry=lambda: self._take(()))
         self._foreseen: list[tuple[questions.Question[Any], Answer]] = []
         self._handlers: dict[type, Callable[[Any], None]] = {
             Replied: self._replied,
@@ -98,7 +102,7 @@ class Far:
         """Until the node has gone: raises Gone."""
         while True:
             await trio.lowlevel.wait_readable(self._link.end)
-            self._take(self._link.receive())
+            self._take(self._link.receive(READS))
 
     async def tell(self) -> None:
         """Tell everybody what has come, in its order."""
@@ -117,6 +121,7 @@ class Far:
                     await trio.lowlevel.checkpoint()
                     await trio.lowlevel.checkpoint()
                     self._foreseen = []
+            self.pacing.renew()
 
     def _take(self, came: Sequence[words.OfNode]) -> None:
         self._came.extend(came)
@@ -133,6 +138,7 @@ class Far:
         """All replies come later, also those to what is refused at once."""
         number = next(self._numbers)
         prepared = None if self._traces else self._ahead.prepare(caller, orders)
+        self.pacing.sent(number, len(orders))
         if prepared is not None:
             self._placed[number] = orders, done
             self._link.say(Place(number, caller.user_id, caller.key_id, prepared))
@@ -142,6 +148,7 @@ class Far:
         return {}
 
     def _replied(self, word: Replied) -> None:
+        self.pacing.answered(word.number)
         replies = words.replies_of(word.replies)
         if (done := self._submitted.pop(word.number, None)) is None:
             orders, done = self._placed.pop(word.number)
@@ -149,6 +156,7 @@ class Far:
         done(replies)
 
     def _executed(self, word: Executed) -> None:
+        self.pacing.answered(word.number)
         orders, done = self._placed.pop(word.number)
         done(self._ahead.answered(orders, word))
 

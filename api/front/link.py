@@ -61,6 +61,10 @@ class Link(Generic[T]):
                 await trio.lowlevel.wait_writable(self.end)
             self._clear.set()
 
+    @property
+    def is_clear(self) -> bool:
+        return self._clear.is_set()
+
     async def clear(self) -> None:
         """Wait until the other side takes what it is sent. Usually it does, and this is no checkpoint."""
         if not self._clear.is_set():
@@ -87,18 +91,21 @@ class Link(Generic[T]):
 
     # What comes
 
-    def receive(self) -> list[T]:
-        """The words that have come in full. Raises Gone."""
-        try:
-            data = self.end.recv(RECEIVE_BYTES)
-        except BlockingIOError:
-            return []
-        except OSError as error:
-            raise Gone(str(error)) from error
-        if not data:
-            raise Gone("it has ended")
+    def receive(self, reads: int = 1) -> list[T]:
+        """The words that have come in full, with so many reads at most. Raises Gone."""
         came = self._came
-        came += data
+        for _ in range(reads):
+            try:
+                data = self.end.recv(RECEIVE_BYTES)
+            except BlockingIOError:
+                break
+            except OSError as error:
+                raise Gone(str(error)) from error
+            if not data:
+                raise Gone("it has ended")
+            came += data
+            if len(data) < RECEIVE_BYTES:
+                break
         words: list[T] = []
         position = 0
         while len(came) - position >= HEAD_BYTES:

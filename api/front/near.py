@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import logging
 import time
-from collections import Counter
 from collections.abc import Callable, Hashable, Sequence
-from functools import lru_cache, partial
+from functools import lru_cache
 from typing import Any, Final
 
 import trio
@@ -15,17 +14,13 @@ from api.errors import ApiError, Internal
 from api.floor import questions
 from api.floor.facts import Announced, Caller, Changed, PrivateEvents, Touched
 from api.floor.replies import OrderResponse
-from api.floor.requests import RELIEF
-from api.floor.submissions import refused
 from api.front import words
 from api.front.link import Link
 from api.front.placing import Placing
-from api.front.standing import told
 from api.front.words import (
     Answer,
     Answered,
     Ask,
-    Crowd,
     Do,
     Leave,
     Listen,
@@ -41,8 +36,6 @@ from api.identity.tokens import claims_of
 from api.services import Services
 from api.sockets.encoding import News
 from api.sockets.tracing import submit
-from consensus.errors import Overloaded
-from consensus.turns import REST_S
 
 log = logging.getLogger(__name__)
 
@@ -111,17 +104,12 @@ class Near:
         self.link = link
         self._context = services.context
         self._replica = services.context.replica
-        self._leadership = services.leadership
         self._floor = services.floor
         self._number = number
         self._took = took
         self._placing = Placing(services, link.say)
         self._ears: dict[int, Ear] = {}
-        self._under_way: Counter[str] = Counter()  # submissions, by user
         self._caller = lru_cache(CALLERS_MAX)(_caller)
-        self._refusals: tuple[Overloaded | None, Overloaded | None] = None, None  # that it was told last
-        self._room = 0  # likewise
-        self._crowded = trio.Event()
         self._awaited = False  # the whole front process waits for an answer
         self._nursery: trio.Nursery
         self._handlers: dict[type, Callable[[Any], None]] = {
@@ -140,7 +128,6 @@ class Near:
         try:
             async with trio.open_nursery() as self._nursery:
                 self._nursery.start_soon(self.link.run)
-                self._nursery.start_soon(self._follow_crowd)
                 while True:
                     await trio.lowlevel.wait_readable(self.link.end)
                     await self.link.clear()
@@ -161,7 +148,6 @@ class Near:
                 log.exception("%s of a front process failed; its sockets begin again", type(word).__name__)
                 self._abandon_sockets()
         self._placing.propose()
-        self._look_at_crowd()
         if self._awaited:
             self._awaited = False
             self.link.send()
@@ -180,46 +166,19 @@ class Near:
     def _submit(self, word: Submit | Place) -> None:
         try:
             if isinstance(word, Place):
-                self._place(word)
+                self._placing.enter(word)
             else:
                 self._enter(word)
         except Exception:
             log.exception("orders of user %s, from a front process, failed", word.user_id)
             self._reply(word, None)
 
-    def _crowded_out(self, word: Submit | Place, *, relief: bool = False) -> ApiError | None:
-        """Why orders are refused for a crowd; else they are under way from now on."""
-        count, user_id = len(word.orders), word.user_id
-        crowded = self._replica.crowded(count, relief=relief or (count == 1 and user_id not in self._under_way))
-        if crowded is not None:
-            return self._leadership.error(crowded)
-        self._under_way[user_id] += 1
-        return None
-
-    def _ended(self, user_id: str) -> None:
-        self._under_way[user_id] -= 1
-        if not self._under_way[user_id]:
-            del self._under_way[user_id]
-
-    def _place(self, word: Place) -> None:
-        """Prepared orders, whose replies have no ids."""
-        error = self._crowded_out(word)
-        if error is None:
-            self._placing.enter(word, partial(self._ended, word.user_id))
-        else:
-            self._reply(word, [refused(None, error)] * len(word.orders))
-
     def _enter(self, word: Submit) -> None:
         self._placing.propose()  # what the same client sent before comes before
         orders, user_id = word.orders, word.user_id
-        error = self._crowded_out(word, relief=all(type(order) in RELIEF for order in orders))
-        if error is not None:
-            self._reply(word, [refused(order.id, error) for order in orders])
-            return
         refusals: dict[int, OrderResponse] = {}
 
         def done(replies: Sequence[OrderResponse] | None) -> None:
-            self._ended(user_id)
             if refusals and replies is not None:
                 others = iter(replies)
                 replies = [refusals.get(place) or next(others) for place in range(len(orders))]
@@ -238,25 +197,6 @@ class Near:
         if word.refused:
             self._replica.crowded_out(word.refused)
         self._took(word.spent)
-
-    # Whether there is a crowd
-
-    def _look_at_crowd(self) -> None:
-        refusal, room = self._replica.crowd_room()
-        of_few = self._replica.crowded(0, relief=True)
-        if (refusal, of_few) != self._refusals or room != self._room:
-            self._refusals, self._room = (refusal, of_few), room
-            self.link.say(Crowd(told(refusal), told(of_few), room))
-            self._crowded.set()
-
-    async def _follow_crowd(self) -> None:
-        """A front process that was told of a crowd sends nothing that would show that it is over."""
-        while True:
-            await self._crowded.wait()
-            self._crowded = trio.Event()
-            while any(self._refusals):
-                await trio.sleep(REST_S)  # the replica's own `rest` is over at once when it ends
-                self._look_at_crowd()
 
     # Questions and work
 

@@ -38,7 +38,6 @@ class Entered(NamedTuple):
     word: Place
     errors: dict[int, ApiError]  # of those that do not, by their places
     proposed: int  # of the others
-    ended: Callable[[], None]
 
 
 class Placing:
@@ -56,8 +55,8 @@ class Placing:
     def _made_principal(self, user_id: str, key_id: str) -> Principal:
         return Principal(self._context.machine.users[user_id], claims_of(user_id, key_id))
 
-    def enter(self, word: Place, ended: Callable[[], None]) -> None:
-        """Check them, for the next `propose`. `ended` is called once there is an answer."""
+    def enter(self, word: Place) -> None:
+        """Check them, for the next `propose`."""
         principal, instruments = self._principal(word.user_id, word.key_id), self._context.machine.instruments
         accounts, errors = principal.user.accounts, dict[int, ApiError]()
         try:
@@ -73,7 +72,7 @@ class Placing:
                 errors[place] = Unavailable(SERVICE_UNAVAILABLE, text, retry="after_ms", retry_after_ms=AGAIN_MS)
             else:
                 self._commands.append(order.command)
-        self._entered.append(Entered(word, errors, len(word.orders) - len(errors), ended))
+        self._entered.append(Entered(word, errors, len(word.orders) - len(errors)))
 
     def propose(self) -> None:
         """Hand over what was entered, as one submission: consensus has as much work with each, however small."""
@@ -100,10 +99,9 @@ class Placing:
                 log.exception("replies to user %s failed", one.word.user_id)
                 self._say(Replied(one.word.number, None))  # type: ignore[arg-type]
             begin = end
-            one.ended()
 
     def _answer(self, entered: Entered, outcome: Outcome) -> None:
-        word, errors, proposed, _ = entered
+        word, errors, proposed = entered
         if isinstance(outcome, ConsensusError):
             self._reply(word, errors, [refused(None, self._leadership.error(outcome))] * proposed)
         elif not errors and _is_plain(outcome):

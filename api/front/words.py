@@ -135,23 +135,6 @@ class Standing(Word, frozen=True, tag=2):
     ahead_ns: int
 
 
-class Refusal(Word, frozen=True):
-    """`consensus.errors.Overloaded`."""
-
-    waiting: int
-    limit: int
-    retry_after_ms: int
-    why: str
-
-
-class Crowd(Word, frozen=True, tag=3):
-    """Why orders are refused from now on, also those of clients that ask for little; None: they are not."""
-
-    refusal: Refusal | None
-    of_few: Refusal | None
-    room: int = 0  # orders that are taken before that: more would be read in full, only to be refused by the node
-
-
 class Replied(Word, frozen=True, tag=4):
     number: int
     replies: msgspec.Raw
@@ -201,7 +184,7 @@ class Others(Word, frozen=True, tag=7):
 
 
 OfFront = Submit | Ask | Do | Listen | Leave | Took | Ready | Place
-OfNode = Begin | Standing | Crowd | Replied | Answered | Told | Others | Certificate | Executed
+OfNode = Begin | Standing | Replied | Answered | Told | Others | Certificate | Executed
 
 # What each method of a listener is told; the others are told nothing.
 FACTS: Final[dict[str, Any]] = {

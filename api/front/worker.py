@@ -21,7 +21,7 @@ from api.front.far import Far
 from api.front.link import Gone, Link
 from api.front.spending import TELL_S, SharedRates
 from api.front.standing import Clock, Replica
-from api.front.words import Begin, Certificate, Client, Crowd, Others, Ready, Standing, Took, read_of_node
+from api.front.words import Begin, Certificate, Client, Others, Ready, Standing, Took, read_of_node
 from api.http.head import END_OF_HEAD
 from api.http.opening import Openings
 from api.http.tls import ClientStream, Handshakes, server_context
@@ -86,9 +86,9 @@ class Front:
         begin, standing, *_ = link.exchange()
         assert isinstance(begin, Begin)
         assert isinstance(standing, Standing)
-        self._clock, self._replica = Clock(), Replica(standing.status, link.clear)
-        self._clock.ahead_ns = standing.ahead_ns
         self._far = far = Far(link, traces=begin.traces)
+        self._clock, self._replica = Clock(), Replica(standing.status, far.pacing)
+        self._clock.ahead_ns = standing.ahead_ns
         self._stood = trio.Event()  # set, and replaced, when the node says how it stands
         settings = ApiSettings(**begin.settings)
         self._rates = SharedRates(
@@ -100,7 +100,6 @@ class Front:
         )
         far.on(Standing, self._stand)
         far.on(Certificate, self._show)
-        far.on(Crowd, self._replica.take_crowd)
         far.on(Others, lambda others: self._rates.spend(others.spent))
         tracer = _Untraced() if begin.traces else None
         context = _Context(begin.cluster, settings, self._clock, self._replica, tracer)
@@ -115,7 +114,8 @@ class Front:
     async def run(self) -> None:
         try:
             async with trio.open_nursery() as nursery:
-                for task in (self._link.run, self._far.read, self._far.tell, self._market.klines.run, self._tell_taken):
+                far, klines = self._far, self._market.klines
+                for task in (self._link.run, far.read, far.tell, far.pacing.run, klines.run, self._tell_taken):
                     nursery.start_soon(task)
                 self._link.say(Ready())
                 await self._take_clients(nursery)
@@ -142,9 +142,8 @@ class Front:
     async def _tell_taken(self) -> None:
         while True:
             await trio.sleep(TELL_S)
-            spent, refused = self._rates.taken(), self._replica.refused
+            spent, refused = self._rates.taken(), self._far.pacing.refused()
             if spent or refused:
-                self._replica.refused = 0
                 self._link.say(Took(spent, refused))
 
     async def _take_clients(self, nursery: trio.Nursery) -> None:

@@ -106,6 +106,7 @@ class Connection(Generic[Spoken]):
         self.refusing = False  # this side: nothing more of the client counts, also of what was read already
         self.pressing = False  # the client went on sending while it was let rest; set by whoever does that
         self.next_read_bytes = RECEIVE_BYTES  # likewise, for one read
+        self.next_turn = turn  # likewise
 
     def read_request(self, head: bytes) -> Request | None:
         """The opening request, from the bytes of its head and whatever came behind; None if it is not one."""
@@ -243,7 +244,8 @@ class Connection(Generic[Spoken]):
         return b""
 
     async def _turn_to_read(self) -> None:
-        await self._turn()
+        turn, self.next_turn = self.next_turn, self._turn
+        await turn()
         if self.closing:
             raise trio.ClosedResourceError("nothing is read from it any more")
 

@@ -35,6 +35,7 @@ from api.ws.turned_away import refuse, refused
 log = logging.getLogger(__name__)
 
 STALE_S: Final = 0.25  # nothing more is read from a socket of which a request has waited for so long
+SHIFT_S: Final = 0.5  # in a crowd, a socket that is served goes before those that insist for so long
 IN_FLIGHT_MAX: Final = 4_096  # commands of one socket that wait for their commit
 REPLIES_WAITING_MAX: Final = 10_000  # requests whose replies wait for the ones before them
 REPLIES_FEW: Final = 500  # with more of them, no more is read at a time than usual: they all go into the outbox at once
@@ -94,6 +95,7 @@ class Pipeline:
         self._in_flight = 0
         self._answered: trio.Event | None = None  # somebody waits until the oldest frame has its replies
         self._refused = False  # orders, since it was read last
+        self._shift_ends = 0.0  # of the orders under way; a refusal ends it
         self._confirming = False  # a query waits until this node knows that it leads
         self.speaks_arrays = False
         self.admit(caller)
@@ -108,15 +110,21 @@ class Pipeline:
         Those that send without end are refused at once: no reply of theirs has to wait for one before it."""
         return not (self._in_flight or self._orders or self._connection.pressing)
 
+    @property
+    def _insists(self) -> bool:
+        """It was refused and goes on sending, or has had its shift: others who insist have as much claim to one."""
+        connection = self._connection
+        return connection.heard_at >= self._shift_ends if self._in_flight or self._orders else connection.pressing
+
     def turn_away(self, payloads: Sequence[Payload], first: int) -> int:
         """Refuse single orders unread while there is a crowd, from the `first` on. Returns how many."""
-        refusal = self._replica.crowded(0, relief=self._idle)
+        refusal = self._replica.crowded(0, relief=self._idle, insists=self._insists)
         if refusal is None:
             return 0
         count, replies = refuse(self._codec, islice(payloads, first, None), refusal)
         if count:
-            self._refused = True
-            self._replica.crowded(count)
+            self._refused, self._shift_ends = True, 0.0
+            self._replica.crowded(count, insists=True)
             self._frames.append(Written(count, replies))
             self._count(count)
         return count
@@ -158,12 +166,12 @@ class Pipeline:
 
     async def caught_up(self) -> None:
         """Wait while the oldest frame without replies waits for too long: to read on would only make a longer queue of
-        it, and the kernel tells the client to wait. And a little where orders were refused: whoever sends them all the
-        same is heard less often, with more at a time, which costs less."""
+        it, and the kernel tells the client to wait. Where orders were refused, the next read comes a little later:
+        whoever sends them all the same is heard less often, with more at a time, which costs less."""
         if self._refused:
             self._refused = False
             self._connection.pressing = True  # unless there is nothing to read then
-            await self._replica.rest()
+            self._connection.next_turn = self._replica.rest
             if self._waiting <= REPLIES_FEW and not self._connection.congested:
                 self._connection.next_read_bytes = BACKLOG_BYTES
         while self._stale() and not self._connection.closing:
@@ -184,11 +192,14 @@ class Pipeline:
                     error = Malformed(f"an array may hold {QUERIES_MAX} queries; send more arrays")
                     frame.slots[slot] = failed(ms.QueryResponse, request.id, error)
             return
-        crowded = self._replica.crowded(relief=kind in RELIEF or self._idle)
+        insists = self._insists
+        crowded = self._replica.crowded(relief=kind in RELIEF or self._idle, insists=insists)
         if crowded is not None:
-            self._refused = True
+            self._refused, self._shift_ends = True, 0.0
             frame.slots[slot] = refused(self._codec, request.id, crowded)
             return
+        if insists or not (self._in_flight or self._orders):
+            self._shift_ends = self._connection.heard_at + SHIFT_S
         self._orders.append(request)
         self._pending.append((frame, slot))
         frame.missing += 1

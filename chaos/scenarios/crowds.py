@@ -119,13 +119,13 @@ async def a_crowd(stage: Stage) -> None:
     await offer(stage, *((4.0, 1.0) if stage.smoke else (CROWD_S, CROWD_S / 2)))
 
 
-def crowd_of(seconds: float) -> Scenario:
-    """For so long, as a measurement."""
+def crowd_of(seconds: float, workers: int) -> Scenario:
+    """For so long, and with so many front processes, as a measurement."""
 
     async def script(stage: Stage) -> None:
         await offer(stage, seconds, seconds / 2)
 
-    return replace(SCENARIOS[0], script=script)
+    return replace(SCENARIOS[0], script=script, overrides={**SCENARIOS[0].overrides, "api": {"workers": workers}})
 
 
 SCENARIOS = (

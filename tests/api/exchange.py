@@ -210,7 +210,7 @@ class Node:
 class Unhurried(Crowd):
     """Of tests that run side by side: where all wait for a core, nobody is a crowd."""
 
-    patience_s = 100.0  # type: ignore[assignment]
+    usual_s = 100.0  # type: ignore[assignment]
 
 
 class Exchange:

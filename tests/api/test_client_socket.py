@@ -185,7 +185,7 @@ async def test_orders_that_a_crowded_node_refused_follow_each_other_as_it_has_ti
     alice, account = await node.add_trader("alice")
     refused, taken, since = 0, 0, 0.0
 
-    def crowded(count: int = 1, *, relief: bool = False) -> Overloaded | None:
+    def crowded(count: int = 1, *, relief: bool = False, insists: bool = False) -> Overloaded | None:
         """Three at a time, or what a client asks for alone."""
         nonlocal refused, taken, since
         if trio.current_time() - since > 0.02:
@@ -214,7 +214,7 @@ async def test_orders_that_wait_for_a_crowded_node_are_not_entered_after_a_cance
     other = opened.account_id  # type: ignore[attr-defined]
     await node.apply(Deposit(other, 10_000_000 * YUAN))
 
-    def crowded(_count: int = 1, *, relief: bool = False) -> Overloaded | None:
+    def crowded(_count: int = 1, *, relief: bool = False, insists: bool = False) -> Overloaded | None:
         return None if relief else Overloaded(500, 64, 200, "commands wait for 90 ms here")
 
     async with socket(node, alice, events=False) as trader:

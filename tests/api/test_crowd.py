@@ -18,7 +18,7 @@ from tests.api.sockets import Trader
 REFUSAL = Overloaded(500, 64, 120, "commands wait for 90 ms here, 30 ms are allowed")
 
 
-def refuse_orders(_count: int = 1, *, relief: bool = False) -> Overloaded | None:
+def refuse_orders(_count: int = 1, *, relief: bool = False, insists: bool = False) -> Overloaded | None:
     return None if relief else REFUSAL
 
 
@@ -82,6 +82,43 @@ async def test_whoever_goes_on_sending_after_a_refusal_gets_none(node: Node, mon
         assert [(await trader.reply())["success"] for _ in range(19 - done)] == [False] * (19 - done)
         await trio.sleep(0.05)
         assert (await trader.ask(**submit))["success"]
+
+
+async def test_a_socket_is_served_for_a_shift_and_then_insists_like_those_that_were_refused(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """There is room, but none for those who insist, and no order is committed meanwhile."""
+    alice, account = await node.add_trader("alice")
+    asked: list[bool] = []
+    held: list[Any] = []
+    propose, room_for_all = node.replica.propose, False
+
+    def crowded(count: int = 1, *, relief: bool = False, insists: bool = False) -> Overloaded | None:
+        asked.extend([insists] * count)
+        return REFUSAL if insists and not room_for_all else None
+
+    async def insisted(number: int) -> bool:
+        await trader.send({"type": "submit_order", "id": number, **order(account)})
+        while len(asked) <= number:  # noqa: ASYNC110 (no event tells it)
+            await trio.sleep(0.005)
+        return asked[number]
+
+    async with Trader.connect(node, alice) as trader:
+        monkeypatch.setattr(pipeline, "STALE_S", 100.0)
+        monkeypatch.setattr(node.replica, "crowded", crowded)
+        monkeypatch.setattr(node.replica, "propose", lambda *given: held.append(partial(propose, *given)))
+        monkeypatch.setattr(pipeline, "SHIFT_S", 0.0)
+        assert not await insisted(0)
+        assert await insisted(1), "its shift is over"
+        assert await insisted(2)
+        monkeypatch.setattr(pipeline, "SHIFT_S", 100.0)
+        room_for_all = True
+        assert await insisted(3)
+        room_for_all = False
+        assert not await insisted(4), "it has another one"
+        for proposal in held:
+            proposal()
+        assert [(await trader.reply())["success"] for _ in range(5)] == [True, False, False, True, True]
 
 
 async def test_rest_takes_one_order_at_a_time_and_says_when_to_come_back(

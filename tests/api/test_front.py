@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pytest
 import trio
@@ -20,14 +20,14 @@ from api.floor.questions import Admit
 from api.front import fleet
 from api.front.placing import Placing
 from api.front.words import Place
+from consensus.crowd import FEW
 from node import certificates, front_door, tls_clients
 from node.config import load_config
 from node.exchange.commands import AdvanceClock, RevokeTokens
 from node.tracing import Span
-from tests.api.exchange import Node, exchange, order
+from tests.api.exchange import Node, Unhurried, exchange, order
 from tests.api.sockets import Trader
 from tests.api.test_client_socket import socket as client_socket
-from tests.api.test_crowd import refuse_orders
 from tests.api.test_floor import BANKS, trade
 from tests.api.test_tls import CLUSTER
 from tests.diff.market import newest_exchange
@@ -112,9 +112,9 @@ async def test_orders_are_answered_alike_whoever_makes_their_commands(
     """The first ones of an instrument are the node's work, for the front process does not know it yet."""
     enter, prepared = Placing.enter, []
 
-    def entered(placing: Placing, word: Place, ended: Callable[[], None]) -> None:
+    def entered(placing: Placing, word: Place) -> None:
         prepared.append(len(word.orders))
-        enter(placing, word, ended)
+        enter(placing, word)
 
     monkeypatch.setattr(Placing, "enter", entered)
     async with exchange(tmp_path, workers=1) as cluster:
@@ -190,35 +190,35 @@ async def test_the_node_traces_the_orders_of_front_processes(tmp_path: Path, mon
     assert (request.trace_id, request.attributes["qaexchange.log_index"]) == (TRACE_ID, placed["receipt"]["log_index"])
 
 
-async def test_orders_of_a_crowd_are_refused_where_they_come_and_a_node_stops_all_the_same(
+async def test_a_front_process_refuses_orders_while_its_own_wait_and_the_node_counts_them(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """They wait where the node's own measure does not see them, as they do in the link."""
+    monkeypatch.setattr(Unhurried, "usual_s", 0.0)
     async with exchange(tmp_path, workers=1) as cluster:
         node = await cluster.leader()
         alice, ours = await node.add_trader("alice")
+        held: list[Any] = []
+        propose, submit = node.replica.propose, {"type": "submit_order", **order(ours)}
         with trio.fail_after(100):
-            async with Trader.connect(node, alice) as trader:
-                monkeypatch.setattr(node.replica, "crowded", refuse_orders)
-                monkeypatch.setattr(node.replica, "crowd_room", lambda: (refuse_orders(), 0))
-                submit = {"type": "submit_order", **order(ours)}
-                assert (await trader.ask(**submit))["success"]
-                await trader.send([submit | {"id": 8}, submit | {"id": 9}])
-                assert [reply["success"] for reply in await trader.reply()] == [True, False]
-
-
-async def test_a_front_process_hands_on_as_many_orders_of_a_crowd_as_there_is_room_for(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The node would take all of them here."""
-    async with exchange(tmp_path, workers=1) as cluster:
-        node = await cluster.leader()
-        alice, ours = await node.add_trader("alice")
-        monkeypatch.setattr(node.replica, "crowd_room", lambda: (refuse_orders(), 3))
-        async with Trader.connect(node, alice) as trader:
-            await trader.send([{"type": "submit_order", "id": number, **order(ours)} for number in range(5)])
-            assert [reply["success"] for reply in await trader.reply()] == [True] * 3 + [False] * 2
-            with trio.fail_after(100):
-                while node.replica.status().crowded_out != 2:  # noqa: ASYNC110 (no event tells it)
+            async with Trader.connect(node, alice) as slow, Trader.connect(node, alice) as trader:
+                with monkeypatch.context() as holding:
+                    holding.setattr(node.replica, "propose", lambda *given: held.append(partial(propose, *given)))
+                    await slow.send([submit | {"id": number} for number in range(3 * FEW)])
+                    while not held:  # noqa: ASYNC110 (no event tells it)
+                        await trio.sleep(0.01)
+                    while not node.replica.status().crowded_out:
+                        await trio.sleep(0.1)
+                        async with Trader.connect(node, alice) as scout:
+                            await scout.send([submit | {"id": 1}, submit | {"id": 2}])
+                    before = len(held)
+                    error = (await trader.ask(**submit))["error"]
+                    assert (error["name"], error["outcome"]) == ("OVERLOADED", "not_executed")
+                    assert error["details"]["retry_after_ms"] > 0 and len(held) == before
+                for proposal in held:
+                    proposal()
+                assert len(await slow.reply()) == 3 * FEW
+                while not (await trader.ask(**submit))["success"]:  # noqa: ASYNC110 (no event tells it)
                     await trio.sleep(0.01)
 
 

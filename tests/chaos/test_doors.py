@@ -123,7 +123,7 @@ async def test_an_array_of_which_a_part_was_done_has_not_failed(
 ) -> None:
     """In a crowd one order is let in, again and again, and the others are not."""
 
-    def crowded(_count: int = 1, *, relief: bool = False) -> Overloaded | None:
+    def crowded(_count: int = 1, *, relief: bool = False, insists: bool = False) -> Overloaded | None:
         return None if relief else Overloaded(500, 64, 20, "commands wait for 90 ms here")
 
     async with exchange(tmp_path / "nodes") as cluster:

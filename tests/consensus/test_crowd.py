@@ -6,7 +6,7 @@ from collections import Counter, deque
 
 import pytest
 
-from consensus.crowd import BURST_S, CALM_S, FEW, HEARING_S, PATIENCE_S, RELIEF, RETRY_MS_MAX, RETRY_MS_MIN, Crowd
+from consensus.crowd import BURST_S, CALM_S, FEW, HEARING_S, KEPT, PATIENCE_S, RELIEF, RETRY_MS_MAX, RETRY_MS_MIN, Crowd
 
 MANY = 10 * FEW
 TURN_S = 0.01
@@ -121,11 +121,49 @@ def test_a_leader_that_is_behind_with_reading_hears_everybody_first_but_not_for_
 
     usual = taken(now, 0.0)
     assert usual > 2 * FEW
-    assert taken(now + TURN_S, PATIENCE_S / 2) == FEW
+    assert taken(now + TURN_S, LATE_S) == FEW
     assert crowd.refusal(relief=True) is None
     assert taken(now + 2 * TURN_S, 0.0) >= usual, "at once, and no tenth at a time"
-    assert taken(now + 3 * TURN_S, PATIENCE_S / 2) == FEW
-    assert taken(now + 3 * TURN_S + HEARING_S, PATIENCE_S / 2) >= usual
+    assert taken(now + 3 * TURN_S, LATE_S) == FEW
+    assert taken(now + 3 * TURN_S + HEARING_S, LATE_S) >= usual
+
+
+def test_who_insists_leaves_room_for_the_others_and_gets_none_of_a_leader_that_falls_behind() -> None:
+    crowd = Crowd()
+    now = stand(crowd, 0.0, BURST_S + 2 * TURN_S)
+
+    def taken(*, insists: bool) -> int:
+        return next(count for count in range(MANY) if crowd.refusal(insists=insists) is not None)
+
+    crowd.look(now, 0.0, 0, 0)
+    insisting, others = taken(insists=True), taken(insists=False)
+    assert insisting > FEW and others == pytest.approx(KEPT * (insisting + others), abs=1)
+    assert crowd.refusal(relief=True, insists=True) is None
+    crowd.unheard_s = PATIENCE_S / 2
+    crowd.look(now + TURN_S, 0.0, 0, 0)
+    assert taken(insists=True) == 0 and taken(insists=False) >= insisting + others
+
+
+def test_processes_that_judge_for_one_leader_come_to_equal_shares() -> None:
+    """Each sees its own commands alone, and one has had the leader for itself before the other comes."""
+    crowds, queues = (Crowd(), Crowd()), (deque[float](), deque[float]())
+    order: deque[int] = deque()  # whose commands wait
+    done: list[int] = []
+    for turn in range(1_500):
+        now = turn * TURN_S
+        for _ in range(min(300, len(order))):
+            done.append(order.popleft())
+            queues[done[-1]].popleft()
+        here = (0, 1) if turn >= 500 else (0,)
+        for whose in here:
+            queue = queues[whose]
+            crowds[whose].look(now, now - queue[0] if queue else 0.0, len(queue), 0)
+        for whose in here * 30:
+            if crowds[whose].refusal(20) is None:
+                queues[whose].extend([now] * 20)
+                order.extend([whose] * 20)
+    assert len(done) >= 0.95 * 300 * 1_500
+    assert 0.4 < sum(done[-100_000:]) / 100_000 < 0.6
 
 
 @pytest.mark.parametrize(("way", "share"), [(3, 0.95), (30, 0.5)])

@@ -125,6 +125,27 @@ async def test_who_rests_comes_after_a_turn_that_is_not_too_soon() -> None:
         loop.turns.end()  # nobody is left behind
 
 
+async def test_who_has_rested_stands_in_line_behind_those_who_wait() -> None:
+    loop = Loop()
+    await loop.turns.take()
+    loop.now += BUDGET_S
+
+    async def rest() -> None:
+        await loop.turns.rest()
+        loop.worked.append(-1)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(rest)
+        for number in range(TASKS):
+            nursery.start_soon(loop.work, number)
+        await trio.testing.wait_all_tasks_blocked()
+        loop.now += REST_S
+        while len(loop.worked) <= TASKS:
+            loop.turns.renew()
+            await trio.testing.wait_all_tasks_blocked()
+    assert loop.worked.index(-1) > TASKS / 2
+
+
 async def test_nobody_overtakes_one_who_was_let_in_and_has_not_run_yet() -> None:
     loop = Loop()
     await loop.turns.take()
