@@ -1,17 +1,21 @@
 """One customer who takes as much of everything as the exchange gives anybody, and comes again when they are told to.
 
-    hauls = await apart(take, url, token, order, 30.0)
+    hauls = await apart(take, url, token, order, 30.0)  # and at the same time
+    more = await apart(listen, url, token, order, 30.0)
 
 They keep to the manual: each request is one that every trader may make. What can be had once (accounts, sockets, orders
 that rest, conditional orders) they take until they are refused; lists, questions to the history and orders that leave
-at once they ask for as often as they are let. It has a process of its own, so that it delays the nodes alone.
+at once they ask for as often as they are let. They have processes of their own, so that they delay the nodes alone:
+one for the sockets that only listen, since to read all that those are sent would leave no time to ask for anything.
 """
 
 from __future__ import annotations
 
+import os
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any, Final
 
 import httpx
@@ -23,10 +27,12 @@ from api.casing import PERIODS
 from api.errors import CATALOGUE
 from chaos.history import Refusal
 
+Connection = trio_websocket.WebSocketConnection
 Haul = tuple[str, int, list[tuple[Refusal, int]], list[str]]  # the fields of `history.Taken`
 
 ACCOUNTS, SOCKETS, SUBSCRIPTIONS = "accounts", "sockets", "subscriptions"
 ORDERS, CONDITIONALS, LISTS, QUESTIONS = "orders", "conditional orders", "lists", "questions"
+CANCELS = "cancels of all orders"
 
 # What may be in the way of whoever wants more: the names of limits.
 _REST: Final = ("requests_per_second", "requests")
@@ -35,6 +41,7 @@ MET: Final = {
     ORDERS: ("live_orders", "account_live_orders", "orders_per_second", "commands", "request_ids"),
     CONDITIONALS: ("conditional_orders", "account_conditional_orders", *_REST),
     LISTS: _REST,
+    CANCELS: ("commands", "orders_per_second", *_REST),
     QUESTIONS: ("questions", *_REST),
     SOCKETS: ("sockets", "connections", "address_connections", "replies", "outbox_bytes"),
     SUBSCRIPTIONS: ("subscriptions", "socket_requests_per_second"),
@@ -47,17 +54,23 @@ ORDERS_A_FRAME: Final = 100
 DIALS_MAX: Final = 1_000
 ANSWER_S: Final = 30.0  # far above what any answer takes
 PAUSE_S: Final = 0.2  # after a refusal that names no time
+TRADERS_FIRST_S: Final = 1.0  # before those that listen take all sockets that are left
 MESSAGE_BYTES_MAX: Final = 16 * 2**20
 ABNORMAL: Final = 1006  # a connection that ended without a word
 _STATUS: Final = {known.code: known.status for known in CATALOGUE}
 _REPLIES: Final = ('[{"type":"order_response"', '[{"type":"error"')
 _SUBSCRIBED: Final = '{"type":"subscribe_response"'
-_LISTS: Final = ("/api/order/account/{}", "/api/trades/account/{}", "/api/account/{}/transactions")
+_NO_EVENTS: Final = '{"type":"unsubscribe","channels":["account"]}'
+_IN_ARRAYS: Final = '[{"type":"ping"}]'  # a frame for each event would be more than this process can read
+_LISTS: Final = (
+    "/api/order/account/{account}", "/api/trades/account/{account}", "/api/account/{account}/transactions",
+    "/api/order/user/{user}", "/api/trades/user/{user}", "/api/position/{user}", "/api/user/{user}/accounts",
+)  # fmt: skip
 _QUESTION: Final = {"query_type": {"Sql": {"query": "SELECT event, count(*) FROM orders GROUP BY event"}}}
 
 
 class Greedy:
-    """`take` for so long, and look at the `hauls`."""
+    """`take` or `listen` for so long, and look at the `hauls`."""
 
     def __init__(self, url: str, token: str, order: Mapping[str, Any]) -> None:
         """`order`: a message `submit_order` for an account of theirs; it finds nobody, and leaves at once."""
@@ -81,26 +94,35 @@ class Greedy:
         ]
 
     async def take(self, seconds: float) -> None:
+        async with self._at_it(seconds) as nursery:
+            self._user_id = (await self._http.get("/api/auth/me")).json()["data"]["user_id"]
+            for _ in range(OPENING):
+                nursery.start_soon(self._open_accounts)
+                nursery.start_soon(self._fill_accounts, self._place_conditionals)
+            for _ in range(ASKING):
+                nursery.start_soon(self._read_lists)
+                nursery.start_soon(self._ask_history)
+            for deed in (self._submit, self._rest_everywhere, self._rest_and_cancel):
+                nursery.start_soon(self._trade, deed)
+
+    async def listen(self, seconds: float) -> None:
+        async with self._at_it(seconds) as nursery:
+            listed = (await self._http.get("/api/market/instruments")).json()["data"]["instruments"]
+            wanted = _subscriptions([one["instrument_id"] for one in listed])
+            await trio.sleep(TRADERS_FIRST_S)
+            for _ in range(OPENING):
+                nursery.start_soon(self._open_sockets, wanted)
+
+    @asynccontextmanager
+    async def _at_it(self, seconds: float) -> AsyncIterator[trio.Nursery]:
         headers = {"Authorization": self._authorization}
-        with trio.move_on_after(seconds):
-            async with (
-                httpx.AsyncClient(base_url=self._url, headers=headers, trust_env=False, timeout=ANSWER_S) as http,
-                trio.open_nursery() as nursery,
-            ):
-                self._http = http
-                limits = (await http.get("/api/limits")).json()["data"]["limits"]
-                self._beyond = {limit["name"]: limit["beyond"] for limit in limits}
-                listed = (await http.get("/api/market/instruments")).json()["data"]["instruments"]
-                wanted = _subscriptions([one["instrument_id"] for one in listed])
-                for _ in range(OPENING):
-                    nursery.start_soon(self._open_accounts)
-                    nursery.start_soon(self._open_sockets, wanted)
-                    nursery.start_soon(self._fill_accounts, self._place_conditionals)
-                for _ in range(ASKING):
-                    nursery.start_soon(self._read_lists)
-                    nursery.start_soon(self._ask_history)
-                    nursery.start_soon(self._submit)
-                nursery.start_soon(self._fill_accounts, self._rest_orders)
+        async with httpx.AsyncClient(base_url=self._url, headers=headers, trust_env=False, timeout=ANSWER_S) as http:
+            self._http = http
+            limits = (await http.get("/api/limits")).json()["data"]["limits"]
+            self._beyond = {limit["name"]: limit["beyond"] for limit in limits}
+            async with trio.open_nursery() as nursery:
+                nursery.cancel_scope.relative_deadline = seconds
+                yield nursery
 
     # ------------------------------------------------------------ what can be had once
 
@@ -120,8 +142,11 @@ class Greedy:
                 return
             filled += 1
 
-    async def _rest_orders(self, account_id: str) -> int:
-        return await self._send_orders({**self._order, "account_id": account_id, "time_condition": "GFD"})
+    async def _rest_everywhere(self, connection: Connection) -> None:
+        await self._fill_accounts(partial(self._rest_orders, connection))
+
+    async def _rest_orders(self, connection: Connection, account_id: str) -> int:
+        return await self._send_orders(connection, {**self._order, "account_id": account_id, "time_condition": "GFD"})
 
     async def _place_conditionals(self, account_id: str) -> int:
         """Orders for the day on which the price falls to its limit."""
@@ -150,7 +175,7 @@ class Greedy:
                 entered = True
                 self._got[SOCKETS] += 1
                 task_status.started(True)
-                for message in wanted:
+                for message in (_IN_ARRAYS, *wanted):
                     await connection.send_message(message)
             while True:
                 text = str(await connection.get_message())
@@ -164,16 +189,24 @@ class Greedy:
     async def _read_lists(self) -> None:
         while True:
             for path in _LISTS:
-                own = path.format(self._order["account_id"])
-                await self._request(LISTS, "GET", own, params={"page_size": 200})
+                own = path.format(account=self._order["account_id"], user=self._user_id)
+                await self._request(LISTS, "GET", own, params={"page_size": 200} if "{account}" in path else None)
+
+    async def _rest_and_cancel(self, connection: Connection) -> None:
+        """All that one account may have, by one request."""
+        while True:
+            await self._rest_orders(connection, self._order["account_id"])
+            body = {"account_id": self._order["account_id"]}
+            await self._request(CANCELS, "POST", "/api/order/cancel-all", json=body)
+            await trio.sleep(PAUSE_S)
 
     async def _ask_history(self) -> None:
         while True:
             await self._request(QUESTIONS, "POST", "/api/data/query", json=_QUESTION)
 
-    async def _submit(self) -> None:
+    async def _submit(self, connection: Connection) -> None:
         while True:
-            await self._send_orders(self._order)
+            await self._send_orders(connection, self._order)
             await trio.sleep(PAUSE_S)
 
     # ------------------------------------------------------------ how they ask
@@ -193,25 +226,33 @@ class Greedy:
         await trio.sleep(wait_s)
         return body.get("data") or {}
 
-    async def _send_orders(self, order: Mapping[str, Any]) -> int:
-        """On a socket of their own, until one is refused for good or the socket ends. Returns how many were taken."""
+    async def _trade(self, deed: Callable[[Connection], Awaitable[None]]) -> None:
+        """On a socket that is told nothing but replies, and on another one where that ends."""
+        while True:
+            async with self._socket() as connection:
+                await connection.send_message(_NO_EVENTS)
+                await deed(connection)
+                return
+            await trio.sleep(PAUSE_S)
+
+    async def _send_orders(self, connection: Connection, order: Mapping[str, Any]) -> int:
+        """Until one is refused for good. Returns how many were taken."""
         frame = [{**order, "type": "submit_order", "id": at} for at in range(ORDERS_A_FRAME)]
         text, taken = msgspec.json.encode(frame).decode(), 0
-        async with self._socket() as connection:
-            wait_s: float | None = 0.0
-            while wait_s is not None:
-                await connection.send_message(text)
-                while not (said := str(await connection.get_message())).startswith(_REPLIES):
-                    pass  # events
-                replies = msgspec.json.decode(said)
-                taken += sum(one["success"] for one in replies)
-                waits = [self._answered(ORDERS, one) for one in replies]
-                wait_s = None if None in waits else max(wait for wait in waits if wait is not None)
-                await trio.sleep(wait_s or 0.0)
+        wait_s: float | None = 0.0
+        while wait_s is not None:
+            await connection.send_message(text)
+            while not (said := str(await connection.get_message())).startswith(_REPLIES):
+                pass
+            replies = msgspec.json.decode(said)
+            taken += sum(one["success"] for one in replies)
+            waits = [self._answered(ORDERS, one) for one in replies]
+            wait_s = None if None in waits else max(wait for wait in waits if wait is not None)
+            await trio.sleep(wait_s or 0.0)
         return taken
 
     @asynccontextmanager
-    async def _socket(self) -> AsyncIterator[trio_websocket.WebSocketConnection]:
+    async def _socket(self) -> AsyncIterator[Connection]:
         """The block ends with the connection."""
         try:
             async with trio_websocket.open_websocket_url(
@@ -262,4 +303,12 @@ def take(url: str, token: str, order: Mapping[str, Any], seconds: float) -> list
     """What a greedy user gets in so long, and how they are refused more. Blocks."""
     greedy = Greedy(url, token, order)
     trio.run(greedy.take, seconds)
+    return greedy.hauls()
+
+
+def listen(url: str, token: str, order: Mapping[str, Any], seconds: float) -> list[Haul]:
+    """The same of sockets and subscriptions. Blocks."""
+    os.nice(19)  # what it cannot read is left to the node to hold; it is not to take the node's core instead
+    greedy = Greedy(url, token, order)
+    trio.run(greedy.listen, seconds)
     return greedy.hauls()

@@ -100,6 +100,7 @@ class Seen(Record, frozen=True, gc=False, tag="seen"):
     applied_index: int = 0
     state_hash: str = ""
     problem: str = ""
+    turn_wait_ms: float = 0.0  # the longest that its consensus waited for a turn, within the last ten seconds at most
 
 
 class Held(Record, frozen=True, gc=False, tag="held"):
@@ -127,7 +128,6 @@ class Offered(Record, frozen=True, gc=False, tag="offered"):
     silence_ms: float  # the longest time in which nothing was acknowledged
     elections: int
     blows: int  # faults at the leader, each of which costs an election
-    consensus_wait_ms: float  # the longest that the last leader's consensus waited for its turn, lately
 
 
 class Greed(Record, frozen=True, gc=False, tag="greed"):

@@ -68,8 +68,8 @@ async def perform(
     )
 
     async def act(watched: Watcher) -> None:
-        cluster = to / directory.CLUSTER
-        async with Rig.open(cluster, needs=scenario.needs, bug=manner.bug, seed=seed, **scenario.overrides) as rig:
+        cluster, tables = to / directory.CLUSTER, scenario.tables(smoke=manner.smoke)
+        async with Rig.open(cluster, needs=scenario.needs, bug=manner.bug, seed=seed, **tables) as rig:
             await rig.ready()
             async with traffic(rig.config, rig.urls(), to, seed, scenario.size, watched) as here:
                 stage = Stage(rig, here, random.Random(seed), manner.smoke)  # noqa: S311 (a seeded run)

@@ -103,7 +103,7 @@ def judge(directory: Path) -> Verdict:
     figures = {f"violations, {one.name}": Figure(one.count, gate=0) for one in judges}
     figures |= _figures(availability, validity.seconds, orderly=bool(validity.faults) and validity.faults <= ORDERLY)
     for _, offered in crowds.offered.values():
-        figures |= _crowd(offered)
+        figures |= _crowd(offered, crowds.turn_wait_ms)
     if greedy.over:
         figures |= _greedy(greedy)
     return Verdict(valid, valid and not violations, violations, figures, notes)
@@ -174,20 +174,21 @@ def _figures(seen: Availability, seconds: float, *, orderly: bool) -> dict[str, 
     return figures
 
 
-def _crowd(offered: Offered) -> dict[str, Figure]:
+def _crowd(offered: Offered, turn_wait_ms: float) -> dict[str, Figure]:
     """Of orders that were offered far beyond what the cluster can do."""
     lost = 1 - offered.done / offered.seconds / offered.capacity if offered.capacity else 1.0
     refusal_p50_ms, refusal_p99_ms = offered.refusal_ms
     return {
         "crowd: orders done when each waits for an answer": Figure(round(offered.capacity), "1/s"),
         "crowd: orders offered": Figure(round(offered.offered / offered.seconds), "1/s"),
+        "crowd: orders done": Figure(round(offered.done / offered.seconds), "1/s"),
         "crowd: of what can be done, not done": Figure(round(max(0.0, lost), 3), gate=0.1),
         "crowd: elections without a fault": Figure(max(0, offered.elections - offered.blows), gate=0),
         "crowd: a refusal, p50": Figure(round(refusal_p50_ms, 1), "ms", gate=50),
         "crowd: a refusal, p99": Figure(round(refusal_p99_ms, 1), "ms", aim=50),
         "crowd: an acknowledgement, p99": Figure(round(offered.answer_ms[1], 1), "ms"),
         "crowd: longest time without an acknowledgement": Figure(round(offered.silence_ms), "ms"),
-        "crowd: consensus waited for its turn, at most": Figure(round(offered.consensus_wait_ms, 1), "ms"),
+        "crowd: consensus waited for its turn, at most": Figure(round(turn_wait_ms, 1), "ms"),
     }
 
 
@@ -199,6 +200,10 @@ def _greedy(seen: Greedy) -> dict[str, Figure]:
     before, during = (one.answered / one.seconds if one.seconds else 0.0 for one in (seen.without, seen.during))
     share = round(during / before, 2) if before else 0.0
     figures["greedy user: answers to the others per second, of those without them"] = Figure(share)
+    for spell, when in ((seen.without, "without them"), (seen.during, "meanwhile")):
+        for name, value in _percentiles(sorted(spell.waits_s)) if spell.waits_s else ():
+            figures[f"greedy user: an answer to the others {when}, {name}"] = Figure(round(value * 1000, 1), "ms")
+    figures["greedy user: consensus waited for its turn, at most"] = Figure(round(seen.during.turn_wait_ms, 1), "ms")
     return figures
 
 

@@ -10,7 +10,7 @@ from collections import Counter
 
 from chaos.checkers.judge import Judge
 from chaos.evidence import Step
-from chaos.history import AnyRecord, Offered
+from chaos.history import AnyRecord, Offered, Seen
 from node.exchange.commands import PlaceOrder
 from node.exchange.events import CommandRejected
 
@@ -21,11 +21,14 @@ class Crowds(Judge):
     def __init__(self) -> None:
         super().__init__()
         self.offered: dict[str, tuple[int, Offered]] = {}  # by account, with its line
+        self.turn_wait_ms = 0.0  # the longest that the consensus of a leader waited for its turn
         self._done: Counter[str] = Counter()
 
     def record(self, line: int, record: AnyRecord) -> None:
         if isinstance(record, Offered):
             self.offered[record.account_id] = line, record
+        elif isinstance(record, Seen) and record.role == "leader":
+            self.turn_wait_ms = max(self.turn_wait_ms, record.turn_wait_ms)
 
     def step(self, step: Step) -> None:
         if not self.offered:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from chaos.checkers.judge import Judge
@@ -57,7 +57,9 @@ class Spell:
     seconds: float = 0.0
     asked: int = 0
     answered: int = 0  # by the exchange: it did it, or refused it for a reason of its own
+    waits_s: list[float] = field(default_factory=list)  # for each of these answers
     elections: int = 0
+    turn_wait_ms: float = 0.0  # the longest that the consensus of the leader waited for its turn
 
 
 class Greedy(Judge):
@@ -72,7 +74,7 @@ class Greedy(Judge):
         self._began_s = 0.0
         self._line = 0  # of the end
         self._term = 0
-        self._asking: dict[int, Spell] = {}
+        self._asking: dict[int, tuple[Spell, float]] = {}  # and since when
         self._served: dict[str, tuple[int, str]] = {}
 
     def record(self, line: int, record: AnyRecord) -> None:
@@ -81,15 +83,18 @@ class Greedy(Judge):
         elif isinstance(record, Seen):
             if self._now is not None:
                 self._now.elections += max(0, record.term - self._term)
+                if record.role == "leader":
+                    self._now.turn_wait_ms = max(self._now.turn_wait_ms, record.turn_wait_ms)
             self._term = max(self._term, record.term)
         elif isinstance(record, Invoke):
             if self._now is not None and identified(record.arguments):
-                self._asking[record.op] = self._now
+                self._asking[record.op] = self._now, record.at_s
                 self._now.asked += 1
         elif isinstance(record, Done):
-            spell = self._asking.pop(record.op, None)
-            if spell is not None:
-                spell.answered += said_by_exchange(record)
+            spell, asked_s = self._asking.pop(record.op, (None, 0.0))
+            if spell is not None and said_by_exchange(record):
+                spell.answered += 1
+                spell.waits_s.append(record.at_s - asked_s)
         elif isinstance(record, Taken):
             self.taken[record.what] = record
             for refusal, count in record.refusals:

@@ -72,7 +72,6 @@ async def offer(stage: Stage, seconds: float, capacity_s: float) -> None:
             silence_ms=crowd.silence_s * 1_000,
             elections=after.term - before.term,
             blows=1,
-            consensus_wait_ms=after.loop_lag_ms or 0.0,
         )
     )
 

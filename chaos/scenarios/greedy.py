@@ -14,7 +14,7 @@ from chaos import flood, greedy
 from chaos.checkers import greedy as judged
 from chaos.faults import NotInjected
 from chaos.history import Greed, GreedPhase, Served, Taken
-from chaos.scenarios.crowds import FUNDS, enter, leader
+from chaos.scenarios.crowds import FEW_REQUESTS, FUNDS, enter, leader
 from chaos.scenarios.scenario import Scenario
 from chaos.stage import PATIENCE_S, Stage
 from node import entropy
@@ -22,9 +22,8 @@ from node.secrets import ADMIN_USERNAME
 
 GREED_S: Final = 60.0
 WITHOUT_S: Final = 10.0
-LIVE_ORDERS: Final = 200  # of one account
-OVERRIDES: Final = {
-    "tls": {"clients": "plain"},
+LIVE_ORDERS: Final = 200  # of one account, in a smoke run
+SMOKE: Final = {
     # Bounds that a slow machine reaches, too.
     "api": {"user_sockets_max": 20, "orders_per_second": 1_000},
     # An election is judged here, and other programs may hold up a node for longer than the 0.3 s that ship.
@@ -44,7 +43,8 @@ async def a_greedy_user(stage: Stage) -> None:
         password = stage.rig.cluster.administrator_password
         assert password is not None
         await office.login(ADMIN_USERNAME, password)
-        await office.set_risk_parameters(orders_alive_max=LIVE_ORDERS)
+        if stage.smoke:
+            await office.set_risk_parameters(orders_alive_max=LIVE_ORDERS)
         await _beside(stage, token, order, office)
 
 
@@ -61,12 +61,13 @@ async def _beside(stage: Stage, token: str, order: Mapping[str, Any], office: Tr
         raise NotInjected("a leader was elected while nothing was done: this machine has no time for it")
     hauls: list[greedy.Haul] = []
 
-    async def take() -> None:
-        hauls.extend(await flood.apart(greedy.take, url, token, order, seconds))
+    async def grab(how: Callable[..., list[greedy.Haul]]) -> None:
+        hauls.extend(await flood.apart(how, url, token, order, seconds))
 
     _mark(stage, "with")
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(take)
+        nursery.start_soon(grab, greedy.take)
+        nursery.start_soon(grab, greedy.listen)
         await trio.sleep(seconds / 3)
         nursery.start_soon(_as_far_as_served, _newcomer, stage, order["instrument_id"])
         nursery.start_soon(_as_far_as_served, _administrator, stage, office)
@@ -151,6 +152,8 @@ SCENARIOS = (
         "a greedy user takes nothing from the others",
         "One user takes as much of everything as they are let, and a newcomer comes in the middle of that.",
         a_greedy_user,
-        overrides=OVERRIDES,
+        size=FEW_REQUESTS,
+        overrides={"tls": {"clients": "plain"}},
+        smoke_overrides=SMOKE,
     ),
 )

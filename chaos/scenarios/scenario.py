@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -12,8 +12,8 @@ from chaos.workload import Size
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """`needs`: means without which it is skipped. `overrides`: keys of `cluster.toml`, by table. `words`: those of
-    `qaexchange chaos` that run it, where that is not `run` and its id."""
+    """`needs`: means without which it is skipped. `overrides`: keys of `cluster.toml`, by table; `smoke_overrides`: more
+    of them for a smoke run. `words`: those of `qaexchange chaos` that run it, where that is not `run` and its id."""
 
     id: str  # S05
     name: str  # isolate the leader
@@ -23,6 +23,11 @@ class Scenario:
     size: Size = field(default_factory=Size)
     overrides: Mapping[str, Any] = field(default_factory=dict)
     words: Sequence[str] = ()
+    smoke_overrides: Mapping[str, Any] = field(default_factory=dict)
+
+    def tables(self, *, smoke: bool) -> dict[str, Any]:
+        """All that is changed of `cluster.toml`."""
+        return _merged((self.overrides, self.smoke_overrides if smoke else {}))
 
 
 def together(*scenarios: Scenario) -> Scenario:
@@ -33,10 +38,6 @@ def together(*scenarios: Scenario) -> Scenario:
             stage.note(f"{scenario.id}: {scenario.name}")
             await scenario.script(stage)
 
-    overrides: dict[str, Any] = {}
-    for scenario in scenarios:
-        for table, change in scenario.overrides.items():
-            overrides[table] = {**overrides.get(table, {}), **change}
     return Scenario(
         "+".join(scenario.id for scenario in scenarios),
         "; ".join(scenario.name for scenario in scenarios),
@@ -44,6 +45,15 @@ def together(*scenarios: Scenario) -> Scenario:
         script,
         frozenset().union(*(scenario.needs for scenario in scenarios)),
         size=scenarios[0].size,
-        overrides=overrides,
+        overrides=_merged(scenario.overrides for scenario in scenarios),
+        smoke_overrides=_merged(scenario.smoke_overrides for scenario in scenarios),
         words=("run", *(scenario.id for scenario in scenarios)),
     )
+
+
+def _merged(overrides: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
+    merged: dict[str, Any] = {}
+    for tables in overrides:
+        for table, change in tables.items():
+            merged[table] = {**merged.get(table, {}), **change}
+    return merged

@@ -27,7 +27,7 @@ def offered(account_id: str, **changes: object) -> Offered:
     fields: dict[str, object] = {
         "account_id": account_id, "seconds": 1.0, "capacity": 2.0, "offered": 12, "sent": 13, "done": 2,
         "done_before": 2, "refused": 8, "unknown": 1, "answer_ms": (9.0, 20.0), "refusal_ms": (5.0, 11.0),
-        "silence_ms": 400.0, "elections": 1, "blows": 1, "consensus_wait_ms": 7.0,
+        "silence_ms": 400.0, "elections": 1, "blows": 1,
     }  # fmt: skip
     return Offered(9.0, **(fields | changes))  # type: ignore[arg-type]
 
@@ -59,6 +59,6 @@ def test_a_node_can_read_the_order_of_a_crowd() -> None:
 
 
 def test_the_figures_of_a_crowd_are_held_against_what_was_measured_before() -> None:
-    figures = _crowd(offered("A", capacity=2.5, done=2, elections=3))
+    figures = _crowd(offered("A", capacity=2.5, done=2, elections=3), 12.0)
     assert figures["crowd: of what can be done, not done"].value == 0.2
     assert figures["crowd: elections without a fault"].value == 2
