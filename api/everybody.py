@@ -15,6 +15,7 @@ from typing import Any, Final, TypeVar
 
 import trio
 
+from api import cost
 from api.schemas import ListQuery
 from node.exchange.ledger import Account
 from node.exchange.machine import Machine
@@ -64,10 +65,11 @@ class Everybody:
             yield [users[f"U{number:08d}"] for number in range(first, min(first + PIECE, len(users) + 1))]
 
     async def look(self, pieces: Iterable[list[T]], at: Callable[[list[T]], bool | None]) -> None:
-        """Show `at` one piece after the other, until it returns True. Others work before each."""
+        """Show `at` one piece after the other, until it returns True. Others work before each. Raises 429."""
         async with self._looking:
             for piece in pieces:
                 await trio.lowlevel.checkpoint()
+                cost.count(len(piece))
                 if at(piece):
                     break
 

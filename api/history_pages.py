@@ -13,12 +13,14 @@ from functools import partial
 from typing import Any, Final
 
 import msgspec
+import trio
 
+from api import cost
 from api.awaited import while_awaited
 from api.context import ApiContext
 from api.errors import BAD_REQUEST, PERMISSION_DENIED, SERVICE_UNAVAILABLE, ApiError, Malformed
-from api.identity.permissions import Permission
 from api.identity.principal import Principal
+from api.pieces import PIECE
 from api.ports import Answer, Asker, Form, QueryRefused, Refusal, Scope
 from api.schemas import INT64_MAX, PastQuery
 
@@ -57,7 +59,7 @@ async def ask(
     asking = caller.get()
     asker = Asker("", routine)
     if asking is not None:
-        asker = Asker(asking.user_id, routine, asking.may(Permission.VIEW_AUDIT_LOGS))
+        asker = Asker(asking.user_id, routine, asking.may(cost.OVERSEES))
     try:
         return await while_awaited(partial(context.queries.ask, request, scope, form, asker))
     except QueryRefused as refused:
@@ -70,7 +72,7 @@ async def ask(
 
 async def select(context: ApiContext, sql: str, scope: Scope) -> list[Row]:
     """All rows of one SELECT, by the names of their columns; numbers with decimals are exact. Raises ApiError."""
-    return rows_of(await answer_to(context, sql, scope))
+    return await rows_of(await answer_to(context, sql, scope))
 
 
 async def answer_to(context: ApiContext, sql: str, scope: Scope) -> Answer:
@@ -82,8 +84,15 @@ async def answer_to(context: ApiContext, sql: str, scope: Scope) -> Answer:
     return answer
 
 
-def rows_of(answer: Answer) -> list[Row]:
-    return [dict(zip(answer.columns, row, strict=True)) for row in _decode(b"".join(answer.body))]
+async def rows_of(answer: Answer) -> list[Row]:
+    """Others have their turn after each piece of a long answer. Raises 429."""
+    cost.count(cost.OF_HISTORY * answer.row_count)
+    rows: list[Row] = []
+    for piece in answer.body[1:-1]:  # between the brackets
+        if len(rows) > PIECE:
+            await trio.lowlevel.checkpoint()
+        rows += (dict(zip(answer.columns, row, strict=True)) for row in _decode(b"[%b]" % piece.removeprefix(b",")))
+    return rows
 
 
 def gaps(context: ApiContext) -> dict[str, str]:

@@ -33,6 +33,7 @@ SEND_TIMEOUT_S: Final = 5.0  # for one write to a REST client that does not read
 RETRY_MS: Final = 100
 BURST_S: Final = 2.0  # a bucket holds what flows in within this time
 CANCELS_PER_ORDER: Final = 2  # whoever enters an order may change it and cancel it, at any rate of orders
+ROWS_PER_REQUEST: Final = 40  # `api.cost`; at 500 requests a second they are a tenth of the thread
 BUCKETS_MAX: Final = 100_000  # users or addresses remembered; the one that was silent for longest is forgotten
 
 
@@ -251,6 +252,12 @@ class Bucket:
         """Somebody has taken `count` tokens already, whether there were as many or not."""
         self._tokens -= count
 
+    def owe(self, count: int) -> None:
+        """Take `count` tokens now, if need be as a debt. `take(0)` says when that is paid."""
+        if self.rate:
+            self.take(0)
+            self.spend(count)
+
     @property
     def remaining(self) -> int:
         """Whole tokens, as of the last `take`."""
@@ -302,6 +309,11 @@ class Buckets:
             raise _too_many(self._what, bucket, wait_s)
         return bucket
 
+    async def cleared(self, key: str) -> None:
+        """Wait until there is no debt; without one there is no checkpoint."""
+        while wait_s := self.of(key).take(0):  # noqa: ASYNC110 (time alone pays it)
+            await trio.sleep(wait_s)
+
 
 class Rates:
     """The rates of one front door. They are of this node: a new leader begins with full buckets."""
@@ -318,6 +330,8 @@ class Rates:
         """Per second; 0: no limit."""
         made = self._buckets
         self.requests = made("requests of one user", requests, now_s)
+        self.relief = made("requests of one user", requests, now_s)  # for cancels, when those are used up
+        self.rows = made("rows in large answers to one user", ROWS_PER_REQUEST * requests, now_s)
         self.address_requests = made("requests of one address", address_requests, now_s)
         self.socket_requests = made("requests of one user on sockets", socket_requests, now_s)
         self.orders = made("orders of one user", orders, now_s)

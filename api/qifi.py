@@ -8,11 +8,14 @@ are the account's. No secret is in it: the password fields exist and are empty.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from datetime import datetime, timedelta
 from typing import Any, Final
 
-from api import render
-from api.reads import in_turns
+import msgspec
+
+from api import cost, render
+from api.pieces import in_turns
 from api.render import average, money, price
 from node.exchange.flows import Flow, flows
 from node.exchange.instruments import Instrument
@@ -28,6 +31,7 @@ BROKER_NAME: Final = "QAEXCHANGE"
 STATUS_OK: Final = 200
 PING_GAP_SECONDS: Final = 5
 FINISHED_ORDERS_MAX: Final = 1_000  # the newest ones; every live one is in the document
+ROWS_OF_ONE: Final = 2  # `api.cost`, of an order or a trade here
 RATIO_WITHOUT_BALANCE: Final = 999  # QIFI's figure for margin without a positive balance: the field is a number
 SHANGHAI: Final = timedelta(hours=8)
 EPOCH: Final = datetime(1970, 1, 1)
@@ -44,13 +48,20 @@ OUT: Final = (int(FundsKind.WITHDRAW), int(FundsKind.BANK_OUT))
 
 
 async def document(
-    machine: Machine, tape: Tape, account: Account, *, orders_max: int = FINISHED_ORDERS_MAX
+    machine: Machine,
+    tape: Tape,
+    account: Account,
+    *,
+    orders_max: int = FINISHED_ORDERS_MAX,
+    encode: Callable[[Any], bytes] | None = None,
 ) -> dict[str, Any]:
     """The whole document of one account, as of the machine's last log index.
 
     `orders` has every live order and the newest `orders_max` finished ones, `trades` what the tape still holds, and
-    `transfers` the newest bank transfers.
+    `transfers` the newest bank transfers. With `encode`, each order and trade is JSON already. Raises 429.
     """
+    rows = len(account.live) + min(len(account.finished), orders_max) + len(tape.fills(account.account_id))
+    cost.count(ROWS_OF_ONE * rows + cost.POSITION * len(account.positions))
     moves = [flow for flow in flows(account) if flow.moved.bank]
     funds = account_body(account)
     orders, fills = [render.view(order) for order in _newest(account, orders_max)], list(tape.fills(account.account_id))
@@ -88,12 +99,21 @@ async def document(
         "ping_gap": PING_GAP_SECONDS,
         "eventmq_ip": "",
     }
+
+    def enter(part: str, key: str, body: dict[str, Any]) -> None:
+        whole[part][key] = body if encode is None else msgspec.Raw(encode(body))
+
+    def enter_order(order: render.OrderView) -> None:
+        body = order_body(order)
+        enter("orders", body["order_id"], body)
+
+    def enter_trade(fill: Fill) -> None:
+        body = trade_body(fill, account, machine.instruments[fill.trade.instrument_id])
+        enter("trades", f"{body['exchange_id']}.{body['trade_id']}", body)  # ids are dense per exchange alone
+
     # All of this moment, but written in turns: an account may have 10 000 live orders.
-    whole["orders"] = {body["order_id"]: body for body in await in_turns(orders, order_body)}
-    for body in await in_turns(
-        fills, lambda one: trade_body(one, account, machine.instruments[one.trade.instrument_id])
-    ):
-        whole["trades"][f"{body['exchange_id']}.{body['trade_id']}"] = body  # ids are dense per exchange alone
+    await in_turns(orders, enter_order)
+    await in_turns(fills, enter_trade)
     return whole
 
 

@@ -1,94 +1,30 @@
-"""Queries of the state, with their owner check and their pages. REST and WebSocket share them."""
+"""Queries of the state. REST and WebSocket share them; pages of orders and trades are in `api.lists`."""
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Collection, Iterable, Iterator, Reversible, Sequence, Sized
-from heapq import merge
-from itertools import islice, repeat
-from operator import attrgetter
-from typing import Any, Final, Protocol, TypeVar
+from collections.abc import Callable, Collection, Iterable, Iterator
+from itertools import islice
+from typing import Any, Final, TypeVar
 
-import trio
-
-from api import book, render
+from api import book, cost, render
 from api.context import ApiContext
 from api.errors import Refused
 from api.identity.principal import order_number
-from api.schemas import INT64_MAX
+from api.pieces import in_turns
+from api.runs import NUMBER, newest
 from node.exchange import rejects
 from node.exchange.instruments import Instrument
 from node.exchange.ledger import Account
 from node.exchange.listing import ENDED
 from node.exchange.machine import Machine
 from node.exchange.orders import Order
-from node.exchange.queries import account_figures, position_figures
+from node.exchange.queries import AccountFigures, PositionFigures, account_figures, position_figures
 from node.exchange.users import User
 
 T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
-_NUMBER: Final = attrgetter("order_id")
-_INSERTED: Final = attrgetter("insert_ns")
-_INDEX: Final = attrgetter("log_index")
-_TIME: Final = attrgetter("time_ns")
-WALKED_MAX: Final = 1_000  # rows before a page that are walked over; beyond it, finding the place costs less
+Held = tuple[str, str, Instrument, PositionFigures]  # what `render.position_fields` takes
 
-PIECE: Final = 50  # objects that are rendered in one turn of the loop: a millisecond or two
-
-
-class Run(Sized, Reversible[T_co], Protocol[T_co]):
-    """Rows of one account, the oldest first."""
-
-
-class Finished:
-    """The finished orders of an account in the order of their ids: `Account.finished` has them as they ended."""
-
-    def __init__(self, account: Account) -> None:
-        self._account = account
-
-    def __len__(self) -> int:
-        return len(self._account.finished)
-
-    def __iter__(self) -> Iterator[Order]:
-        return iter(sorted(self._account.finished, key=_NUMBER))
-
-    def __reversed__(self) -> Iterator[Order]:
-        return (order for order in reversed(self._account.orders.values()) if not order.alive)
-
-
-def newest(runs: Sequence[Run[T]], key: Callable[[T], int], page: int, page_size: int) -> list[tuple[int, T]]:
-    """One page of the rows of all runs, each with the place of its run: the newest first; of equals the earlier run.
-
-    It costs the page and a little for each run, not the rows that lie there: whoever asks for one row of a million
-    must not stop the node.
-    """
-    skipped = (page - 1) * page_size
-    if skipped >= sum(map(len, runs)):
-        return []
-    if skipped > WALKED_MAX:
-        runs, skipped = _cut(runs, key, skipped)
-    placed = [zip(repeat(place), reversed(run), strict=False) for place, run in enumerate(runs)]
-    merged = merge(*placed, key=lambda row: key(row[1]), reverse=True)
-    return list(islice(merged, skipped, skipped + page_size))
-
-
-def _cut(runs: Sequence[Run[T]], key: Callable[[T], int], skipped: int) -> tuple[list[list[T]], int]:
-    """The runs without the newest rows, `skipped` at most, and how many are still to be skipped: all of one key."""
-    rows = [list(run) for run in runs]
-
-    def newer(bound: int) -> int:
-        return sum(len(run) - bisect_right(run, bound, key=key) for run in rows)
-
-    bound = bisect_left(range(max(key(run[-1]) for run in rows if run)), -skipped, key=lambda one: -newer(one))
-    return [run[: bisect_right(run, bound, key=key)] for run in rows], skipped - newer(bound)
-
-
-def _between(run: Run[T], time_ns: Callable[[T], int], start_ns: int, end_ns: int) -> Run[T]:
-    """The rows of a time, both ends included; time never goes back in a run."""
-    if start_ns <= 0 and end_ns == INT64_MAX:
-        return run
-    rows = list(run)
-    return rows[bisect_left(rows, start_ns, key=time_ns) : bisect_right(rows, end_ns, key=time_ns)]
+AT_ONE_MOMENT: Final = 500  # accounts and positions whose figures are taken in one turn of the loop
 
 
 def paged(key: str, items: Collection[T], page: int, page_size: int, body: Any) -> dict[str, Any]:
@@ -124,35 +60,6 @@ def account_id(machine: Machine, asked: str) -> str:
     return asked
 
 
-def orders(
-    accounts: Iterable[Account],
-    machine: Machine,
-    *,
-    alive: bool | None,
-    instrument_id: str,
-    page: int,
-    page_size: int,
-    start_ns: int = 0,
-    end_ns: int = INT64_MAX,
-) -> dict[str, Any]:
-    """The orders that the state holds, the newest first."""
-    only = instrument(machine, instrument_id) if instrument_id else None
-    runs: list[Run[Order]] = []
-    for account in accounts:
-        run: Run[Order]
-        run = account.orders.values() if alive is None else account.live.values() if alive else Finished(account)
-        if only is not None:
-            run = [order for order in run if order.instrument is only]
-        runs.append(_between(run, _INSERTED, start_ns, end_ns))
-    shown = newest(runs, _NUMBER, page, page_size)
-    return {
-        "orders": [render.order_body(order) for _, order in shown],
-        "total": sum(map(len, runs)),
-        "page": page,
-        "page_size": page_size,
-    }
-
-
 def order_of(account: Account, order_id: str | int) -> Order:
     """Raises Refused (404)."""
     order = account.orders.get(order_number(order_id))
@@ -185,45 +92,60 @@ def by_client_id(account: Account, client_order_id: str, machine: Machine) -> Or
 
 
 def positions(accounts: Iterable[Account], only: Instrument | None = None) -> dict[str, Any]:
-    """Every position that holds lots, or that ever did since the state began."""
-    return {
-        "positions": [
-            render.position_body(account, position)
-            for account in accounts
-            for position in account.positions.values()
-            if only is None or position.instrument is only
-        ]
-    }
+    """Every position that holds lots, or that ever did since the state began; at once. Raises 429."""
+    found = [
+        (account, position)
+        for account in accounts
+        for position in account.positions.values()
+        if only is None or position.instrument is only
+    ]
+    cost.count(cost.POSITION * len(found))
+    return {"positions": [render.position_body(*one) for one in found]}
 
 
-def trades(
-    context: ApiContext,
-    accounts: Sequence[Account],
-    *,
-    page: int,
-    page_size: int,
-    start_ns: int = 0,
-    end_ns: int = INT64_MAX,
-) -> dict[str, Any]:
-    """The own trades that the tape still holds, the newest first."""
-    instruments = context.machine.instruments
-    runs = [_between(context.tape.fills(account.account_id), _TIME, start_ns, end_ns) for account in accounts]
-    shown = newest(runs, _INDEX, page, page_size)
-    return {
-        "trades": [
-            render.own_trade(fill, accounts[place].account_id, instruments[fill.trade.instrument_id])
-            for place, fill in shown
-        ],
-        "total": sum(map(len, runs)),
-        "page": page,
-        "page_size": page_size,
-    }
+def held(accounts: Collection[Account]) -> Iterator[Held]:
+    """The same, for whoever renders them in turns. Raises 429."""
+    cost.count(cost.POSITION * sum(len(account.positions) for account in accounts))
+    return _in_groups(list(accounts), _held)
+
+
+def funds(accounts: Collection[Account]) -> Iterator[tuple[Account, AccountFigures]]:
+    """Likewise. Raises 429."""
+    cost.count(_rows_of_funds(accounts))
+    return _in_groups(list(accounts), lambda account: [(account, account_figures(account))])
+
+
+def _held(account: Account) -> list[Held]:
+    return [
+        (account.account_id, account.user.user_id, position.instrument, position_figures(position))
+        for position in account.positions.values()
+    ]
+
+
+def _rows_of_funds(accounts: Collection[Account]) -> int:
+    """To value five positions is a row."""
+    return cost.ACCOUNT * len(accounts) + sum(len(account.positions) for account in accounts) // 5
+
+
+def _in_groups(accounts: list[Account], figures: Callable[[Account], list[T]]) -> Iterator[T]:
+    """Taken when they are needed, for some accounts at a time: each account is of one moment, and so is all of a user
+    who has not many."""
+    taken: list[T] = []
+    size = 0
+    for account in accounts:
+        if size >= AT_ONE_MOMENT:
+            yield from taken
+            taken, size = [], 0
+        taken += figures(account)
+        size += 1 + len(account.positions)
+    yield from taken
 
 
 def orderbook(context: ApiContext, found: Instrument, depth: int) -> book.BookBody:
     """The best `depth` levels of both sides, as the `orderbook` channel sends them."""
     seq = context.hub.market.version(found.instrument_id)
     bids, asks = book.levels(found, 1, depth), book.levels(found, -1, depth)
+    cost.count((len(bids) + len(asks)) // 2)
     return book.BookBody(**book.body_fields(found, bids, asks, seq, context.machine.index))
 
 
@@ -235,26 +157,13 @@ async def snapshot(user: User, orders_max: int) -> dict[str, Any]:
     """
     accounts = user.accounts.values()
     live = [account.live.values() for account in accounts]
-    orders = [render.view(order) for _, order in newest(live, _NUMBER, 1, orders_max)]
-    funds = [(account, account_figures(account)) for account in accounts]
-    lots = [
-        (account.account_id, user.user_id, position.instrument, position_figures(position))
-        for account in accounts
-        for position in account.positions.values()
-    ]
+    orders = [render.view(order) for _, order in newest(live, NUMBER, 1, orders_max)]
+    figures = [(account, account_figures(account)) for account in accounts]
+    lots = [one for account in accounts for one in _held(account)]
+    cost.count(len(orders) + _rows_of_funds(accounts) + cost.POSITION * len(lots))
     return {
         "orders_total": sum(map(len, live)),
-        "accounts": await in_turns(funds, lambda one: render.account_figures_body(*one)),
+        "accounts": await in_turns(figures, lambda one: render.account_figures_body(*one)),
         "orders": await in_turns(orders, lambda one: render.OrderBody(*render.order_fields(one))),
         "positions": await in_turns(lots, lambda one: render.position_fields(*one)),
     }
-
-
-async def in_turns(items: Sequence[T], body: Callable[[T], Any]) -> list[Any]:
-    """Every item rendered, a few in each turn of the loop."""
-    bodies = []
-    for place, item in enumerate(items, 1):
-        bodies.append(body(item))
-        if place % PIECE == 0:
-            await trio.lowlevel.checkpoint()
-    return bodies

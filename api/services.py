@@ -109,7 +109,7 @@ def services_for(context: ApiContext) -> Services:
     connections = Connections(context.settings.connections_max, context.settings.address_connections_max)
     answers = Answers(context)
     errands = Errands()
-    floor = Inside(context, tokens, leadership, answers, errands)
+    floor = Inside(context, tokens, leadership, answers, errands, rates)
     errands.services = Services(
         context,
         floor,

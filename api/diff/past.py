@@ -105,7 +105,7 @@ def _bars(floor: Floor, instrument_id: str, windows: Windows) -> str:
 
 async def select(floor: Floor, sql: str) -> list[dict[str, Any]]:
     """The rows of a SELECT, once this node has them all. Raises ApiError."""
-    return rows_of(await floor.do(MarketRows(sql)))
+    return await rows_of(await floor.do(MarketRows(sql)))
 
 
 def _bar(instrument_id: str, windows: Windows, row: dict[str, Any]) -> Bar:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from api import operations, reads, render
+from api import lists, operations, reads, render
 from api.context import ApiContext
 from api.floor import requests as rq
 from api.identity.permissions import Allow, P, Permission, any_of
@@ -77,28 +77,13 @@ def _order(context: ApiContext, principal: Principal, request: rq.QueryOrder) ->
 
 
 def _orders(context: ApiContext, principal: Principal, request: rq.QueryOrders) -> Any:
-    return reads.orders(
-        [_of(context, principal, request, P.VIEW_ALL_ORDERS)],
-        context.machine,
-        alive=request.alive,
-        instrument_id=request.instrument_id,
-        page=request.page,
-        page_size=request.page_size,
-        start_ns=request.start_ns,
-        end_ns=request.end_ns,
-    )
+    account = _of(context, principal, request, P.VIEW_ALL_ORDERS)
+    wanted = lists.orders(context.machine, request, alive=request.alive, instrument_id=request.instrument_id)
+    return wanted.of_account(account)
 
 
 def _trades(context: ApiContext, principal: Principal, request: rq.QueryTrades) -> Any:
-    account = _of(context, principal, request, P.VIEW_ALL_TRADES)
-    return reads.trades(
-        context,
-        [account],
-        page=request.page,
-        page_size=request.page_size,
-        start_ns=request.start_ns,
-        end_ns=request.end_ns,
-    )
+    return lists.trades(context, request).of_account(_of(context, principal, request, P.VIEW_ALL_TRADES))
 
 
 # Raise ApiError.

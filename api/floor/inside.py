@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import lru_cache
 from typing import Any, Final, Protocol, TypeVar
 
-from api import reads
+from api import cost, reads
 from api.context import ApiContext
 from api.errors import TOKEN_REVOKED, ApiError, Refused, Unauthenticated
 from api.floor import handlers, listing, past, portfolios, questions
@@ -19,6 +19,7 @@ from api.identity.permissions import P
 from api.identity.principal import Principal, identify
 from api.identity.tokens import Tokens, claims_of
 from api.leader import Leadership
+from api.limits import Rates
 from api.operations import Answers
 from consensus.errors import ConsensusError
 from node.exchange.codec import encode_command
@@ -43,14 +44,21 @@ class Errands(Protocol):
 
 class Inside:
     def __init__(
-        self, context: ApiContext, tokens: Tokens, leadership: Leadership, answers: Answers, errands: Errands
+        self,
+        context: ApiContext,
+        tokens: Tokens,
+        leadership: Leadership,
+        answers: Answers,
+        errands: Errands,
+        rates: Rates,
     ) -> None:
         hub, replica = context.hub, context.replica
         self._context = context
         self._machine = context.machine
         self._tokens = tokens
         self._leadership = leadership
-        self._submissions = Submissions(context, leadership, answers)
+        self._submissions = Submissions(context, leadership, answers, rates)
+        self._rows = rates.rows
         self._private = hub.private
         self._principal = lru_cache(PRINCIPALS_MAX)(self._made_principal)  # to make one costs as much as a command
         self._candles = hub.market.candles
@@ -173,7 +181,9 @@ class Inside:
         question, principal = asked.question, self._principal(asked.caller.user_id, asked.caller.key_id)
         try:
             principal.require(handlers.ALLOWED[type(question)])
-            data = handlers.ANSWERS[type(question)](self._context, principal, question)
+            refuses = not principal.may(cost.OVERSEES)
+            with cost.Meter(self._rows, principal.user_id, cost.ORDINARY_SOCKET_ROWS, refuses=refuses):
+                data = handlers.ANSWERS[type(question)](self._context, principal, question)
         except ApiError as error:
             return QueryResponse(id=question.id, success=False, error=error.body)
         return QueryResponse(id=question.id, success=True, data=data)
@@ -233,4 +243,5 @@ class Inside:
 
     async def _everything(self, work: questions.Everything) -> Holdings:
         log_index = self._machine.index
-        return Holdings(log_index, **await reads.snapshot(self._machine.users[work.user_id], work.orders_max))
+        with cost.Meter(self._rows, work.user_id, cost.ORDINARY_SOCKET_ROWS, refuses=False):
+            return Holdings(log_index, **await reads.snapshot(self._machine.users[work.user_id], work.orders_max))

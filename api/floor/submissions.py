@@ -6,14 +6,16 @@ import logging
 from collections.abc import Sequence
 from functools import partial
 
+from api import cost
 from api.context import ApiContext
 from api.errors import ApiError
 from api.floor import handlers
 from api.floor.port import Done
 from api.floor.replies import OrderResponse
-from api.floor.requests import MessageId, Order
+from api.floor.requests import CancelAll, MessageId, Order
 from api.identity.principal import Principal
 from api.leader import Leadership
+from api.limits import Rates
 from api.operations import Answers, require_room
 from api.ports import Outcome
 from consensus.errors import ConsensusError
@@ -30,12 +32,13 @@ Pending = list[tuple[MessageId, Command]]
 class Submissions:
     """Of all sockets of one front door."""
 
-    def __init__(self, context: ApiContext, leadership: Leadership, answers: Answers) -> None:
+    def __init__(self, context: ApiContext, leadership: Leadership, answers: Answers, rates: Rates) -> None:
         self._context = context
         self._machine = context.machine
         self._replica = context.replica
         self._leadership = leadership
         self._answers = answers
+        self._rates = rates
 
     def enter(self, principal: Principal, orders: Sequence[Order], done: Done) -> dict[int, OrderResponse]:
         """As `port.Floor.submit`."""
@@ -50,6 +53,8 @@ class Submissions:
                     principal.require(handlers.ALLOWED[kind])  # raises
                 command = handlers.TO_COMMAND[kind](machine, principal, order)
                 require_room(self._context, command)
+                if kind is CancelAll and order.instrument_id:  # type: ignore[union-attr]
+                    cost.sift(self._rates, principal.user_id, len(principal.own_account(order.account_id).live))
             except ApiError as error:
                 refusals[place] = refused(order.id, error)
                 continue

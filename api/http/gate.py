@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from api import big_integers, history_pages
+from api import big_integers, cost, history_pages
 from api.encoding import encode
 from api.errors import REDIRECT_HINT, ApiError, Forbidden, Internal, Unauthenticated
 from api.health import staleness_ms
@@ -174,21 +174,24 @@ async def _serve(services: Services, route: Route, path: dict[str, str], asked: 
     history_pages.caller.set(principal)
     if route.access is Access.READ:  # the answer holds all up to here, whatever is applied while it is made
         headers["X-Applied-Index"] = str(services.context.machine.index)
-    result = await route.handler(
-        Call(
-            services,
-            principal,
-            path,
-            query,
-            body,
-            asked.address,
-            member,
-            asked.accept,
-            asked.client,
-            asked.authorization,
-            trace,
-        )
+    call = Call(
+        services,
+        principal,
+        path,
+        query,
+        body,
+        asked.address,
+        member,
+        asked.accept,
+        asked.client,
+        asked.authorization,
+        trace,
     )
+    if route.access is Access.READ and principal is not None and not principal.may(cost.OVERSEES):
+        with cost.Meter(services.rates.rows, principal.user_id, cost.ORDINARY_ROWS):
+            result = await route.handler(call)
+    else:
+        result = await route.handler(call)
     acquainted()
     result.headers.update(headers | limit)
     return result
@@ -215,7 +218,12 @@ def _admit(services: Services, route: Route, asked: Asked) -> tuple[Principal | 
         raise
     if isinstance(caller, str):
         return caller, {}
-    told = rates.requests.take(caller.user_id).headers()
+    try:
+        told = rates.requests.take(caller.user_id).headers()
+    except ApiError:
+        if not route.relief:
+            raise
+        told = rates.relief.take(caller.user_id).headers()
     try:
         caller.require(route.allow)
     except Forbidden as error:

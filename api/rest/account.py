@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from api import operations, qifi, reads, render, schemas
+from api import cost, operations, qifi, reads, render, schemas
 from api.errors import RECORD_NOT_FOUND, NotServed
 from api.identity.permissions import P, any_of
 from api.rest.route import Call, Result, Route, read, write
@@ -58,7 +58,7 @@ async def banks(call: Call) -> Result:
 async def commission(call: Call) -> Result:
     """The fees of the open day, and the rates of every instrument: by turnover, and by lot."""
     found = _viewed(call)
-    rates = [render.commission_body(instrument) for instrument in call.context.machine.instruments.values()]
+    rates, _ = await call.of_instruments(call.context.machine.instruments.values(), render.commission_body)
     return Result({"account_id": found.account_id, "today_commission": render.money(found.commission), "rates": rates})
 
 
@@ -71,8 +71,9 @@ async def account(call: Call) -> Result:
 async def accounts(call: Call) -> Result:
     """The accounts of a user with their funds."""
     user = call.principal.user_of(call.context.machine, call.path["user_id"], P.VIEW_ALL_ACCOUNTS)
-    bodies = [render.account_body(found) for found in user.accounts.values()]
-    return Result({"accounts": bodies, "total": len(bodies)})
+    total = len(user.accounts)
+    bodies = await call.written(reads.funds(user.accounts.values()), lambda one: render.account_figures_body(*one))
+    return Result({"accounts": bodies, "total": total})
 
 
 def _viewed(call: Call) -> Account:
@@ -82,7 +83,7 @@ def _viewed(call: Call) -> Account:
 async def qifi_document(call: Call) -> Result:
     """Everything of an account, its orders and trades included."""
     found = call.principal.account_of(call.context.machine, call.path["account_id"], P.VIEW_ALL_ORDERS)
-    return Result(await qifi.document(call.context.machine, call.context.tape, found))
+    return Result(await qifi.document(call.context.machine, call.context.tape, found, encode=call.encode))
 
 
 async def equity_curve(call: Call) -> Result:
@@ -103,6 +104,7 @@ async def statement(call: Call) -> Result:
 async def margin(call: Call) -> Result:
     """The margin of an account by instrument and by product; its sum over the products is the account's."""
     found = _viewed(call)
+    cost.count(cost.POSITION * len(found.positions))
     rows = [render.margin_body(row) for row in queries.margin_figures(found)]
     return Result({"account_id": found.account_id, "margin": render.money(found.margin), "positions": rows})
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import Any, Final
 
 from api import admin_schemas as schemas
@@ -54,7 +55,7 @@ async def account(call: Call) -> Result:
     if principal.may(P.VIEW_ALL_POSITIONS):
         data |= reads.positions([found])
     if principal.may(P.VIEW_ALL_ORDERS):
-        live = sorted(found.live.values(), key=lambda order: -order.order_id)[:ORDERS_SHOWN]
+        live = islice(reversed(found.live.values()), ORDERS_SHOWN)
         data |= {"orders": [render.order_body(order) for order in live], "orders_total": len(found.live)}
     return Result(data)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from api import admin_schemas as schemas
-from api import admin_views, administration
+from api import admin_views, administration, cost
 from api.errors import Refused
 from api.identity.permissions import P, any_of
 from api.identity.principal import numbered
@@ -15,6 +15,7 @@ from node.exchange import rejects
 
 READ: Final = any_of(*P)  # any role at all
 MANAGE: Final = any_of(P.MANAGE_ANNOUNCEMENTS)
+CHARACTERS_PER_ROW: Final = 2_000  # that cost as much as one
 
 
 async def announcements(call: Call) -> Result:
@@ -29,6 +30,8 @@ async def announcements(call: Call) -> Result:
         and query.start_ns <= one.published_ns <= query.end_ns
     ]
     found.sort(key=lambda one: -one.priority)  # stable
+    start = (query.page - 1) * query.page_size
+    cost.count(sum(1 + len(one.content) // CHARACTERS_PER_ROW for one in found[start : start + query.page_size]))
     return Result(
         paged("announcements", found, query.page, query.page_size, lambda one: admin_views.announcement_row(one, now))
     )

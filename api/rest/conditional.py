@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any, Final
 
-from api import operations, reads, render, schemas
+from api import cost, operations, reads, render, schemas
 from api.identity.permissions import P, any_of
+from api.pieces import in_turns
 from api.rest.route import Call, Result, Route, read, write
 from node.exchange.types import ConditionalState
 
@@ -46,10 +47,12 @@ async def listed(call: Call) -> Result:
 
 async def statistics(call: Call) -> Result:
     """How many of the caller's are in which state."""
-    states = Counter(
-        conditional.state
-        for account in call.principal.user.accounts.values()
-        for conditional in account.conditionals.values()
+    accounts = call.principal.user.accounts.values()
+    cost.look(sum(len(account.conditionals) for account in accounts))
+    states = Counter[int]()
+    await in_turns(
+        [account for account in accounts if account.conditionals],
+        lambda account: states.update(conditional.state for conditional in account.conditionals.values()),
     )
     data: dict[str, Any] = {"total": states.total()}
     return Result(data | {state.name.lower(): states[state] for state in ConditionalState})

@@ -11,7 +11,7 @@ import msgspec
 import trio
 from msgspec import Meta
 
-from api import big_integers, history_pages, reads
+from api import big_integers, cost, history_pages, reads
 from api.errors import BAD_REQUEST, ApiError
 from api.identity.permissions import P, any_of
 from api.identity.principal import Principal
@@ -128,9 +128,11 @@ def scope_of(machine: Machine, principal: Principal, account_id: str | None = No
 
 
 async def _ask(call: Call, request: bytes, form: Form = "rows", *, routine: bool = False) -> Answer:
-    return await history_pages.ask(
-        call.context, request, scope_of(call.context.machine, call.principal), form, routine=routine
-    )
+    scope = scope_of(call.context.machine, call.principal)
+    answer = await history_pages.ask(call.context, request, scope, form, routine=routine)
+    if form in ("rows", "json") and call.query.big_integers == "text":  # else its bytes are passed on as they are
+        cost.count(cost.OF_HISTORY * answer.row_count)
+    return answer
 
 
 async def _body(call: Call, answer: Answer) -> dict[str, Any]:

@@ -30,8 +30,8 @@ def _row(instrument: Instrument) -> dict[str, Any]:
 
 async def instruments(call: Call) -> Result:
     """All instruments that were ever listed, the delisted ones included."""
-    rows = [_row(instrument) for instrument in call.context.machine.instruments.values()]
-    return Result({"instruments": rows, "total": len(rows)})
+    rows, total = await call.of_instruments(call.context.machine.instruments.values(), _row)
+    return Result({"instruments": rows, "total": total})
 
 
 def _named(call: Call) -> Instrument:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from api import reads, render, schemas
+from api import cost, reads, render, schemas
 from api.identity.permissions import P, any_of
 from api.rest.route import Call, Result, Route, read
 from api.rest.session import session
@@ -14,8 +14,8 @@ VIEW: Final = any_of(P.VIEW_MARKET_DATA)
 
 async def instruments(call: Call) -> Result:
     """Every instrument with its terms and its day."""
-    listed = [render.instrument_body(instrument) for instrument in call.context.machine.instruments.values()]
-    return Result({"instruments": listed, "total": len(listed)})
+    listed, total = await call.of_instruments(call.context.machine.instruments.values(), render.instrument_body)
+    return Result({"instruments": listed, "total": total})
 
 
 async def instrument(call: Call) -> Result:
@@ -48,8 +48,11 @@ async def trades(call: Call) -> Result:
     query: schemas.LimitQuery = call.query
     found = reads.instrument(call.context.machine, call.path["instrument_id"])
     fills = call.context.tape.public(found.instrument_id, query.limit)
-    bodies = [render.public_trade(fill.trade, found, fill.time_ns, fill.log_index) for fill in fills]
-    return Result({"instrument_id": found.instrument_id, "trades": bodies, "total": len(bodies)})
+    cost.count(len(fills))
+    bodies = await call.written(
+        fills, lambda fill: render.public_trade(fill.trade, found, fill.time_ns, fill.log_index)
+    )
+    return Result({"instrument_id": found.instrument_id, "trades": bodies, "total": len(fills)})
 
 
 ROUTES: Final[tuple[Route, ...]] = (

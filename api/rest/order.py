@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from api import history_lists, operations, reads, render, schemas
+from api import cost, history_lists, lists, operations, reads, render, schemas
 from api.errors import ApiError, Malformed, Refused
 from api.history_pages import gaps
 from api.identity.permissions import P, any_of
@@ -15,6 +15,7 @@ from node.exchange.commands import Command
 from node.exchange.ledger import Account
 
 VIEW: Final = any_of(P.VIEW_OWN_ORDERS, P.VIEW_ALL_ORDERS)
+CANCEL: Final = any_of(P.CANCEL_ORDER)
 ALIVE: Final = render.STATES[: render.ALIVE_MAX + 1]
 FINISHED: Final = render.STATES[render.ALIVE_MAX + 1 :]
 
@@ -55,6 +56,9 @@ async def cancel_all(call: Call) -> Result:
     body: schemas.CancelAll = call.body
     call.count_cancels(1)
     command = operations.cancel_all(call.context.machine, call.principal, body.account_id, body.instrument_id)
+    if body.instrument_id:
+        live = call.principal.own_account(body.account_id).live
+        cost.sift(call.services.rates, call.principal.user_id, len(live))
     return await call.submit(command)
 
 
@@ -161,27 +165,17 @@ async def _listed(call: Call, accounts: list[Account]) -> Result:
         named = [account.account_id for account in accounts]
         past = await history_lists.orders(call.context, named, query, instrument_id=instrument_id, states=states)
         return Result(past, headers=gaps(call.context))
-    return Result(
-        reads.orders(
-            accounts,
-            call.context.machine,
-            alive=query.alive,
-            instrument_id=query.instrument_id,
-            page=query.page,
-            page_size=query.page_size,
-            start_ns=query.start_ns,
-            end_ns=query.end_ns,
-        )
-    )
+    wanted = lists.orders(call.context.machine, query, alive=query.alive, instrument_id=query.instrument_id)
+    return Result(await wanted.of_accounts(accounts))
 
 
 ROUTES: Final[tuple[Route, ...]] = (
     write("POST", "/api/order/submit", any_of(P.TRADE), submit, schemas.SubmitOrder, query=schemas.SubmitQuery),
-    write("POST", "/api/order/cancel", any_of(P.CANCEL_ORDER), cancel, schemas.CancelOrder),
+    write("POST", "/api/order/cancel", CANCEL, cancel, schemas.CancelOrder, relief=True),
     write("PUT", "/api/order/modify/<order_id>", any_of(P.MODIFY_ORDER), modify, schemas.ModifyOrder),
     write("POST", "/api/order/batch", any_of(P.BATCH_ORDER), batch, schemas.Batch),
-    write("POST", "/api/order/batch-cancel", any_of(P.CANCEL_ORDER), batch_cancel, schemas.BatchCancel),
-    write("POST", "/api/order/cancel-all", any_of(P.CANCEL_ORDER), cancel_all, schemas.CancelAll),
+    write("POST", "/api/order/batch-cancel", CANCEL, batch_cancel, schemas.BatchCancel, relief=True),
+    write("POST", "/api/order/cancel-all", CANCEL, cancel_all, schemas.CancelAll, relief=True),
     read("/api/order/<order_id>", VIEW, order),
     read("/api/order/by-client-id/<account_id>/<client_order_id>", VIEW, by_client_id),
     read("/api/order/user/<user_id>", VIEW, of_user, query=schemas.OrderQuery),

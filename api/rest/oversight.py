@@ -125,12 +125,13 @@ def _levels(instrument: Instrument, direction: int, count: int) -> list[dict[str
 
 async def active(call: Call) -> Result:
     """The instruments that take orders now."""
-    listed = [
-        render.instrument_body(instrument)
+    trading = [
+        instrument
         for instrument in call.context.machine.instruments.values()
         if instrument.status in (InstrumentStatus.ACTIVE, InstrumentStatus.AUCTION) and instrument.phase in TRADING
     ]
-    return Result({"instruments": listed, "total": len(listed)})
+    listed, total = await call.of_instruments(trading, render.instrument_body)
+    return Result({"instruments": listed, "total": total})
 
 
 async def statistics(call: Call) -> Result:

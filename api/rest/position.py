@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Final
 
-from api import reads
+from api import reads, render
 from api.identity.permissions import P, any_of
 from api.rest.route import Call, Result, Route, read
+from node.exchange.ledger import Account
 
 VIEW: Final = any_of(P.VIEW_OWN_POSITIONS, P.VIEW_ALL_POSITIONS)
 
@@ -14,13 +16,17 @@ VIEW: Final = any_of(P.VIEW_OWN_POSITIONS, P.VIEW_ALL_POSITIONS)
 async def of_user(call: Call) -> Result:
     """The positions of all accounts of a user."""
     user = call.principal.user_of(call.context.machine, call.path["user_id"], P.VIEW_ALL_POSITIONS)
-    return Result(reads.positions(user.accounts.values()))
+    return await _listed(call, user.accounts.values())
 
 
 async def of_account(call: Call) -> Result:
     """The positions of an account, both sides of each instrument."""
     account = call.principal.account_of(call.context.machine, call.path["account_id"], P.VIEW_ALL_POSITIONS)
-    return Result(reads.positions([account]))
+    return await _listed(call, [account])
+
+
+async def _listed(call: Call, accounts: Collection[Account]) -> Result:
+    return Result({"positions": await call.written(reads.held(accounts), lambda one: render.position_fields(*one))})
 
 
 ROUTES: Final[tuple[Route, ...]] = (

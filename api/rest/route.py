@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
+import msgspec
+
+from api import big_integers, cost, pieces
 from api.context import ApiContext
+from api.encoding import encode
 from api.errors import Refused, Unauthenticated, from_consensus
 from api.identity.permissions import Allow
 from api.identity.principal import Principal
@@ -20,7 +24,9 @@ from api.services import Services
 from node.exchange import rejects
 from node.exchange.codec import encode_command, from_where
 from node.exchange.commands import Command
+from node.exchange.instruments import Instrument
 
+T = TypeVar("T")
 JSON: Final = "application/json"
 
 
@@ -70,6 +76,20 @@ class Call:
     @property
     def context(self) -> ApiContext:
         return self.services.context
+
+    def encode(self, value: Any) -> bytes:
+        """A part of the answer, as the client wants its numbers."""
+        return big_integers.encode(value) if self.query.big_integers == "text" else encode(value)
+
+    async def written(self, items: Iterable[T], body: Callable[[T], Any]) -> msgspec.Raw:
+        """A list that may be long, for the answer; others have their turn while it is made."""
+        return await pieces.written(items, body, self.encode)
+
+    async def of_instruments(self, listed: Iterable[Instrument], body: Callable[[Instrument], Any]) -> tuple[Any, int]:
+        """Likewise, and how many they are. Raises 429."""
+        found = list(listed)
+        cost.count(cost.INSTRUMENT * len(found))
+        return await self.written(found, body), len(found)
 
     def count_orders(self, count: int) -> None:
         """Raises 429 if the caller enters orders faster than they may."""
@@ -142,6 +162,7 @@ class Route:
     query: type = ReadQuery
     read_body: BodyReader | None = None
     produces: str = JSON  # the content type of its success; several with commas between them
+    relief: bool = False  # it takes risk away: no other requests of its user keep it out
 
 
 def read(path: str, allow: Allow, handler: Handler, *, query: type = ReadQuery) -> Route:
@@ -150,10 +171,18 @@ def read(path: str, allow: Allow, handler: Handler, *, query: type = ReadQuery) 
 
 
 def write(
-    method: str, path: str, allow: Allow, handler: Handler, body: Any = None, *, query: type[WriteQuery] = WriteQuery
+    method: str,
+    path: str,
+    allow: Allow,
+    handler: Handler,
+    body: Any = None,
+    *,
+    query: type[WriteQuery] = WriteQuery,
+    relief: bool = False,
 ) -> Route:
     """A request that changes something."""
-    return Route(method, path, allow, Access.WRITE, handler, query, BodyReader(body) if body is not None else None)
+    reader = BodyReader(body) if body is not None else None
+    return Route(method, path, allow, Access.WRITE, handler, query, reader, relief=relief)
 
 
 def operate(path: str, allow: Allow, handler: Handler, *, produces: str = JSON) -> Route:

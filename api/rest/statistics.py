@@ -7,14 +7,17 @@ settlement price of the day before, plus what each settlement credited to positi
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections import defaultdict
+from collections.abc import Callable, Mapping
 from datetime import date
 from decimal import ROUND_HALF_EVEN, Decimal
+from functools import partial
 from typing import Any, Final, Literal
 
-from api import admin_views, reads, render, schemas
+from api import admin_views, cost, reads, render, schemas
 from api.history_pages import Row, gaps, plain, select, text
 from api.identity.permissions import P, any_of
+from api.pieces import in_turns
 from api.ports import Scope
 from api.rest.data import scope_of
 from api.rest.route import Call, Result, Route, read
@@ -90,7 +93,8 @@ async def trades(call: Call) -> Result:
         "GROUP BY trading_day, hour, instrument_id ORDER BY trading_day, hour, instrument_id",
         scope,
     )
-    total = _summed(rows)
+    total = _nothing()
+    await in_turns(rows, partial(_add, total))
     wins, losses = total["wins"], total["losses"]
     return Result(
         {
@@ -107,28 +111,29 @@ async def trades(call: Call) -> Result:
             "profit_factor": _ratio(total["won"], -total["lost"]),
             "max_profit": max((row["best"] for row in rows if row["best"] > 0), default=None),
             "max_loss": min((row["worst"] for row in rows if row["worst"] < 0), default=None),
-            "by_period": _grouped(rows, "period", lambda row: _period(row, query.group_by)),
-            "by_instrument": _grouped(rows, "instrument_id", lambda row: row["instrument_id"]),
+            "by_period": await _grouped(rows, "period", lambda row: _period(row, query.group_by)),
+            "by_instrument": await _grouped(rows, "instrument_id", lambda row: row["instrument_id"]),
         },
         headers=gaps(call.context),
     )
 
 
-def _summed(rows: Iterable[Row]) -> Row:
-    names = ("trades", "volume", "turnover", "fee", "profit", "wins", "losses", "won", "lost")
-    total: Row = dict.fromkeys(names, 0)
-    for row in rows:
-        for name in total:
-            total[name] += row[name] or 0
-    return total
+def _nothing() -> Row:
+    return dict.fromkeys(("trades", "volume", "turnover", "fee", "profit", "wins", "losses", "won", "lost"), 0)
 
 
-def _grouped(rows: list[Row], name: str, key: Any) -> list[Row]:
-    groups: dict[Any, list[Row]] = {}
-    for row in rows:
-        groups.setdefault(key(row), []).append(row)
-    return [
-        {
+def _add(total: Row, row: Row) -> None:
+    for name in total:
+        total[name] += row[name] or 0
+
+
+async def _grouped(rows: list[Row], name: str, key: Callable[[Row], Any]) -> list[Row]:
+    totals: defaultdict[Any, Row] = defaultdict(_nothing)
+    await in_turns(rows, lambda row: _add(totals[key(row)], row))
+
+    def body(group: Any) -> Row:
+        total = totals[group]
+        return {
             name: group,
             "trade_count": total["trades"],
             "volume": total["volume"],
@@ -136,9 +141,8 @@ def _grouped(rows: list[Row], name: str, key: Any) -> list[Row]:
             "commission": total["fee"],
             "profit": total["profit"],
         }
-        for group in sorted(groups, key=str)
-        for total in [_summed(groups[group])]
-    ]
+
+    return await in_turns(sorted(totals, key=str), body)
 
 
 def _period(row: Row, group_by: str) -> Any:
@@ -257,6 +261,7 @@ async def position_analysis(call: Call) -> Result:
     """Where the money of an account is: every side it holds with its weight, and how concentrated it is by exchange."""
     machine = call.context.machine
     found = call.principal.account_of(machine, call.path["account_id"], P.VIEW_ALL_POSITIONS)
+    cost.count(cost.POSITION * len(found.positions))
     sides = [
         (position.instrument, direction, side)
         for position in found.positions.values()
@@ -269,7 +274,7 @@ async def position_analysis(call: Call) -> Result:
     value = profit = 0
     for instrument, direction, side in sides:
         worth = instrument.last_ticks * side.volume * instrument.tick_value
-        cost = side.open_cost_ticks * instrument.tick_value
+        paid = side.open_cost_ticks * instrument.tick_value
         value += worth
         profit += side.float_profit
         exchanges[instrument.exchange] = exchanges.get(instrument.exchange, 0) + side.margin
@@ -283,7 +288,7 @@ async def position_analysis(call: Call) -> Result:
                 "current_price": render.price(instrument, instrument.last_ticks),
                 "margin": render.money(side.margin),
                 "pnl": render.money(side.float_profit),
-                "pnl_ratio": render.ratio(side.float_profit, cost),
+                "pnl_ratio": render.ratio(side.float_profit, paid),
                 "weight": render.ratio(side.margin, margin),
             }
         )

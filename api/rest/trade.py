@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from api import history_lists, reads, schemas
+from api import history_lists, lists, schemas
 from api.history_pages import gaps
 from api.identity.permissions import P, any_of
 from api.rest.route import Call, Result, Route, read
@@ -30,16 +30,7 @@ async def _listed(call: Call, accounts: list[Account]) -> Result:
     if query.of_history:
         found = await history_lists.fills(call.context, [account.account_id for account in accounts], query)
         return Result(found, headers=gaps(call.context))
-    return Result(
-        reads.trades(
-            call.context,
-            accounts,
-            page=query.page,
-            page_size=query.page_size,
-            start_ns=query.start_ns,
-            end_ns=query.end_ns,
-        )
-    )
+    return Result(await lists.trades(call.context, query).of_accounts(accounts))
 
 
 ROUTES: Final[tuple[Route, ...]] = (

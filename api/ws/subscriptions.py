@@ -6,6 +6,7 @@ from typing import Final
 
 import trio
 
+from api import cost
 from api.errors import Forbidden, Malformed
 from api.floor.changes import EVERY
 from api.floor.facts import Announced, Caller, Changed
@@ -43,6 +44,7 @@ class Subscriptions:
     def __init__(self, services: Services, connection: Connection[Codec], nursery: trio.Nursery) -> None:
         self._floor = services.floor
         self._market = services.market
+        self._rows = services.rates.rows
         self._connection = connection
         self._nursery = nursery
         self._feeds: dict[tuple[str, FeedKey], None] = {}  # instrument and key
@@ -52,11 +54,13 @@ class Subscriptions:
     def subscribe(self, caller: Caller, request: rq.Subscribe) -> tuple[list[str], list[Broadcast]]:
         """All or nothing: an unknown instrument subscribes none. Returns the instruments, and what is to be said first.
 
-        Raises Malformed, Forbidden, Refused.
+        Raises Malformed, Forbidden, Refused, 429.
         """
         for channel in request.channels:
             if not any(caller.may(permission) for permission in CHANNELS[channel].any_of):
                 raise Forbidden(f"channels: your roles do not allow {channel}")
+        meter = cost.Meter(self._rows, caller.user_id, cost.ORDINARY_SOCKET_ROWS, refuses=not caller.may(cost.OVERSEES))
+        meter.count(cost.SUBSCRIPTION * len(request.instruments) * len(request.channels))
         instruments = [self._floor.ask(Named(name)).instrument_id for name in request.instruments]
         listed = [channel for channel in request.channels if channel not in WITHOUT_FEEDS]
         if listed and not instruments:

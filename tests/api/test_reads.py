@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 import trio
 
-from api import reads, render
-from api.schemas import INT64_MAX
+from api import lists, pieces, reads, render, runs
+from api.schemas import INT64_MAX, PageQuery
 from node.exchange.ledger import Account
 from node.exchange.machine import Machine
 from node.market.tape import Fill, Tape
@@ -56,11 +56,12 @@ def pages(rng: random.Random, total: int) -> Pages:
     return [(rng.randint(1, total // size + 2), size) for size in sizes]
 
 
-@pytest.mark.parametrize("walked", [0, 5, reads.WALKED_MAX])
-def test_a_page_is_that_of_everything_sorted(
+@pytest.mark.parametrize("walked", [0, 5, runs.WALKED_MAX])
+async def test_a_page_is_that_of_everything_sorted(
     traded: tuple[Machine, Tape], walked: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(reads, "WALKED_MAX", walked)
+    monkeypatch.setattr(runs, "WALKED_MAX", walked)
+    monkeypatch.setattr(lists, "LOOKS_PER_TURN", 10)
     machine, tape = traded
     context: Any = SimpleNamespace(machine=machine, tape=tape)
     rng = random.Random(walked)
@@ -70,7 +71,8 @@ def test_a_page_is_that_of_everything_sorted(
         for start_ns, end_ns in ((0, INT64_MAX), tuple(sorted(rng.sample(moments, 2)))):
             trades = sorted_trades(machine, tape, accounts, start_ns, end_ns)
             for page, size in pages(rng, len(trades)):
-                found = reads.trades(context, accounts, page=page, page_size=size, start_ns=start_ns, end_ns=end_ns)
+                asked = PageQuery(page=page, page_size=size, start_ns=start_ns, end_ns=end_ns)
+                found = await lists.trades(context, asked).of_accounts(accounts)
                 assert found["trades"] == trades[(page - 1) * size : page * size]
                 assert found["total"] == len(trades)
             for alive in (None, True, False):
@@ -85,15 +87,9 @@ def test_a_page_is_that_of_everything_sorted(
                     ]
                     orders.sort(key=lambda order: -order.order_id)
                     for page, size in pages(rng, len(orders)):
-                        found = reads.orders(
-                            accounts,
-                            machine,
-                            alive=alive,
-                            instrument_id=name,
-                            page=page,
-                            page_size=size,
-                            start_ns=start_ns,
-                            end_ns=end_ns,
+                        asked = PageQuery(page=page, page_size=size, start_ns=start_ns, end_ns=end_ns)
+                        found = await lists.orders(machine, asked, alive=alive, instrument_id=name).of_accounts(
+                            accounts
                         )
                         assert found["orders"] == [
                             render.order_body(order) for order in orders[(page - 1) * size : page * size]
@@ -101,21 +97,21 @@ def test_a_page_is_that_of_everything_sorted(
                         assert found["total"] == len(orders)
 
 
-def test_only_the_page_is_rendered(traded: tuple[Machine, Tape], monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_only_the_page_is_rendered(traded: tuple[Machine, Tape], monkeypatch: pytest.MonkeyPatch) -> None:
     machine, tape = traded
     context: Any = SimpleNamespace(machine=machine, tape=tape)
     rendered = []
     fields = render.own_trade_fields
     monkeypatch.setattr(render, "own_trade_fields", lambda *terms: rendered.append(1) or fields(*terms))
     accounts = max((list(user.accounts.values()) for user in machine.users.values()), key=len)
-    assert reads.trades(context, accounts, page=1, page_size=2)["total"] > 2
+    assert (await lists.trades(context, PageQuery(page_size=2)).of_accounts(accounts))["total"] > 2
     assert len(rendered) == 2
 
 
 async def test_a_reset_is_of_one_moment_and_leaves_others_their_turn(
     traded: tuple[Machine, Tape], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(reads, "PIECE", 1)
+    monkeypatch.setattr(pieces, "PIECE", 1)
     machine, _ = traded
     user = max(machine.users.values(), key=lambda user: len(user.accounts))
     funds = [render.account_body(account) for account in user.accounts.values()]

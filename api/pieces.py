@@ -1,0 +1,49 @@
+"""Long lists, made a few rows in each turn of the event loop: one thread matches, replicates and answers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from itertools import islice
+from typing import Any, Final, TypeVar
+
+import msgspec
+import trio
+
+T = TypeVar("T")
+R = TypeVar("R")
+
+PIECE: Final = 50  # objects that are rendered in one turn of the loop: a millisecond or two
+
+
+def pieces(items: Iterable[T]) -> Iterator[list[T]]:
+    """Each is taken from `items` when it is asked for."""
+    rest = iter(items)
+    while piece := list(islice(rest, PIECE)):
+        yield piece
+
+
+async def pause_after(piece: list[Any]) -> None:
+    """A short list is made without one, and so is of one moment."""
+    if len(piece) == PIECE:
+        await trio.lowlevel.checkpoint()
+
+
+async def in_turns(items: Iterable[T], body: Callable[[T], R]) -> list[R]:
+    """Every item rendered."""
+    bodies: list[R] = []
+    for piece in pieces(items):
+        bodies += map(body, piece)
+        await pause_after(piece)
+    return bodies
+
+
+async def written(items: Iterable[T], body: Callable[[T], Any], encode: Callable[[Any], bytes]) -> msgspec.Raw:
+    """The same as a JSON array: to encode a long list takes as long as to render it."""
+    array = bytearray(b"[")
+    for piece in pieces(items):
+        if len(array) > 1:
+            array += b","
+        array += encode([body(item) for item in piece])[1:-1]
+        await pause_after(piece)
+    array += b"]"
+    return msgspec.Raw(array)

@@ -1,0 +1,72 @@
+"""Users who have piled up much, and a count of what is done for them in each turn of the event loop."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+import trio
+
+from api import services
+from node.exchange.commands import Deposit, OpenAccount, PlaceOrder
+from node.exchange.events import CommandRejected
+from tests.api.exchange import COPPER, Node
+from tests.exchange.driver import BUY, YUAN
+
+RICH = 10**9  # yuan
+
+
+async def more_accounts(node: Node, user_id: str, count: int) -> list[str]:
+    opened = await node.apply(*[OpenAccount(user_id, "one of many", 0)] * count)
+    names: list[str] = [event.account_id for event, *_ in opened]  # type: ignore[attr-defined]
+    await node.apply(*(Deposit(name, RICH * YUAN) for name in names))
+    return names
+
+
+async def rest_orders(node: Node, accounts: list[str], each: int = 1) -> None:
+    """Bids for copper that nobody takes; each account has a position in it from then on."""
+    done = await node.apply(*(PlaceOrder(name, COPPER, BUY, 0, 1, 0, 6_900) for name in accounts for _ in range(each)))
+    assert not [events for events in done if isinstance(events[0], CommandRejected)]
+
+
+def stop_rates(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """The time by which buckets fill, of nodes that start afterwards: it stands until a test moves it."""
+    now_s = [0.0]
+    monkeypatch.setattr(services, "time", SimpleNamespace(monotonic=lambda: now_s[0]))
+    return now_s
+
+
+class Work(trio.abc.Instrument):
+    """How often something was done: in all, and in the turn with most."""
+
+    def __init__(self) -> None:
+        self.total = self.most = self._now = 0
+
+    def did(self, count: int = 1) -> None:
+        self.total += count
+        self._now += count
+        self.most = max(self.most, self._now)
+
+    def before_io_wait(self, timeout: float) -> None:
+        self._now = 0
+
+
+@contextmanager
+def counted(owner: Any, name: str, size: Callable[..., int] = lambda *_: 1) -> Iterator[Work]:
+    """The calls of a function, each as so many pieces of work as `size` says of its arguments."""
+    work, real = Work(), getattr(owner, name)
+
+    def counting(*terms: Any) -> Any:
+        work.did(size(*terms))
+        return real(*terms)
+
+    trio.lowlevel.add_instrument(work)
+    try:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(owner, name, counting)
+            yield work
+    finally:
+        trio.lowlevel.remove_instrument(work)
