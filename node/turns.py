@@ -14,6 +14,7 @@ from typing import Final
 from api.ports import Asker, QueryRefused
 
 PAUSE_S: Final = 10.0  # for whoever's question was ended, before the next one
+OWN, ROUTINE, ADMINISTRATOR = "own", "routine", "administrator"  # kinds of questions
 
 
 class Turns:
@@ -22,7 +23,7 @@ class Turns:
     def __init__(self, places: int, now_s: Callable[[], float]) -> None:
         self._places = places
         self._now_s = now_s
-        self._busy = 0
+        self._busy: Counter[str] = Counter()  # by kind
         self._of: Counter[str] = Counter()
         self._paused: dict[str, float] = {}  # until when
 
@@ -32,20 +33,32 @@ class Turns:
         user = asker.user_id
         if not (asker.routine or asker.administrator):
             self._check_pause(user)
-        free = self._places + (2 if asker.administrator else int(asker.routine)) - self._busy
-        if free <= 0:
-            raise QueryRefused("busy", f"{self._busy} questions are being answered, the limit of this node; try again")
-        if user and self._of[user] and free == 1:
-            raise QueryRefused("busy", f"{user} has a question here, and the last place is for others; try again")
-        self._busy += 1
+        kind = ADMINISTRATOR if asker.administrator else ROUTINE if asker.routine else OWN
+        self._check_room(kind, user)
+        self._busy[kind] += 1
         self._of[user] += 1
         try:
             yield
         finally:
-            self._busy -= 1
+            self._busy[kind] -= 1
             self._of[user] -= 1
             if not self._of[user]:
                 del self._of[user]
+
+    def _check_room(self, kind: str, user: str) -> None:
+        busy = self._busy
+        if kind == ADMINISTRATOR:
+            free = self._places + 2 - busy.total()
+        else:
+            # The first of each kind has the place that is kept for it, and takes none of those for everybody.
+            common = self._places - busy[OWN] - max(0, busy[ROUTINE] - 1) - max(0, busy[ADMINISTRATOR] - 1)
+            free = common + (kind == ROUTINE and not busy[ROUTINE])
+        if free <= 0:
+            raise QueryRefused(
+                "busy", f"{busy.total()} questions are being answered, the limit of this node; try again"
+            )
+        if user and self._of[user] and free == 1:
+            raise QueryRefused("busy", f"{user} has a question here, and the last place is for others; try again")
 
     def pause(self, asker: Asker) -> None:
         """Its question was ended for its time or its memory: others come first now."""

@@ -44,6 +44,26 @@ def test_the_last_place_is_for_somebody_else() -> None:
             pass
 
 
+@pytest.mark.parametrize("routine", [True, False])
+def test_the_lists_of_one_user_leave_a_place_for_any_question_of_another(routine: bool) -> None:
+    turns = Turns(2, Clock())
+    with turns.take(Asker("U1", routine=True)), turns.take(Asker("U1", routine=True)):
+        with pytest.raises(QueryRefused, match="the last place is for others"), turns.take(Asker("U1", routine=True)):
+            pass
+        with turns.take(Asker("U2", routine)):
+            pass
+
+
+def test_the_places_that_are_kept_take_none_from_users() -> None:
+    turns = Turns(2, Clock())
+    with ExitStack() as taken:
+        for asker in (Asker("U9", administrator=True), Asker("U3", routine=True), Asker("U1"), Asker("U2")):
+            taken.enter_context(turns.take(asker))
+        for asker in (Asker("U4"), Asker("U4", routine=True), Asker("U8", administrator=True)):
+            with pytest.raises(QueryRefused, match="4 questions"), turns.take(asker):
+                pass
+
+
 def test_whose_question_was_ended_waits_and_is_told_how_long() -> None:
     clock = Clock()
     turns = Turns(2, clock)
