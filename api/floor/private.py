@@ -6,7 +6,8 @@ after the whole entry, in order of first touch; then one `AccountChange` per acc
 node counts alike, so that whoever leads can go on where another stopped.
 
 The newest events of all users together are kept (`EVENTS_KEPT_MAX`) for clients that come back: as plain values, which
-the dialect of a socket words when somebody reads them. A node that replays its log need only count the older ones
+the dialect of a socket words when somebody reads them. Some of each user are spared when their time has come, so that
+nobody who is busy pushes out all of the others. A node that replays its log need only count the older ones
 (`count_before`), which is a third of the work of its start.
 """
 
@@ -47,6 +48,7 @@ ACCOUNT_EVENTS: Final = frozenset(
 )
 NO_LOTS: Final = Lots(0, 0, 0, 0, 0, 0, 0, 0, 0)
 EVENTS_KEPT_MAX: Final = 131_072  # over all users; the oldest leave first
+SPARED_PARTS: Final = 256  # one of so many is spared for each user, and half of all for all users together
 
 
 class Listener(Protocol):
@@ -60,12 +62,13 @@ class Listener(Protocol):
 class UserStream:
     """The events of one user. `seq` numbers the newest; `kept` holds the newest ones, without a hole."""
 
-    __slots__ = ("kept", "listeners", "seq")
+    __slots__ = ("kept", "listeners", "seq", "spared")
 
     def __init__(self) -> None:
         self.seq = 0
         self.kept: deque[PrivateEvent] = deque()
         self.listeners: list[Listener] = []
+        self.spared = 0  # so many of `kept`
 
     def since(self, seq: int, count: int) -> list[PrivateEvent] | None:
         """Up to `count` events after `seq`; None if the next one is not kept any more, or not there yet."""
@@ -84,7 +87,9 @@ class PrivateStreams:
         self._contracts = Contracts(machine)
         self._streams: dict[str, UserStream] = {}
         self._ages: deque[UserStream] = deque()  # whose event is the oldest kept, the next oldest, ...
+        self._spared: deque[UserStream] = deque()  # likewise, of those that are older still
         self._kept_max = kept_max
+        self._share = kept_max // SPARED_PARTS
         self._count_before = 0  # of entries below this log index events are counted and not made
 
     def of(self, user_id: str) -> UserStream:
@@ -109,8 +114,10 @@ class PrivateStreams:
         """
         self._count_before = index
         self._ages.clear()
+        self._spared.clear()
         for stream in self._streams.values():
             stream.kept.clear()
+            stream.spared = 0
 
     def numbers(self) -> dict[str, int]:
         """The number of the newest event of every user."""
@@ -223,12 +230,30 @@ class PrivateStreams:
         stream.kept.extend(news)
         ages = self._ages
         ages.extend([stream] * len(news))
-        while len(ages) > self._kept_max:
-            ages.popleft().kept.popleft()
+        over = len(ages) + len(self._spared) - self._kept_max
+        while over > 0:
+            oldest = ages.popleft()
+            if oldest.spared < self._share:
+                over -= self._spare(oldest)
+            else:
+                oldest.kept.popleft()
+                over -= 1
         if stream.listeners:
             told = News(PrivateEvents(first, news))
             for listener in tuple(stream.listeners):
                 listener.private(told)
+
+    def _spare(self, stream: UserStream) -> int:
+        """Keep one more event of a user whose turn it was to lose one. Returns how many of others went for that."""
+        spared = self._spared
+        spared.append(stream)
+        stream.spared += 1
+        if 2 * len(spared) <= self._kept_max:
+            return 0
+        oldest = spared.popleft()
+        oldest.spared -= 1
+        oldest.kept.popleft()
+        return 1
 
 
 def _append(touched: dict[str, list[PrivateEvent]], user_id: str, event: PrivateEvent) -> None:

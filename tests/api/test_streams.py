@@ -350,6 +350,36 @@ def test_the_oldest_events_leave_first_and_only_their_users_notice() -> None:
     assert a.since(7, 9) is None, "an event that does not exist yet"
 
 
+def test_a_busy_user_pushes_out_no_last_events_of_others_and_the_whole_stays_bounded() -> None:
+    machine, most = Machine(), 1_024  # four of each user are spared
+    streams = private.PrivateStreams(machine, kept_max=most)
+
+    def apply(*commands: Command) -> None:
+        index = machine.index + 1
+        results = machine.apply(index, index, [encode_command(command) for command in commands])
+        streams.observe(index, index, [event for events in results for event in events])
+
+    def pay(number: int, times: int) -> None:
+        for _ in range(times):
+            apply(Deposit(f"ACC_{number:08d}", 1))
+
+    users = [f"U{number:08d}" for number in range(1, 201)]
+    apply(*(RegisterUser(f"user{user}", "h") for user in users))
+    apply(*(OpenAccount(user, "x", 0) for user in users))
+    pay(2, 9)
+    pay(1, 3 * most)
+    calm = streams.of(users[1])
+    assert (len(calm.since(6, 99) or []), calm.since(5, 99)) == (4, None)
+    assert sum(len(streams.of(user).kept) for user in users) == most
+    for number in range(3, 201):
+        pay(number, 4)
+    pay(1, 3 * most)
+    assert not calm.kept, "those of others were spared later"
+    assert len(streams.of(users[-1]).kept) == 4
+    assert sum(len(streams.of(user).kept) for user in users) == most
+    assert len(streams.of(users[0]).kept) >= most // 2
+
+
 async def test_what_happens_while_a_reset_is_written_follows_it(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     alice, account = await node.add_trader("alice")
     snapshot = reads.snapshot
