@@ -6,7 +6,7 @@ other rows in what it reads. Texts that came from outside stand in a SELECT thro
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextvars import ContextVar
 from decimal import Decimal
 from functools import partial
@@ -20,7 +20,6 @@ from api.awaited import while_awaited
 from api.context import ApiContext
 from api.errors import BAD_REQUEST, PERMISSION_DENIED, SERVICE_UNAVAILABLE, ApiError, Malformed
 from api.identity.principal import Principal
-from api.pieces import PIECE
 from api.ports import Answer, Asker, Form, QueryRefused, Refusal, Scope
 from api.schemas import INT64_MAX, PastQuery
 
@@ -46,19 +45,20 @@ def plain(value: Decimal) -> int | Decimal:
     return int(value) if value == value.to_integral_value() else value.normalize()
 
 
-_decode: Final = msgspec.json.Decoder(list[list[Any]], float_hook=lambda text_: plain(Decimal(text_))).decode
+_decode: Final = msgspec.json.Decoder(list[Any], float_hook=lambda text_: plain(Decimal(text_))).decode
 
 
 async def ask(
-    context: ApiContext, request: bytes, scope: Scope, form: Form = "rows", *, routine: bool = False
+    context: ApiContext, request: bytes, scope: Scope, form: Form = "rows", *, routine: bool = False, whose: str = ""
 ) -> Answer:
-    """`routine`: a route made the question, not its user, who is the `caller` of this task.
+    """`routine`: a route made the question, not its user, who is the `caller` of this task. `whose`: the user or the
+    address that it is asked for, where no request of REST is answered.
 
     Raises ApiError where the history has no answer, or the client has left.
     """
     asking = caller.get()
-    asker = Asker("", routine)
-    if asking is not None:
+    asker = Asker(whose, routine)
+    if asking is not None and not whose:
         asker = Asker(asking.user_id, routine, asking.may(cost.OVERSEES))
     try:
         return await while_awaited(partial(context.queries.ask, request, scope, form, asker))
@@ -75,24 +75,41 @@ async def select(context: ApiContext, sql: str, scope: Scope) -> list[Row]:
     return await rows_of(await answer_to(context, sql, scope))
 
 
-async def answer_to(context: ApiContext, sql: str, scope: Scope) -> Answer:
+async def answer_to(context: ApiContext, sql: str, scope: Scope, whose: str = "") -> Answer:
     """All that one SELECT finds, for `rows_of`. Raises ApiError."""
-    answer = await ask(context, msgspec.json.encode({"query_type": {"Sql": {"query": sql}}}), scope, routine=True)
+    return _whole(await ask(context, _request(sql), scope, routine=True, whose=whose), "query_rows_max")
+
+
+async def by_account(context: ApiContext, sql: str, scope: Scope) -> dict[str, Row]:
+    """The rows of a SELECT that has one for each account. Nobody can ask for fewer accounts than there are, so they may
+    be as many as those of an export. Raises ApiError."""
+    answer = _whole(await ask(context, _request(sql), scope, "json", routine=True), "export_rows_max")
+    return {row["account_id"]: row async for piece in _decoded(answer) for row in piece}
+
+
+def _request(sql: str) -> bytes:
+    return msgspec.json.encode({"query_type": {"Sql": {"query": sql}}})
+
+
+def _whole(answer: Answer, setting: str) -> Answer:
     if answer.truncated:  # a sum over some of them would be wrong
-        message = f"it needs more than {answer.row_count} rows of the history (history.query_rows_max); ask for less"
+        message = f"it needs more than {answer.row_count} rows of the history (history.{setting}); ask for less"
         raise ApiError(BAD_REQUEST, message)
     return answer
 
 
 async def rows_of(answer: Answer) -> list[Row]:
-    """Others have their turn after each piece of a long answer. Raises 429."""
+    """Raises 429."""
+    return [dict(zip(answer.columns, row, strict=True)) async for piece in _decoded(answer) for row in piece]
+
+
+async def _decoded(answer: Answer) -> AsyncIterator[list[Any]]:
+    """Others have their turn between the pieces of a long answer."""
     cost.count(cost.OF_HISTORY * answer.row_count)
-    rows: list[Row] = []
-    for piece in answer.body[1:-1]:  # between the brackets
-        if len(rows) > PIECE:
+    for place, piece in enumerate(answer.body[1:-1]):  # between the brackets
+        if place:
             await trio.lowlevel.checkpoint()
-        rows += (dict(zip(answer.columns, row, strict=True)) for row in _decode(b"[%b]" % piece.removeprefix(b",")))
-    return rows
+        yield _decode(b"[%b]" % piece.removeprefix(b","))
 
 
 def gaps(context: ApiContext) -> dict[str, str]:

@@ -9,7 +9,7 @@ from msgspec import Meta
 
 from api import render
 from api.everybody import pieces
-from api.history_pages import gaps, select
+from api.history_pages import Row, by_account, gaps
 from api.identity.permissions import P, any_of
 from api.rest.route import Call, Result, Route, read
 from api.rest.statistics import TimesQuery, within
@@ -60,32 +60,34 @@ async def rankings(call: Call) -> Result:
     """
     query: RankingQuery = call.query
     context, inside = call.context, within(query)
-    rows = await select(
+    traded = await by_account(
         context,
         "SELECT account_id, COUNT(*) AS trades, SUM(volume) AS volume, SUM(fee) AS fee FROM fills "
         f"WHERE {inside} GROUP BY account_id",
         {"fills": None},
     )
-    settled = await select(
+    settled = await by_account(
         context,
         "SELECT account_id, SUM(close_profit + position_profit - fee) AS profit FROM statements "
         f"WHERE {inside} GROUP BY account_id",
         {"statements": None},
     )
-    grown = await select(context, f"{_GROWTH} AND {inside} GROUP BY account_id", {"statements": None, "funds": None})
-    traded = {row["account_id"]: row for row in rows}
-    earned = {row["account_id"]: row["profit"] for row in settled}
-    growths = {row["account_id"]: float(row["growth"]) for row in grown}
+    grown = await by_account(
+        context, f"{_GROWTH} AND {inside} GROUP BY account_id", {"statements": None, "funds": None}
+    )
     machine = context.machine
     now = query.end_ns >= machine.time_ns
-    ranked: list[dict[str, Any]] = []
+    total = 0
+    ranked: list[dict[str, Any]] = []  # the best so far
 
     def rank(account_ids: list[str]) -> None:
+        nonlocal total
         for account_id in account_ids:
             account, row = machine.accounts.get(account_id), traded.get(account_id, {})
             if account is None:  # closed long ago
                 continue
-            profit = earned.get(account_id, 0)
+            total += 1
+            profit = settled.get(account_id, {}).get("profit", 0)
             if now:
                 profit += render.money(account.close_profit + account.position_profit() - account.commission)
             ranked.append(
@@ -93,30 +95,31 @@ async def rankings(call: Call) -> Result:
                     "account_id": account_id,
                     "balance": render.money(account.balance()),
                     "pnl": profit,
-                    "pnl_ratio": _return(growths.get(account_id), account if now else None),
+                    "pnl_ratio": _return(grown.get(account_id), account if now else None),
                     "trade_count": row.get("trades", 0),
                     "volume": row.get("volume", 0),
                     "commission": row.get("fee", 0),
                 }
             )
+        ranked.sort(key=lambda one: (one[query.rank_by] is None, -(one[query.rank_by] or 0), one["account_id"]))
+        del ranked[query.limit :]
 
-    await call.services.everybody.look(pieces([*{**traded, **earned}]), rank)
-    ranked.sort(key=lambda one: (one[query.rank_by] is None, -(one[query.rank_by] or 0), one["account_id"]))
-    best = [{"rank": place, **one} for place, one in enumerate(ranked[: query.limit], 1)]
+    await call.services.everybody.look(pieces([*traded | settled]), rank)
+    best = [{"rank": place, **one} for place, one in enumerate(ranked, 1)]
     if not call.principal.may(P.VIEW_STATISTICS):
         for one in best:
             if one["account_id"] not in call.principal.user.accounts:
                 one |= {"account_id": None, "balance": None}
-    data = {"rank_by": query.rank_by, "total": len(ranked), "rankings": best}
+    data = {"rank_by": query.rank_by, "total": total, "rankings": best}
     return Result(data, headers=gaps(context))
 
 
-def _return(settled: float | None, account: Account | None) -> Any:
+def _return(settled: Row | None, account: Account | None) -> Any:
     """The return over the settled days, and over the open one of an account where it counts; None without money."""
     today = of_open_day(account) if account is not None else None
     if settled is None:
         return None if today is None else render.earned(today - ONE)
-    return render.earned(round(Decimal(settled) * (ONE if today is None else today)) - ONE)
+    return render.earned(round(Decimal(float(settled["growth"])) * (ONE if today is None else today)) - ONE)
 
 
 ROUTES: Final[tuple[Route, ...]] = (read("/api/data/statistics/rankings", VIEW, rankings, query=RankingQuery),)

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from api import lists, render
+from api import history_pages, lists, render
 from api.rest import statistics
 from node.exchange.commands import PlaceOrder
 from node.exchange.types import Role
@@ -95,6 +95,20 @@ async def test_a_statistic_is_summed_in_turns(node: Node) -> None:
             found = (await http.get("/api/data/statistics/trades")).json()["data"]
     assert found["total_trades"] == len(found["by_instrument"]) == work.total == 200
     assert work.most <= IN_ONE_TURN
+
+
+async def test_a_ranking_of_many_accounts_is_read_in_turns(node: Node) -> None:
+    names = []
+    for name, side in (("alice", BUY), ("bob", SELL)):
+        user, _ = await node.add_trader(name)
+        names += await more_accounts(node, user, 600)
+        await node.apply(*(PlaceOrder(one, COPPER, side, 0, 1 + (one == names[7]), 0, 7_000) for one in names[-600:]))
+    async with client(node, user) as http:
+        with counted(history_pages, "_decode", lambda rows: rows.count(b"ACC_")) as work:
+            found = (await http.get("/api/data/statistics/rankings?rank_by=volume&limit=3")).json()["data"]
+    assert found["total"] == work.total == 1_199  # one bid is left
+    assert [(row["rank"], row["volume"]) for row in found["rankings"]] == [(1, 2), (2, 1), (3, 1)]
+    assert work.most <= 512
 
 
 async def test_dear_reads_use_up_a_share_of_their_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

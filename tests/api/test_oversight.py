@@ -292,9 +292,11 @@ async def test_a_statistic_is_refused_rather_than_made_of_some_rows(
     monkeypatch.setattr(node.applied.queries, "limits", QueryLimits(rows_max=1))
     async with client(node, admin) as office:
         assert (await data(office, "/api/data/statistics/trades"))["total_trades"] == 4
+        assert (await data(office, "/api/data/statistics/rankings"))["total"] == 2, "nobody can ask for fewer accounts"
+        monkeypatch.setattr(node.applied.queries, "limits", QueryLimits(export_rows_max=1))
         reply = await office.get("/api/data/statistics/rankings")
         assert (reply.status_code, reply.json()["error"]["code"]) == (400, 9003), reply.text
-        assert "history.query_rows_max" in reply.json()["error"]["message"]
+        assert "history.export_rows_max" in reply.json()["error"]["message"]
 
 
 async def test_an_entry_of_the_log_shows_no_password_hash(node: Node, admin: str) -> None:
