@@ -1,4 +1,4 @@
-"""Bounds of the front door that are kept here: connections, REST requests that run at the same time, and rates.
+"""Bounds of the front door that are kept here: connections and rates.
 
 All bounds, with what happens beyond each, are in `api.bounds`.
 """
@@ -15,11 +15,11 @@ from typing import Final
 
 import trio
 
-from api.errors import OVERLOADED, TOO_MANY_REQUESTS, ApiError, Unavailable
+from api.errors import TOO_MANY_REQUESTS, ApiError
 
 REQUESTS_IN_FLIGHT_MAX: Final = 512
-UPLOADS_MAX: Final = 512  # times `body_bytes_max` is what they may hold of memory
-ADDRESS_UPLOADS_MAX: Final = 128
+UPLOADS_MAX: Final = 512  # with `api.in_progress` a third more; each may hold `body_bytes_max` of memory
+ADDRESS_UPLOADS_MAX: Final = 128  # or of one user, where a token says who it is
 HANDSHAKES_MAX: Final = 512
 HANDSHAKE_TIMEOUT_S: Final = 10.0  # as for the head that follows
 HEAD_BYTES_MAX: Final = 16 * 1024
@@ -145,61 +145,6 @@ class Connections:
     def _end(self, scope: trio.CancelScope) -> None:
         self._forget(scope)
         scope.cancel()
-
-
-class InFlight:
-    """Counts the REST requests in progress."""
-
-    def __init__(self, limit: int) -> None:
-        self.limit = limit
-        self.count = 0
-
-    @contextmanager
-    def enter(self) -> Iterator[None]:
-        """Raises Unavailable when the bound is reached."""
-        if self.count >= self.limit:
-            raise Unavailable(
-                OVERLOADED,
-                f"{self.count} requests are in progress, the limit is {self.limit}",
-                retry="after_ms",
-                retry_after_ms=RETRY_MS,
-            )
-        self.count += 1
-        try:
-            yield
-        finally:
-            self.count -= 1
-
-
-class Uploads:
-    """Counts the requests whose bodies are still coming, all of them and those of each address."""
-
-    def __init__(self, limit: int, address_limit: int) -> None:
-        self.limit = limit
-        self.address_limit = address_limit
-        self.count = 0
-        self._of: Counter[str] = Counter()
-
-    @contextmanager
-    def enter(self, address: str) -> Iterator[None]:
-        """Raises Unavailable when a bound is reached."""
-        if self.count >= self.limit or self._of[address] >= self.address_limit:
-            raise Unavailable(
-                OVERLOADED,
-                f"{self._of[address]} requests of this address are being received, {self.count} in all; the limits are "
-                f"{self.address_limit} and {self.limit}",
-                retry="after_ms",
-                retry_after_ms=RETRY_MS,
-            )
-        self.count += 1
-        self._of[address] += 1
-        try:
-            yield
-        finally:
-            self.count -= 1
-            self._of[address] -= 1
-            if not self._of[address]:
-                del self._of[address]
 
 
 class Kept:

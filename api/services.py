@@ -21,6 +21,7 @@ from api.identity.passwords import Passwords
 from api.identity.seldom import Seldom
 from api.identity.strangers import Strangers
 from api.identity.tokens import Tokens
+from api.in_progress import Places
 from api.leader import Leadership
 from api.limits import (
     ADDRESS_UPLOADS_MAX,
@@ -28,10 +29,8 @@ from api.limits import (
     REQUESTS_IN_FLIGHT_MAX,
     UPLOADS_MAX,
     Connections,
-    InFlight,
     Kept,
     Rates,
-    Uploads,
 )
 from api.operations import Answers
 from api.risk_warnings import RiskWarnings
@@ -62,8 +61,8 @@ class Services:
     leadership: Leadership
     elections: Elections
     answers: Answers
-    in_flight: InFlight
-    uploads: Uploads
+    in_flight: Places
+    uploads: Places
     connections: Connections
     rates: Rates
     trail: Trail
@@ -105,7 +104,7 @@ def services_for(context: ApiContext) -> Services:
         orders=context.settings.orders_per_second,
         now_s=time.monotonic,
     )
-    in_flight = InFlight(REQUESTS_IN_FLIGHT_MAX)
+    in_flight = Places("requests are in progress", REQUESTS_IN_FLIGHT_MAX)
     connections = Connections(context.settings.connections_max, context.settings.address_connections_max)
     answers = Answers(context)
     errands = Errands()
@@ -124,7 +123,7 @@ def services_for(context: ApiContext) -> Services:
         elections,
         answers,
         in_flight,
-        Uploads(UPLOADS_MAX, ADDRESS_UPLOADS_MAX),
+        Places("requests are being received", UPLOADS_MAX, ADDRESS_UPLOADS_MAX),
         connections,
         rates,
         Trail(context.replica),

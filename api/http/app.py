@@ -27,7 +27,7 @@ from api.errors import (
     NotServed,
 )
 from api.http import paths
-from api.http.gate import Answered, Asked, answer, bug, refusal
+from api.http.gate import Answered, Asked, answer, bug, refusal, uploading
 from api.http.origins import shared
 from api.limits import BODY_TIMEOUT_S, RETRY_MS
 from api.rest.route import Route
@@ -96,7 +96,7 @@ class SafeHTTPConnection(TrioASGIHTTPConnection):
 
 class FrontDoor(QuartTrio):
     """The application object. Requests whose bodies are still coming are bounded apart from those in progress, and per
-    address: who sends slowly holds up nobody else."""
+    user or address: who sends slowly holds up nobody else."""
 
     asgi_http_class = SafeHTTPConnection
 
@@ -112,10 +112,9 @@ class FrontDoor(QuartTrio):
             if request.content_length or "Transfer-Encoding" in request.headers:
                 # Before anything is answered, also by the router: a response that overtakes the body costs the
                 # connection (B1).
-                with services.uploads.enter(request.remote_addr or ""):
+                with uploading(services, _asked()):
                     await request.get_data(as_text=False)
-            with services.in_flight.enter():
-                return await super().full_dispatch_request(request_context)
+            return await super().full_dispatch_request(request_context)
         except ApiError as error:
             return _response(refusal(services, error, _asked()))
         except HTTPException as error:

@@ -1,13 +1,14 @@
 """The gate of every REST route: from the parts of a request to its answer, whoever speaks HTTP for us.
 
 In this order: does this node lead (or may it answer all the same) → who asks → not too often → do the roles allow it →
-query string → body. Whatever goes wrong, the answer is the JSON envelope.
+query string → body → a place among those in progress. Whatever goes wrong, the answer is the JSON envelope.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import logging
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from http import HTTPStatus
 from time import perf_counter
@@ -99,6 +100,20 @@ async def _answer(
         return bug(services, error, asked)
 
 
+def uploading(services: Services, asked: Asked) -> AbstractContextManager[None]:
+    """A place for the body of a request, by its head. What is wrong with a token is said later, when the body is there.
+
+    Raises Unavailable.
+    """
+    proxies = services.context.settings.trusted_proxies
+    address = client_behind(asked.address, asked.forwarded_for or "", proxies)
+    try:
+        principal = authenticate(services.tokens, services.context.machine, asked.authorization, address)
+    except ApiError:
+        return services.uploads.enter(address)
+    return services.uploads.enter(principal.user_id, administrator=principal.may(cost.OVERSEES))
+
+
 def _answered(services: Services, route: Route, result: Result, asked: Asked) -> Answered:
     request_id = _request_id(services, asked)
     if result.stream is not None:
@@ -187,11 +202,14 @@ async def _serve(services: Services, route: Route, path: dict[str, str], asked: 
         asked.authorization,
         trace,
     )
-    if route.access is Access.READ and principal is not None and not principal.may(cost.OVERSEES):
-        with cost.Meter(services.rates.rows, principal.user_id, cost.ORDINARY_ROWS):
+    administrator = principal is not None and principal.may(cost.OVERSEES)
+    holder = principal.user_id if principal is not None else member or asked.address
+    with services.in_flight.enter((holder, route.relief), administrator=administrator):
+        if route.access is Access.READ and principal is not None and not administrator:
+            with cost.Meter(services.rates.rows, holder, cost.ORDINARY_ROWS):
+                result = await route.handler(call)
+        else:
             result = await route.handler(call)
-    else:
-        result = await route.handler(call)
     acquainted()
     result.headers.update(headers | limit)
     return result

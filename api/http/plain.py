@@ -20,8 +20,7 @@ import trio
 
 from api import rest
 from api.awaited import answering
-from api.errors import ApiError
-from api.http.gate import Answered, Asked, answer, refusal
+from api.http.gate import Answered, Asked, answer
 from api.http.head import EMPTY_LINE, END_OF_HEAD
 from api.http.tls import ClientStream
 from api.limits import HEAD_BYTES_MAX, KEEP_ALIVE_S, SEND_TIMEOUT_S
@@ -192,7 +191,7 @@ class PlainDoor:
                     return bytes(buffer)
             asked = _asked(head, address, bytes(buffer[begin:stop]))
             del buffer[:stop]
-            await self._send(stream, await self._answer(*found, asked))
+            await self._send(stream, await answer(self._services, *found, asked))
             if self._closing:
                 return None
 
@@ -205,13 +204,6 @@ class PlainDoor:
             finally:
                 self._idle.discard(scope)
         return False
-
-    async def _answer(self, route: Route, path: dict[str, str], asked: Asked) -> Answered:
-        try:
-            with self._services.in_flight.enter():
-                return await answer(self._services, route, path, asked)
-        except ApiError as error:
-            return refusal(self._services, error, asked)
 
     async def _send(self, stream: ClientStream, answered: Answered) -> None:
         body = answered.body

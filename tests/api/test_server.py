@@ -19,7 +19,6 @@ from websockets.exceptions import ConnectionClosed
 from websockets.trio.client import connect
 
 from api import limits, services
-from api.errors import Unavailable
 from api.http import app, opening, plain, server, thorough
 from tests.api.exchange import Node, client, exchange
 from tests.api.sockets import Trader
@@ -254,16 +253,6 @@ async def ended(trader: Trader) -> None:
     with trio.fail_after(100), pytest.raises(ConnectionClosed):
         while True:
             await trader.connection.recv()
-
-
-async def test_too_many_requests_at_once_are_refused_with_a_time_to_come_back() -> None:
-    gate = limits.InFlight(1)
-    with gate.enter():
-        with pytest.raises(Unavailable, match="1 requests are in progress") as refusal, gate.enter():
-            pass
-        assert refusal.value.headers["Retry-After"] == "1"
-    with gate.enter():
-        pass
 
 
 async def test_an_empty_frame_ends_nothing(node: Node) -> None:
