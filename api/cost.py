@@ -23,6 +23,7 @@ ORDERS_PER_CANCEL: Final = 10  # live ones that a cancel of one instrument's ord
 
 # So many rows is one of these.
 ACCOUNT: Final = 2
+CONDITIONAL: Final = 3
 INSTRUMENT: Final = 3
 POSITION: Final = 3
 OF_HISTORY: Final = 2

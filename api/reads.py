@@ -39,6 +39,7 @@ def instrument(machine: Machine, instrument_id: str) -> Instrument:
     found = machine.resolve(instrument_id)
     if found is not None:
         return found
+    cost.look(len(machine.instruments))
     asked = instrument_id.casefold()
     alike = [
         one

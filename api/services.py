@@ -11,6 +11,7 @@ import trio
 
 from api.audit_trail import Trail
 from api.context import ApiContext
+from api.diff.symbols import ContractsFile
 from api.elections import Elections
 from api.everybody import Everybody
 from api.floor.inside import Inside
@@ -68,6 +69,7 @@ class Services:
     trail: Trail
     warnings: RiskWarnings
     everybody: Everybody
+    contracts_file: ContractsFile
     metrics: Kept = field(default_factory=lambda: Kept(METRICS_S, time.monotonic))
     asking: Counter[str] = field(default_factory=Counter)  # REST requests that wait for their commit, by user
     # Held while somebody lists an instrument.
@@ -129,5 +131,6 @@ def services_for(context: ApiContext) -> Services:
         Trail(context.replica),
         RiskWarnings(context.machine),
         Everybody(context.machine),
+        ContractsFile(floor),
     )
     return errands.services

@@ -14,6 +14,7 @@ import msgspec
 
 from api.diff.series import Series
 from api.encoding import encode
+from api.pieces import in_turns
 from api.render import money
 from node.exchange.calendar import SHANGHAI_SECONDS
 from node.market.candles import DAY, PERIODS, SECOND_NS, Bar
@@ -92,11 +93,10 @@ class Bars(Series):
         self._interest = 0  # before the tail
         self._live: tuple[tuple[int, msgspec.Raw], ...] = ()  # the begin and the line of all behind those that are over
 
-    def load(self, first_id: int, bars: Iterable[Bar], interest: int, newest_part: int) -> None:
+    async def load(self, first_id: int, bars: Iterable[Bar], interest: int, newest_part: int) -> None:
         """Begin with what the history has, the oldest first; `interest` is the open interest before it."""
         self.first_id, self._interest = first_id, interest
-        for bar in bars:
-            self._follow(bar)
+        await in_turns(bars, self._follow)
         self.newest_part = newest_part
 
     def add(self, part: Bar, place: int, opened_ns: int) -> None:

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from functools import partial
+from typing import Any, Final, cast
 
 import msgspec
 
+from api import cost
 from api.diff import requests as rq
+from api.diff import room
 from api.diff.bars import HELD_MAX
 from api.diff.klines import BarsFeed, chart_key
 from api.diff.shared import Shared
 from api.diff.ticks import KEY as TICKS
 from api.diff.ticks import NOTHING as NO_TICK
 from api.diff.ticks import TickFeed
-from api.errors import OVERLOADED, Malformed, Unavailable
+from api.errors import Malformed
 from api.floor.questions import Listed
 from api.sockets.feed import Feed, FeedKey
 from api.sockets.market import Market as Feeds
@@ -21,7 +24,7 @@ from node.market.candles import DAY, SECOND_NS
 
 LOADED_MIN: Final = 500  # bars that a feed takes from the history at first, so that it serves the next chart, too
 INSTRUMENTS_MAX: Final = 10  # of one chart
-BARS_MAX: Final = 1_000_000  # that all feeds of a node hold: 300 MB
+BARS_PER_ROW: Final = 5  # `api.cost`: to tell bars that are written already
 NO_BAR: Final = msgspec.Raw(
     b'{"datetime":0,"open":"-","high":"-","low":"-","close":"-","volume":0,"open_oi":0,"close_oi":0}'
 )  # a bar that has not begun: TqSdk waits for the first one of a series for ever
@@ -85,20 +88,22 @@ class Chart:
         if self._left < feeds[0].series.first_id:
             for place, feed in enumerate(feeds):
                 self._older[place] = await self._before(feed)
+        shown = min(self._width, feeds[0].series.last_id + 1 - self._left)
+        cost.count(max(0, shown) // BARS_PER_ROW + max(0, shown) * (len(feeds) - 1))  # those beside it are looked up
         self._opened = not self.closed
 
     def _open(self, feeds: Feeds, instrument_id: str, _key: FeedKey) -> Feed:
         shared, count = self._shared, max(self._width, LOADED_MIN)
         contract = self._contracts[instrument_id]
-        if sum(feed.held for feed in shared.series) + count > BARS_MAX:
-            raise Unavailable(OVERLOADED, f"charts of this node hold {BARS_MAX} bars, the limit; ask for fewer")
+        payer = self._subscriber.payer
+        room.require(shared.series, count, lambda feed: any(cast(Any, one).payer == payer for one in feed.subscribers))
         feed: ChartFeed
         if self._seconds:
             feed = BarsFeed(feeds.floor, contract, self._seconds, shared.pulse, count)
         else:
             feed = TickFeed(feeds.floor, contract, shared.pulse, count)
         shared.series.add(feed)
-        shared.pulse.start(feed.load)
+        shared.pulse.start(partial(feed.load, shared.meter(payer)))
         return feed
 
     async def _place(self, first: ChartFeed) -> None:

@@ -123,11 +123,10 @@ class Errands:
 
     def cancel(self, pack: rq.CancelOrder) -> None:
         """Raises Malformed."""
-        kept = [told(one) for one in self._floor.ask(ConditionalsOf(self._account_id))]
-        number = next((one["conditional_order_id"] for one in kept if one["order_id"] == pack.order_id), None)
-        if number is None:
+        kept = self._floor.ask(ConditionalsOf(self._account_id, pack.order_id))
+        if not kept:
             raise Malformed(f"order_id {pack.order_id!r}: no conditional order that waits has this id")
-        work = questions.CancelConditional(self._caller, self._address, number)
+        work = questions.CancelConditional(self._caller, self._address, kept[0].conditional_order_id)
         self._do(work, "撤销条件单失败", self.conditionals)
 
     def conditionals(self) -> None:

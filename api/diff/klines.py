@@ -13,6 +13,7 @@ from api.diff.series import SeriesFeed
 from api.floor.facts import Contract, Touched
 from api.floor.port import Floor
 from api.floor.questions import About, DayBegan, OpenBar
+from api.pieces import in_turns
 from api.sockets.feed import FeedKey
 from api.sockets.klines import KlineFeed
 from node.market.candles import CLOCK_PERIODS, Bar
@@ -35,18 +36,16 @@ class BarsFeed(SeriesFeed, KlineFeed):
         self._early: list[tuple[Bar, int]] = []  # parts that came before the history was there, and their places
 
     async def read(self) -> None:
-        self.series.load(*await past.newest(self.floor, self.instrument_id, self._windows, self.count))
+        await self.series.load(*await past.newest(self.floor, self.instrument_id, self._windows, self.count))
         early, self._early = self._early, []
         self._add(early)
         self._move()
 
     async def page(self, first_id: int, count: int) -> dict[int, msgspec.Raw]:
         older = await past.page(self.floor, self.instrument_id, self._windows, first_id, count)
-        found, interest = {}, older.open_interest
-        for number, bar in enumerate(older.bars, older.first_id):
-            found[number] = line(bar, interest)
-            interest = bar.open_interest
-        return found
+        interests = [older.open_interest, *(bar.open_interest for bar in older.bars)]  # before each
+        lines = await in_turns(zip(older.bars, interests, strict=False), lambda one: line(*one))
+        return dict(enumerate(lines, older.first_id))
 
     async def place_of(self, moment_ns: int) -> int:
         return await past.place_of(self.floor, self.instrument_id, self._windows, moment_ns)

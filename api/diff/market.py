@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import trio
 
+from api import cost
 from api.diff import requests as rq
 from api.diff.charts import Chart
 from api.diff.codec import frame
@@ -36,6 +37,7 @@ class Market:
         self._feeds = shared.services.market
         self._client = client
         self._quotes: dict[str, QuoteFeed] = {}  # by the names that the client gave
+        self._wanted: tuple[rq.SubscribeQuote, list[str]] | None = None  # a list that waits until its user may have it
         self._sent: dict[QuoteFeed, Node | None] = {}  # as the client has it
         self._changed: dict[QuoteFeed, None] = {}
         self._charts: dict[str, Chart] = {}
@@ -44,9 +46,16 @@ class Market:
         self._opening = trio.Lock()
         self._symbols: dict[str, dict[str, Any] | None] = {}  # answers that the client has not got
         self._asked = 0
+        self._asking = trio.Lock()
         self._roots: dict[str, Any] = {"mdhis_more_data": False}
 
+    @property
+    def payer(self) -> str:
+        """The user, or the address of somebody unknown."""
+        return str(self._client.payer)
+
     def close(self) -> None:
+        self._wanted = None
         for name in tuple(self._quotes):
             self._drop(name)
         self._shared.mains.onlookers.pop(self, None)
@@ -60,8 +69,28 @@ class Market:
         names = [name for name in pack.ins_list.split(",") if name]
         if len(names) > QUOTES_MAX:
             raise Malformed(f"ins_list names {len(names)} instruments; at most {QUOTES_MAX} are possible")
+        waits = self._wanted is not None
+        if waits or (self._rows_of(names) > cost.ORDINARY_SOCKET_ROWS and self._shared.in_debt(self.payer)):
+            self._wanted = pack, names
+            if not waits:
+                self._client.run(self._subscribe_later)
+        else:
+            self._subscribe(pack, names)
+
+    def _rows_of(self, names: list[str]) -> int:
+        return cost.QUOTE * len(set(names) - self._quotes.keys()) + len(names) // cost.LOOKS_PER_ROW
+
+    async def _subscribe_later(self) -> None:
+        await self._shared.cleared(self.payer)
+        wanted, self._wanted = self._wanted, None
+        if wanted is not None:
+            self._subscribe(*wanted)
+            self._shared.pulse.soon(self._client)
+
+    def _subscribe(self, pack: rq.SubscribeQuote, names: list[str]) -> None:
         mains = self._shared.mains.behind(names)
         wanted = {name: name for name in self._shared.services.floor.ask(Listed(names))} | mains
+        self._shared.meter(self.payer).count(self._rows_of([*wanted]))
         for name in [gone for gone in self._quotes if gone not in wanted]:
             self._drop(name)
         for name, instrument_id in wanted.items():
@@ -129,10 +158,12 @@ class Market:
     async def _open_chart(self, chart: Chart) -> None:
         """One after the other: what was read of the past waits in memory until the client takes it."""
         async with self._opening:
+            await self._shared.cleared(self.payer)
             if chart.closed:
                 return
             try:
-                await chart.open()
+                with self._shared.meter(self.payer):
+                    await chart.open()
             except ApiError as error:
                 self._client.complain(error.body, "图表")
                 return
@@ -172,7 +203,10 @@ class Market:
 
     async def _answer(self, pack: rq.InsQuery) -> None:
         try:
-            answer = await self._shared.contracts.ask(pack.query, pack.variables)
+            async with self._asking:  # one after the other, or all would begin before the first is paid for
+                await self._shared.cleared(self.payer)
+                with self._shared.meter(self.payer):
+                    answer = await self._shared.contracts.ask(pack.query, pack.variables)
         finally:
             self._asked -= 1
         asked = {"query_id": pack.query_id, "query": pack.query}

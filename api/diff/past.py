@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from decimal import Decimal
+from functools import partial
 from typing import Any, Final, NamedTuple
 
+from api import cost
 from api.diff.bars import TRADES, Windows
 from api.floor.port import Floor
 from api.floor.questions import About, MarketRows
 from api.history_pages import rows_of, text
+from api.pieces import in_turns
 from node.exchange.types import MONEY_SCALE
 from node.market.candles import CLOCK_PERIODS, Bar
 
@@ -36,7 +39,7 @@ async def newest(floor: Floor, instrument_id: str, windows: Windows, count: int)
     )
     rows.reverse()
     total = rows[0]["total"] if rows else 0
-    bars = [_bar(instrument_id, windows, row) for row in rows]
+    bars = await in_turns(rows, partial(_bar, instrument_id, windows))
     interest = 0
     if len(bars) > count:  # the one before tells how many lots were open
         interest = bars.pop(0).open_interest
@@ -51,7 +54,7 @@ async def page(floor: Floor, instrument_id: str, windows: Windows, first_id: int
         f"{_bars(floor, instrument_id, windows)} SELECT * FROM bars ORDER BY begun LIMIT {count + before} "
         f"OFFSET {first_id - before}",
     )
-    bars = [_bar(instrument_id, windows, row) for row in rows]
+    bars = await in_turns(rows, partial(_bar, instrument_id, windows))
     interest = bars.pop(0).open_interest if before and bars else 0
     return Newest(first_id, bars, interest, rows[-1]["newest"] if rows else -1)
 
@@ -105,7 +108,7 @@ def _bars(floor: Floor, instrument_id: str, windows: Windows) -> str:
 
 async def select(floor: Floor, sql: str) -> list[dict[str, Any]]:
     """The rows of a SELECT, once this node has them all. Raises ApiError."""
-    return await rows_of(await floor.do(MarketRows(sql)))
+    return await rows_of(await floor.do(MarketRows(sql, cost.payer())))
 
 
 def _bar(instrument_id: str, windows: Windows, row: dict[str, Any]) -> Bar:

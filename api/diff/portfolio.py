@@ -9,17 +9,22 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
+import msgspec
+
 from api import qifi, render
 from api.diff.nodes import difference
 from api.diff.quotes import NONE
+from api.encoding import encode
 from api.floor.facts import AccountChange, Entered, Holding, OrderChange, OwnFill, OwnOrder, PrivateEvent
 from api.floor.facts import Portfolio as Now
 from api.floor.port import Floor
-from api.floor.questions import LastPrices, PortfolioOf
+from api.floor.questions import LastPrices, PortfolioOf, SizeOf
+from api.pieces import pause_after, pieces
 from api.render import ALIVE_MAX, OrderView, money, price
 from node.exchange.types import CancelReason, PriceType, half_even
 
 EARLIER: Final = "earlier"
+Filled = dict[int, tuple[int, int]]  # by order: the lots, and the ticks times lots, of the trades in one patch
 
 REASONS: Final = {
     int(CancelReason.IOC_REMAINDER): "未成交部分自动撤销",
@@ -70,6 +75,10 @@ class Portfolio:
         """Whether nothing is new."""
         return not self._changed
 
+    def rows_due(self) -> int:
+        """What the first picture costs (`api.cost`); 0 afterwards: patches are of orders, which have their own rate."""
+        return 0 if self._begun else self._floor.ask(SizeOf(self._account_id))
+
     # What happens
 
     def observe(self, events: Iterable[PrivateEvent]) -> bool:
@@ -90,19 +99,44 @@ class Portfolio:
 
     # What the client is told
 
-    def patch(self) -> dict[str, Any] | None:
-        """What has changed since the last one; None for nothing."""
+    def look(self) -> Now | None:
+        """What has changed since the last look; None for nothing. `patch` or `patch_in_turns` must follow."""
         if not self._changed:
             return None
         self._changed = False
         now = self._floor.ask(PortfolioOf(self._account_id, self._event, self._time_ns, self._fill, self._flows))
         self._event, self._time_ns = now.event_seq, now.time_ns
+        return now
+
+    def patch(self, now: Now) -> dict[str, Any]:
+        """What the client does not know of it."""
+        trades: dict[str, Any] = {}
+        filled: Filled = {}
+        self._patch_trades(now.fills, trades, filled)
+        return self._whole(now, self._patch_orders(self._orders_of(now), trades, filled), trades)
+
+    async def patch_in_turns(self, now: Now) -> dict[str, Any]:
+        """The same of many orders and trades: each is JSON already, and others have their turn meanwhile."""
+        orders: dict[str, Any] = {}
+        trades: dict[str, Any] = {}
+        filled: Filled = {}
+        for fills in pieces(now.fills):
+            found: dict[str, Any] = {}
+            self._patch_trades(fills, found, filled)
+            trades |= _written(found)
+            await pause_after(fills)
+        for piece in pieces(self._orders_of(now)):
+            found = {}
+            orders |= _written(self._patch_orders(piece, found, filled))
+            trades |= _written(found)
+            await pause_after(piece)
+        return self._whole(now, orders, trades)
+
+    def _whole(self, now: Now, orders: dict[str, Any], trades: dict[str, Any]) -> dict[str, Any]:
         found: dict[str, Any] = {}
         if self._trading_day != now.trading_day:
             self._trading_day = now.trading_day
             found["session"] = {"user_id": self.key, "trading_day": str(self._trading_day or "")}
-        trades, filled = self._patch_trades(now.fills)
-        orders = self._patch_orders(now, trades, filled)
         if orders:
             found["orders"] = orders
         if trades:
@@ -119,15 +153,20 @@ class Portfolio:
         if not self._begun:
             self._begun = True
             found = {"accounts": {}, "positions": {}, "orders": {}, "trades": {}, "trade_more_data": False} | found
-        return found or None
+        return found
 
-    def _patch_orders(self, now: Now, trades: dict[str, Any], filled: Mapping[int, tuple[int, int]]) -> dict[str, Any]:
+    def _orders_of(self, now: Now) -> Iterable[tuple[int, OwnOrder | None]]:
+        """Those that have changed, by their numbers."""
+        if now.alive is None:
+            return now.orders.items()
+        return (dict.fromkeys(self._alive.keys() - now.orders.keys() - set(now.alive)) | now.orders).items()
+
+    def _patch_orders(
+        self, orders: Iterable[tuple[int, OwnOrder | None]], trades: dict[str, Any], filled: Filled
+    ) -> dict[str, Any]:
         """Adds to `trades` what is missing of them."""
-        ended = {}
-        if now.alive is not None:
-            ended = dict.fromkeys(self._alive.keys() - now.orders.keys() - set(now.alive))
         found: dict[str, Any] = {}
-        for number, own in (ended | now.orders).items():
+        for number, own in orders:
             told = self._alive.pop(number, None)
             if own is None:  # it has ended, and later ones have taken its place
                 if told is not None:
@@ -166,10 +205,8 @@ class Portfolio:
             **changing(own),
         }
 
-    def _patch_trades(self, fills: Iterable[OwnFill]) -> tuple[dict[str, Any], dict[int, tuple[int, int]]]:
-        """The trades that are new to the client, and per order the lots and the ticks times lots in them."""
-        found: dict[str, Any] = {}
-        filled: dict[int, tuple[int, int]] = {}
+    def _patch_trades(self, fills: Iterable[OwnFill], found: dict[str, Any], filled: Filled) -> None:
+        """Adds the trades that are new to the client to `found`, and what they filled to `filled`."""
         for own in fills:
             self._fill = own.fill.number
             trade = own.fill.trade
@@ -180,7 +217,6 @@ class Portfolio:
                     number = trade.buy_order_id if direction > 0 else trade.sell_order_id
                     lots, cost = filled.get(number, (0, 0))
                     filled[number] = lots + trade.volume, cost + trade.volume * trade.price_ticks
-        return found, filled
 
     def _earlier(self, order: OrderView, lots: int, cost: int) -> dict[str, Any]:
         """The trades of an order that this node keeps apart no more, as one at their average price."""
@@ -265,6 +301,10 @@ class Portfolio:
             if transfers:
                 found["transfers"] = transfers
         return found
+
+
+def _written(bodies: dict[str, Any]) -> dict[str, msgspec.Raw]:
+    return {key: msgspec.Raw(encode(body)) for key, body in bodies.items()}
 
 
 def order_key(order: OrderView) -> str:

@@ -8,6 +8,7 @@ from bisect import bisect_left, bisect_right
 import msgspec
 import trio
 
+from api import cost
 from api.diff.pulse import Client, Pulse
 from api.errors import ApiError, Internal
 from api.floor.facts import Contract
@@ -87,10 +88,11 @@ class SeriesFeed:
         """How many are in memory, or soon will be."""
         return max(self.count, self.series.last_id - self.series.first_id)
 
-    async def load(self) -> None:
+    async def load(self, meter: cost.Meter) -> None:
         """Take in what was before. Never raises: `refusal` says why there is nothing to see."""
         try:
-            await self.read()
+            with meter:
+                await self.read()
         except ApiError as error:
             self.refusal = error
         except Exception:

@@ -18,6 +18,7 @@ from typing import Any, Final
 import msgspec
 import trio
 
+from api import cost
 from api.diff import requests as rq
 from api.diff.codec import frame
 from api.diff.errands import Errands
@@ -29,6 +30,7 @@ from api.diff.pulse import safely
 from api.diff.shared import Shared
 from api.errors import TOO_MANY_REQUESTS, ApiError, ErrorBody, Forbidden, Internal, Malformed, Unauthenticated
 from api.floor.facts import Caller, Entered, PrivateEvents
+from api.floor.facts import Portfolio as Now
 from api.floor.questions import IsGood, LogIn, NodeLife, OthersHere, PrivateLife, Seat
 from api.http.tls import ClientStream, keep_alive, receive_in_turn
 from api.identity.permissions import P
@@ -39,6 +41,7 @@ from api.sockets.encoding import Encoding, News
 log = logging.getLogger(__name__)
 
 KEY_WATCH_S: Final = 60.0  # a clock may be set
+AT_ONCE_MAX: Final = 200  # orders and trades in a patch that is made without a pause
 
 
 class Session:
@@ -65,6 +68,7 @@ class Session:
         self._trader: Entered | None = None
         self._name = shared.context.random_bytes(8).hex()
         self._credit = True
+        self._making = False  # the next frame takes a while
         self._notices = Notices(self._name)
         self._refused: dict[str, Any] = {}  # orders that the exchange has not, as their client is to see them
         self._margins: dict[str, dict[str, Any] | None] = {}  # of orders that somebody thinks about
@@ -82,7 +86,7 @@ class Session:
             "change_password": (rq.ChangePassword, lambda pack: self._errand().password(pack)),
             "insert_condition_order": (rq.InsertConditionOrder, lambda pack: self._errand().place(pack)),
             "cancel_condition_order": (rq.CancelOrder, lambda pack: self._errand().cancel(pack)),
-            "qry_condition_order": (None, lambda _pack: self._errand().conditionals()),
+            "qry_condition_order": (None, self._tell_conditionals),
             "subscribe_quote": (rq.SubscribeQuote, lambda pack: self._look().subscribe(pack)),
             "set_chart": (None, lambda pack: self._look().set_chart(pack)),
             "ins_query": (rq.InsQuery, lambda pack: self._look().ask(pack)),
@@ -95,6 +99,11 @@ class Session:
         if self._trader is not None:
             return self._trader.caller.user_id
         return self._guest.user_id if self._guest is not None else None
+
+    @property
+    def payer(self) -> str:
+        """Whose rates its requests count for."""
+        return self.user_id or self._connection.address
 
     async def serve(self) -> None:
         """Serve until either side closes."""
@@ -180,9 +189,9 @@ class Session:
             handler = self._handlers.get(aid)
             if handler is None:
                 return
-            user_id = self.user_id
-            if user_id is not None and aid not in ("insert_order", "cancel_order"):
-                self._shared.services.rates.socket_requests.take(user_id)
+            if aid not in ("insert_order", "cancel_order"):
+                self._shared.services.rates.socket_requests.take(self.payer)
+                await self._context.replica.turn()  # one read may have brought hundreds of them
             kind, handle = handler
             handle(rq.convert(pack, kind) if kind is not None else pack)
         except msgspec.ValidationError as error:
@@ -205,6 +214,10 @@ class Session:
 
     def _tell_margin(self, pack: rq.InsertOrder) -> None:
         self._margins[pack.order_id] = self._errand().margin(pack)
+
+    def _tell_conditionals(self, _pack: Any) -> None:
+        with cost.Meter(self._shared.services.rates.rows, self.payer, cost.ORDINARY_ROWS):
+            self._errand().conditionals()
 
     def send(self, data: bytes) -> None:
         """A frame that is no patch."""
@@ -297,7 +310,7 @@ class Session:
     def tell(self) -> None:
         """Send what has changed, if there is a credit. `trade` and `notify` never share an element: the client for
         JavaScript drops what stands beside a `notify`."""
-        if not self._credit or self._connection.gone:
+        if not self._credit or self._making or self._connection.gone:
             return
         alone = self._portfolio is None or (self._portfolio.calm and not self._refused and not self._margins)
         if self._market is not None and alone and not self._notices:
@@ -309,9 +322,43 @@ class Session:
                     self._credit = False
                     self._connection.send_frame(lone)
                 return
+        portfolio = self._portfolio
+        if portfolio is not None and (rows := portfolio.rows_due()) > cost.ORDINARY_ROWS:
+            if self._shared.in_debt(self.payer):
+                self._make(partial(self._shared.services.rates.rows.cleared, self.payer))
+                return
+            self._shared.meter(self.payer).count(rows)
+        if portfolio is None or (now := portfolio.look()) is None:
+            self._send({})
+        elif len(now.orders) + len(now.fills) > AT_ONCE_MAX:
+            self._make(partial(self._send_in_turns, portfolio, now))
+        else:
+            self._send(portfolio.patch(now))
+
+    def _make(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Nothing is told until this is done; requests are carried out meanwhile."""
+
+        async def made() -> None:
+            try:
+                await work()
+            except Exception:
+                log.exception("a DIFF client was not told; it is disconnected")
+                self.broken()
+            self._making = False
+            self._shared.pulse.soon(self)
+
+        self._making = True
+        self._nursery.start_soon(made)
+
+    async def _send_in_turns(self, portfolio: Portfolio, now: Now) -> None:
+        mine = await portfolio.patch_in_turns(now)
+        if self._portfolio is portfolio:  # else the client has logged in again, or left
+            self._send(mine)
+
+    def _send(self, mine: dict[str, Any]) -> None:
+        """`mine`: what is new of the account."""
         data: list[dict[str, Any]] = []
         if self._portfolio is not None:
-            mine = self._portfolio.patch() or {}
             if self._refused:
                 mine["orders"] = self._refused | mine.get("orders", {})
                 self._refused = {}

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import Final
 from weakref import WeakSet
 
 import trio
 
+from api import cost
 from api.context import ApiContext
 from api.diff.graphql import Contracts
 from api.diff.mains import Mains
@@ -15,6 +17,8 @@ from api.diff.pulse import Pulse
 from api.diff.series import SeriesFeed
 from api.diff.symbols import Symbols
 from api.services import Services
+
+PATIENCE_S: Final = 15.0  # TqSdk waits twice as long for quotes, charts and contracts
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +33,19 @@ class Shared:
     @property
     def context(self) -> ApiContext:
         return self.services.context
+
+    def meter(self, payer: str) -> cost.Meter:
+        """Of one request. It refuses nothing: TqSdk would wait for the answer for ever. What may be dear waits for
+        `cleared` instead."""
+        return cost.Meter(self.services.rates.rows, payer, cost.ORDINARY_SOCKET_ROWS, refuses=False)
+
+    async def cleared(self, payer: str) -> None:
+        """Wait until the dear requests of a user or an address are paid for, or TqSdk would soon give up."""
+        with trio.move_on_after(PATIENCE_S):
+            await self.services.rates.rows.cleared(payer)
+
+    def in_debt(self, payer: str) -> bool:
+        return self.services.rates.rows.of(payer).take(0) > 0
 
     async def run(self) -> None:
         """What must run while anybody is connected; until cancelled."""

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+import msgspec
 import trio
 
 from api.diff.hours import trading_time
 from api.diff.mains import PREFIX
 from api.diff.quotes import decimals, delivery, volumes
+from api.encoding import encode
 from api.floor.facts import Details, Picture
 from api.floor.port import Floor
 from api.floor.questions import About, AllListed, Look, MainContracts
+from api.pieces import in_turns
 from api.render import money, price
 from node.exchange.types import MarginRule
 
@@ -64,6 +67,24 @@ class Symbols:
         return self._nodes
 
 
+class ContractsFile:
+    """All instruments in one file, which anybody may ask for as often as they like: made when one has changed."""
+
+    def __init__(self, floor: Floor) -> None:
+        self._symbols = Symbols(floor)
+        self._making = trio.Lock()
+        self._nodes: list[Node] | None = None
+        self._file = b""
+
+    async def get(self) -> bytes:
+        async with self._making:
+            nodes = await self._symbols.nodes()
+            if nodes is not self._nodes:
+                entries = await in_turns(nodes, lambda one: (one["instrument_id"], msgspec.Raw(encode(in_file(one)))))
+                self._nodes, self._file = nodes, encode({INDEX["instrument_id"]: INDEX, **dict(entries)})
+            return self._file
+
+
 def node(instrument: Picture, details: Details) -> Node:
     """One future. Moments are in ns; `trading_day` is the open one."""
     terms = instrument.terms
@@ -112,15 +133,11 @@ def main(name: str, future: Node) -> Node:
     return future | own | {"english_name": name, "expire_datetime": None, "underlying": underlying}
 
 
-def file_form(nodes: list[Node]) -> dict[str, Node]:
-    """By instrument, as `TQ_INS_URL` is read; moments in seconds."""
-    found: dict[str, Node] = {"CSI.000300": INDEX}
-    for one in nodes:
-        expires_ns = one["expire_datetime"]
-        seconds = {"expire_datetime": expires_ns // 10**9} if expires_ns is not None else {}
-        if "underlying" in one:
-            (edge,) = one["underlying"]["edges"]
-            seconds = {"class": "FUTURE_CONT", "underlying_symbol": edge["node"]["instrument_id"]}
-        told = {key: value for key, value in one.items() if value is not None and key not in NOT_IN_FILE}
-        found[one["instrument_id"]] = told | seconds
-    return found
+def in_file(one: Node) -> Node:
+    """As `TQ_INS_URL` is read; moments in seconds."""
+    expires_ns = one["expire_datetime"]
+    seconds = {"expire_datetime": expires_ns // 10**9} if expires_ns is not None else {}
+    if "underlying" in one:
+        (edge,) = one["underlying"]["edges"]
+        seconds = {"class": "FUTURE_CONT", "underlying_symbol": edge["node"]["instrument_id"]}
+    return {key: value for key, value in one.items() if value is not None and key not in NOT_IN_FILE} | seconds

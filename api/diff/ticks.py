@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
+from api import cost
 from api.diff.bars import HELD_MAX
 from api.diff.past import select
 from api.diff.pulse import Pulse
@@ -16,6 +17,7 @@ from api.encoding import encode
 from api.floor.facts import Contract, Touched
 from api.floor.port import Floor
 from api.history_pages import text
+from api.pieces import in_turns
 from api.render import average, money, price
 from api.sockets.feed import Feed, FeedKey
 from node.exchange.types import MONEY_SCALE
@@ -78,15 +80,14 @@ class TickFeed(SeriesFeed, Feed):
         rows = await self._rows(f"{self._source()}, COUNT(*) OVER () AS total", f"DESC LIMIT {self.count}")
         rows.reverse()
         series = self.series = Series(rows[0]["total"] - len(rows) if rows else 0)
-        for row in rows:
-            series.append(row["timestamp"], self._line(row))
+        await in_turns(rows, lambda row: series.append(row["timestamp"], self._line(row)))
         early, self._early = self._early, []
         for start_ns, line in early:
             self._take(start_ns, line)
 
     async def page(self, first_id: int, count: int) -> dict[int, msgspec.Raw]:
         rows = await self._rows(self._source(), f"LIMIT {count} OFFSET {first_id}")
-        return {number: self._line(row) for number, row in enumerate(rows, first_id)}
+        return dict(enumerate(await in_turns(rows, self._line), first_id))
 
     async def place_of(self, moment_ns: int) -> int:
         (row,) = await select(
@@ -130,7 +131,9 @@ class TickFeed(SeriesFeed, Feed):
 
     async def _rows(self, columns: str, order: str) -> list[dict[str, Any]]:
         name = text(self.instrument_id)
-        return await select(self.floor, f"{columns} FROM books WHERE instrument_id = {name} ORDER BY timestamp {order}")
+        rows = await select(self.floor, f"{columns} FROM books WHERE instrument_id = {name} ORDER BY timestamp {order}")
+        cost.count(cost.TICK * len(rows))
+        return rows
 
     def _line(self, row: dict[str, Any]) -> msgspec.Raw:
         instrument = self.contract

@@ -16,7 +16,7 @@ PATIENCE_S: Final = 25.0  # a client waits for its first picture a little longer
 AGAIN_S: Final = 0.2
 
 
-async def rows(context: ApiContext, sql: str) -> Answer:
+async def rows(context: ApiContext, sql: str, whose: str) -> Answer:
     """What a SELECT finds. Asks again while others are answered, or this node fetches rows that it lacks.
 
     Raises ApiError.
@@ -26,7 +26,7 @@ async def rows(context: ApiContext, sql: str) -> Answer:
         late = trio.current_time() >= end
         if not context.history_gaps() or late:
             try:
-                return await answer_to(context, sql, SCOPE)
+                return await answer_to(context, sql, SCOPE, whose)
             except ApiError as error:
                 if error.body.retry != "after_ms" or late:
                     raise

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from itertools import islice, takewhile
 from typing import Final
 
-from api import render
+from api import cost, render
 from api.bodies.conditionals import ConditionalRow
 from api.context import ApiContext
 from api.floor import questions
@@ -49,6 +49,12 @@ def portfolio(context: ApiContext, asked: questions.PortfolioOf) -> Portfolio:
         [_holding(contract_of, position) for position in account.positions.values()],
         account_figures(account),
     )
+
+
+def size(context: ApiContext, asked: questions.SizeOf) -> int:
+    account = context.machine.accounts[asked.account_id]
+    orders = len(account.live) + min(len(account.finished), FINISHED_MAX)
+    return orders + len(context.tape.fills(asked.account_id)) + cost.POSITION * len(account.positions)
 
 
 def _changed(stream: UserStream, account: Account, after: int) -> list[int] | None:
@@ -123,7 +129,14 @@ def statement(machine: Machine, asked: questions.StatementOf) -> Statement | Non
 
 def conditionals(machine: Machine, asked: questions.ConditionalsOf) -> list[ConditionalRow]:
     account = machine.accounts[asked.account_id]
-    return [ConditionalRow(**render.conditional_body(one)) for one in account.conditionals.values()]
+    found = [
+        one
+        for one in account.conditionals.values()
+        if asked.order_id is None
+        or asked.order_id == (one.client_order_id or render.conditional_id(one.conditional_id))
+    ]
+    cost.count(cost.CONDITIONAL * len(found))
+    return [ConditionalRow(**render.conditional_body(one)) for one in found]
 
 
 def margin(machine: Machine, asked: questions.MarginOf) -> int:

@@ -176,6 +176,12 @@ class PortfolioOf(Question[Portfolio], frozen=True):
     after_flow: int
 
 
+class SizeOf(Question[int], frozen=True):
+    """How many rows (`api.cost`) is the portfolio of an account for somebody who knows nothing yet?"""
+
+    account_id: str
+
+
 class LotsHeld(Question[tuple[int, int]], frozen=True):
     """How many lots of an instrument does an account hold, long and short?"""
 
@@ -204,9 +210,10 @@ class StatementOf(Question[Statement | None], frozen=True):
 
 
 class ConditionalsOf(Question[list[ConditionalRow]], frozen=True):
-    """The conditional orders that an account keeps, the oldest first."""
+    """The conditional orders that an account keeps, the oldest first; with `order_id` those of that id."""
 
     account_id: str
+    order_id: str | None = None
 
 
 class MarginOf(Question[int], frozen=True):
@@ -262,9 +269,11 @@ class Everything(Work[Holdings], frozen=True):
 
 
 class MarketRows(Work[Answer], frozen=True):
-    """Rows of the history of the market: a SELECT from `klines`, `trades` and `books`."""
+    """Rows of the history of the market: a SELECT from `klines`, `trades` and `books`. `whose`: the user or the address
+    that it is asked for."""
 
     sql: str
+    whose: str
 
 
 class LogIn(Work[Entered | None], frozen=True):

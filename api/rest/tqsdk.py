@@ -11,7 +11,6 @@ from urllib.parse import parse_qsl
 
 import msgspec
 
-from api.diff.symbols import Symbols, file_form
 from api.encoding import encode
 from api.errors import Malformed, Refused
 from api.identity.logins import log_in
@@ -105,7 +104,7 @@ async def add_account(call: Call) -> Result:
 
 async def contracts(call: Call) -> Result:
     """All instruments in one file (`TQ_INS_URL`, for `_stock=False`)."""
-    answered = _plain(file_form(await Symbols(call.services.floor).nodes()))
+    answered = _plain(msgspec.Raw(await call.services.contracts_file.get()))
     answered.headers["Access-Control-Allow-Origin"] = "*"  # pages of TqSdk for JavaScript come from anywhere
     return answered
 

@@ -1,0 +1,168 @@
+"""A DIFF client that has or wants much keeps nobody waiting, and takes nobody's place."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+
+from api import render
+from api.diff import charts, graphql, portfolio, symbols, ticks
+from api.ports import Asker
+from node.exchange.commands import CancelAll, PlaceOrder
+from tests.api.exchange import COPPER, Node, client
+from tests.api.piles import RICH, counted, rest_orders, stop_rates
+from tests.diff.client import Client
+from tests.diff.market import INDEX, SECOND, Traders, newest_exchange
+from tests.diff.test_accounts import conditional
+from tests.diff.test_charts import chart
+from tests.exchange.driver import SELL, copper
+
+IN_ONE_TURN = 100
+
+
+async def nothing_of(trader: Client, condition: Callable[[], Any]) -> None:
+    """It has not come, though a later request is answered."""
+    await trader.send("qry_condition_order")
+    await trader.other("rtn_condition_orders")
+    with trio.move_on_after(0.1):
+        await trader.until(condition)
+    assert not condition()
+
+
+async def test_many_orders_are_told_in_one_frame_that_is_made_in_turns(node: Node) -> None:
+    _, hers = await node.add_trader("alice", RICH)
+    _, his = await node.add_trader("bob", RICH)
+    await rest_orders(node, [hers], 630)
+    await node.apply(PlaceOrder(his, COPPER, SELL, 0, 230, 0, 6_900))
+    with counted(portfolio, "changing") as work:
+        async with Client.trader(node, "alice") as alice:
+            assert (len(alice.mine("orders")), len(alice.mine("trades")), work.total) == (630, 230, 630)
+            await node.apply(CancelAll(hers))
+            await alice.next()
+            assert {one["status"] for one in alice.mine("orders").values()} == {"FINISHED"}
+    assert work.most <= IN_ONE_TURN
+
+
+async def test_a_large_first_picture_waits_until_the_last_is_paid_for(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now_s = stop_rates(monkeypatch)
+    async with newest_exchange(tmp_path, requests_per_second=5) as cluster:  # 200 rows a second, 400 at once
+        node = await cluster.leader()
+        _, hers = await node.add_trader("alice", RICH)
+        await rest_orders(node, [hers], 450)
+        async with Client.trader(node, "alice"), Client.connect(node) as again:
+            await again.next()
+            await again.log_in("alice")
+            await nothing_of(again, lambda: again.mine("orders"))
+            first = min(node.machine.accounts[hers].live)
+            await again.cancel(f"O{first:010d}")
+            while first in node.machine.accounts[hers].live:  # noqa: ASYNC110 (the client is told nothing)
+                await trio.sleep(0.01)
+            now_s[0] += 1
+            assert len(await again.until(lambda: again.mine("orders"))) == 450
+
+
+async def test_dear_requests_about_the_market_wait_until_the_last_are_paid_for(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now_s = stop_rates(monkeypatch)
+    async with newest_exchange(tmp_path, requests_per_second=5) as cluster:
+        node = await cluster.leader()
+        await node.add_trader("alice")
+        names = [f"SHFE.x{number}" for number in range(90)]
+        await node.apply(*(copper(instrument_id=name) for name in names))
+        async with Client.trader(node, "alice") as alice:
+            await alice.send("subscribe_quote", ins_list=",".join(names[:45]))
+            await alice.until(lambda: alice.at("quotes", names[44]))
+            await alice.send("subscribe_quote", ins_list=COPPER)
+            await alice.until(lambda: alice.at("quotes", COPPER))
+            for wanted in (names[45:], [*names[45:], INDEX]):
+                await alice.send("subscribe_quote", ins_list=",".join(wanted))
+            with counted(graphql, "answer") as answers:
+                await alice.send("ins_query", query_id="q", query="{multi_symbol_info{...on future{ins_id}}}")
+                await alice.send("set_chart", chart_id="c", ins_list=COPPER, duration=60 * SECOND, view_width=10)
+                await nothing_of(alice, lambda: alice.at("quotes", names[45]) or alice.at("charts", "c"))
+                assert answers.total == 0
+            now_s[0] += 1
+            await alice.until(lambda: alice.at("quotes", INDEX) or alice.at("symbols", "q") or alice.at("charts", "c"))
+            now_s[0] += 10
+            await alice.until(lambda: alice.at("quotes", INDEX))
+
+
+async def test_many_conditional_orders_count_and_one_is_cancelled_without_the_others(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stop_rates(monkeypatch)
+    async with newest_exchange(tmp_path, requests_per_second=5) as cluster:
+        node = await cluster.leader()
+        await node.add_trader("alice", RICH)
+        async with Client.trader(node, "alice") as alice:
+            for number in range(100):
+                await alice.send("insert_condition_order", **conditional(order_id=f"c{number}"))
+                await alice.other("rtn_condition_orders")
+            with counted(render, "conditional_body") as work:
+                for _ in range(3):
+                    await alice.send("qry_condition_order")
+                await alice.send("cancel_condition_order", user_id="alice", order_id="unknown")
+                await alice.notified("no conditional order that waits")
+            assert work.total == 2 * 100
+            await alice.notified("rows in large answers")
+
+
+async def test_who_is_not_known_has_the_rate_of_a_user(tmp_path: Path) -> None:
+    async with (
+        newest_exchange(tmp_path, public_market_data=True, socket_requests_per_second=0.02) as cluster,
+        Client.connect(await cluster.leader(), "/md") as stranger,
+    ):
+        for name in (COPPER, INDEX):
+            await stranger.send("subscribe_quote", ins_list=name)
+        await stranger.until(lambda: stranger.at("notify") or stranger.at("quotes", INDEX))
+        assert not stranger.at("quotes", INDEX)
+
+
+async def test_the_ticks_of_a_chart_are_written_in_turns(node: Node) -> None:
+    market = await Traders.on(node)
+    for _ in range(130):
+        await market.trade(1.1)
+    async with Client.trader(node, "alice") as alice:
+        with counted(ticks, "tick") as work:
+            await chart(alice, duration=0)
+    assert work.total >= 129
+    assert work.most <= IN_ONE_TURN
+
+
+async def test_charts_ask_the_history_in_the_name_of_their_user(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    alice, _ = await node.add_trader("alice")
+    askers, ask = set[Asker](), node.applied.queries.ask
+    monkeypatch.setattr(node.applied.queries, "ask", lambda *terms: askers.add(terms[-1]) or ask(*terms))
+    async with Client.trader(node, "alice") as trader:
+        await chart(trader, ins_list=f"{COPPER},{INDEX}")
+    assert askers == {Asker(alice, routine=True)}
+
+
+async def test_the_series_of_one_user_leave_room_for_others(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(charts, "LOADED_MIN", 250_000)
+    await Traders.on(node)
+    async with Client.trader(node, "alice") as alice, Client.trader(node, "alice") as again:
+        for seconds in (60, 120):
+            await chart(alice, f"c{seconds}", duration=seconds * SECOND)
+        await again.send("set_chart", chart_id="c", ins_list=COPPER, duration=180 * SECOND, view_width=10)
+        await again.until(lambda: again.at("charts", "c") or len(again.at("notify")) > 1)
+        assert not again.at("charts", "c")
+        await again.notified("your charts hold 500000 bars", "fewer than 30000")
+        async with Client.trader(node, "bob") as bob:
+            await chart(bob, duration=240 * SECOND)
+
+
+async def test_the_file_of_all_contracts_is_made_when_one_has_changed(node: Node) -> None:
+    async with client(node) as http:
+        with counted(symbols, "node") as work:
+            files = [(await http.get("/t/md/symbols/latest.json")).json() for _ in range(3)]
+        assert (work.total, files[0]) == (2, files[2])
+        await node.apply(copper(instrument_id="SHFE.cu2702"))
+        assert (await http.get("/t/md/symbols/latest.json")).json().keys() - files[0].keys() == {"SHFE.cu2702"}
