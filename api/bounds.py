@@ -16,21 +16,24 @@ from operator import attrgetter
 from pathlib import Path
 from typing import Final
 
+from api import cost, in_progress, schemas
 from api import limits as front
 from api.bodies.limits import Limit
+from api.diff import bars, charts, dialect, graphql, market, notices, orders, room
 from api.floor import private
 from api.identity import passwords, seldom
 from api.ports import QueryLimits
 from api.services import Services
 from api.settings import ApiSettings
 from api.sockets import outbox
-from api.sockets.connection import SLOW_GRACE_S
-from api.ws import pipeline, subscriptions
-from node.exchange import conditionals, credentials, shares, types
+from api.sockets.connection import FRAGMENTS_MAX, SLOW_GRACE_S
+from api.ws import pipeline, requests, session, subscriptions
+from node.exchange import conditionals, credentials, presence, shares, types
 from node.exchange.ledger import Account
 from node.exchange.machine import Machine
 from node.exchange.risk import RiskParameters
 from node.exchange.users import User
+from node.market import tape
 
 PATH: Final = Path(__file__).parents[1] / "docs" / "limits.md"
 _TABLE: Final = re.compile(r"(<!-- begin limits -->\n).*(<!-- end limits -->)", re.DOTALL)
@@ -57,12 +60,13 @@ class Bound:
     used: Callable[[Services, User], int] | None = None
     taken: Callable[[Machine], int] | None = None  # of a share: by all
     setting: str = ""
+    times: int = 1  # of a value that is set
 
     def number(self, values: Values) -> int | None:
         """None: there is no bound."""
         if isinstance(self.most, shares.Share):
             return self.most.plenty
-        return self.most if isinstance(self.most, int) else int(attrgetter(self.most)(values)) or None
+        return self.most if isinstance(self.most, int) else int(attrgetter(self.most)(values) * self.times) or None
 
     def set_by(self) -> str:
         """Who changes it, for people; empty if nobody does."""
@@ -88,6 +92,15 @@ TOO_MANY: Final = "429, with a time to come back"
 OLDEST_GOES: Final = "the oldest is forgotten; the history has it"
 MOST_GIVES_WAY: Final = "the oldest of whoever keeps most is forgotten; the history has it"
 REFUSED: Final = "refused"
+NOTIFIED: Final = "refused, in a notification"
+
+
+def _when_full(limit: int) -> str:
+    return (
+        f"{OVERLOADED}; {in_progress.spare(limit)} more are for whoever has fewer than {in_progress.FEW}, "
+        f"and {in_progress.reserved(limit)} more for administrators"
+    )
+
 
 BOUNDS: Final = (
     # What a user has
@@ -105,7 +118,12 @@ BOUNDS: Final = (
           lambda services, user: user.requests.total),
     Bound("sockets", "open sockets on a node", USER, "api.user_sockets_max", "closed (4429)",
           lambda services, user: services.context.hub.attendance.count(user.user_id, "")),
-    Bound("requests_per_second", "REST requests a second", USER, "api.requests_per_second", TOO_MANY),
+    Bound("requests_per_second", "REST requests a second; when they are used up, as many more that cancel orders", USER,
+          "api.requests_per_second", TOO_MANY),
+    Bound("rows_per_second", f"rows a second in answers of more than {cost.ORDINARY_ROWS} rows "
+          f"({cost.ORDINARY_SOCKET_ROWS} on sockets); {front.ROWS_PER_REQUEST} for each REST request that is allowed",
+          USER, "api.requests_per_second", f"such requests: {TOO_MANY}; on DIFF most wait",
+          times=front.ROWS_PER_REQUEST),
     Bound("socket_requests_per_second", "queries, subscriptions and fresh tokens a second on sockets", USER,
           "api.socket_requests_per_second", TOO_MANY),
     Bound("orders_per_second", f"orders a second; {front.CANCELS_PER_ORDER} times as many cancels and changes", USER,
@@ -116,6 +134,14 @@ BOUNDS: Final = (
     Bound("password_mails", "mails an hour about a forgotten password", USER, seldom.PER_NAME, TOO_MANY),
     Bound("recovery_codes", "codes that open a login without the app of the second factor", USER,
           credentials.RECOVERY_CODES_MAX, "each counts once; another set-up makes new ones"),
+    Bound("keys", "keys of programs", USER, credentials.KEYS_MAX, REFUSED, lambda services, user: len(user.keys)),
+    Bound("armed_sessions", "sessions that cancel on disconnect", USER, presence.ARMED_PER_USER_MAX, REFUSED,
+          lambda services, user: user.armed_sessions),
+    Bound("listed_logins", "logins in their list", USER, credentials.LOGINS_MAX, "the oldest is not listed"),
+    Bound("ended_logins", "logins that were ended one by one within a month", USER, credentials.LOGINS_ENDED_MAX,
+          "refused; all can be ended at once"),
+    Bound("chart_bars", "bars and ticks in DIFF charts on a node", USER, room.BARS,
+          "a series that nobody has open is refused, in a notification"),
     # What an account has
     Bound("account_live_orders", "live orders", ACCOUNT, "risk.orders_alive_max", "refused (`TOO_MANY_ORDERS`)",
           _of_fullest(lambda account: len(account.live)), setting="administrators, for all or for one account"),
@@ -131,6 +157,7 @@ BOUNDS: Final = (
           _of_fullest(lambda account: len(account.flows))),
     Bound("account_statements", "daily statements", ACCOUNT, types.STATEMENTS_KEPT, OLDEST_GOES,
           _of_fullest(lambda account: len(account.statements))),
+    Bound("account_trades", "trades in lists", ACCOUNT, tape.ACCOUNT_FILLS_MAX, OLDEST_GOES),
     # What the exchange has
     Bound("users", "users, deleted ones included", EXCHANGE, types.USERS_MAX, REFUSED),
     Bound("instruments", "instruments", EXCHANGE, types.INSTRUMENTS_MAX, REFUSED),
@@ -141,20 +168,28 @@ BOUNDS: Final = (
     Bound("closed_accounts", "closed accounts in lists", EXCHANGE, types.CLOSED_ACCOUNTS_MAX,
           "the oldest of whoever has most is forgotten; administrators find it in the history"),
     Bound("announcements", "announcements", EXCHANGE, types.ANNOUNCEMENTS_MAX, REFUSED),
+    Bound("public_trades", "recent trades of each instrument", EXCHANGE, tape.PUBLIC_TRADES_MAX, OLDEST_GOES),
+    Bound("calendars", "calendars", EXCHANGE, types.CALENDARS_MAX, REFUSED),
+    Bound("alerts", "risk alerts in lists", EXCHANGE, types.ALERTS_KEPT, "the oldest is forgotten"),
+    Bound("liquidations", "ended liquidations in lists", EXCHANGE, types.LIQUIDATIONS_KEPT, "the oldest is forgotten"),
+    Bound("settlements", "settled days in lists", EXCHANGE, types.SETTLEMENTS_KEPT, "the oldest is forgotten"),
     # What a node serves at a time
     Bound("connections", "open connections", NODE, "api.connections_max",
           "the oldest that never said who it is makes room, else the newest of whoever has most, if that is more than "
           f"one in {front.HOLDERS_AT_LEAST} (for whoever has that many, one of their own); else 503. "
           "Beyond twice as many: closed"),
-    Bound("requests", "REST requests in progress", NODE, front.REQUESTS_IN_FLIGHT_MAX, OVERLOADED),
-    Bound("uploads", "request bodies that are coming in", NODE, front.UPLOADS_MAX, OVERLOADED),
+    Bound("requests", "REST requests in progress", NODE, front.REQUESTS_IN_FLIGHT_MAX,
+          _when_full(front.REQUESTS_IN_FLIGHT_MAX)),
+    Bound("uploads", "request bodies that are coming in", NODE, front.UPLOADS_MAX,
+          _when_full(front.UPLOADS_MAX)),
     Bound("handshakes", "TLS handshakes that are not finished", NODE, front.HANDSHAKES_MAX, "the oldest is closed"),
     Bound("logins", "logins and registrations that wait", NODE, passwords.WAITING_MAX, OVERLOADED),
     Bound("questions", "questions to the history", NODE, "history.processes",
           "503; the last place is for users without a question, and administrators have their own",
           setting="[history] queries_max"),
     Bound("private_events", "events of all users that sockets can resume from", NODE, private.EVENTS_KEPT_MAX,
-          "`reset`, with a snapshot"),
+          f"`reset`, with a snapshot. The oldest go, but {private.EVENTS_KEPT_MAX // private.SPARED_PARTS} of each "
+          "user are spared, up to half of all"),
     Bound("shared_memory", "bytes of market data in shared memory", NODE, front.SHARED_MEMORY_BYTES,
           "the newest replace the oldest; who has not read those goes on over the socket"),
     Bound("stale_seconds", "seconds without a leader", NODE, "api.stale_seconds_max",
@@ -163,7 +198,9 @@ BOUNDS: Final = (
     Bound("address_connections", "open connections", ADDRESS, "api.address_connections_max", "503, and closed"),
     Bound("address_requests_per_second", "requests a second without a good token", ADDRESS,
           "api.address_requests_per_second", TOO_MANY),
-    Bound("address_uploads", "request bodies that are coming in", ADDRESS, front.ADDRESS_UPLOADS_MAX, OVERLOADED),
+    Bound("address_uploads", "request bodies that are coming in; with a good token, of its user", ADDRESS,
+          front.ADDRESS_UPLOADS_MAX, OVERLOADED),
+    Bound("address_password_mails", "mails an hour about forgotten passwords", ADDRESS, seldom.PER_ADDRESS, TOO_MANY),
     # What one socket or request may be
     Bound("subscriptions", "subscriptions", SOCKET, subscriptions.SUBSCRIPTIONS_MAX, REFUSED),
     Bound("commands", "commands that wait for their commit", SOCKET, pipeline.IN_FLIGHT_MAX, "refused (`OVERLOADED`)"),
@@ -179,6 +216,25 @@ BOUNDS: Final = (
         f"closed (4408; 1006 where the client does not read up to that within {SLOW_GRACE_S:.0f} s)",
     ),
     Bound("frame_bytes", "bytes of one message", SOCKET, "api.frame_bytes_max", "closed (1009)"),
+    Bound("fragments", "fragments of one message", SOCKET, FRAGMENTS_MAX, "closed (1009)"),
+    Bound("subscribed_at_once", "instruments in one `subscribe`", SOCKET, requests.INSTRUMENTS_PER_MESSAGE_MAX,
+          REFUSED),
+    Bound("reset_orders", "live orders in a `reset`", SOCKET, session.RESET_ORDERS_MAX,
+          "the newest are in it; `query_orders` has the others"),
+    Bound("diff_quotes", "DIFF: instruments whose quotes it is told", SOCKET, market.QUOTES_MAX, NOTIFIED),
+    Bound("diff_charts", "DIFF: charts", SOCKET, market.CHARTS_MAX, NOTIFIED),
+    Bound("diff_chart_instruments", "DIFF: instruments of one chart", SOCKET, charts.INSTRUMENTS_MAX, NOTIFIED),
+    Bound("diff_chart_width", "DIFF: bars that one chart shows", SOCKET, bars.HELD_MAX, "it shows so many"),
+    Bound("diff_questions", "DIFF: questions about contracts that wait", SOCKET, market.QUESTIONS_MAX, NOTIFIED),
+    Bound("diff_question_cells", "DIFF: instruments times fields in the answer to one", SOCKET, graphql.CELLS_MAX,
+          "the answer is an error"),
+    Bound("diff_commands", "DIFF: orders and cancels that wait for their commit", SOCKET, orders.IN_FLIGHT_MAX,
+          NOTIFIED),
+    Bound("diff_notifications", "DIFF: notifications that it has not asked for", SOCKET, notices.WAITING_MAX,
+          "the oldest is forgotten"),
+    Bound("diff_outbox_bytes", "DIFF: bytes that the client has not read", SOCKET, dialect.OUTBOX_BYTES_MAX, "closed"),
+    Bound("batch", "orders or cancels in a batch", REQUEST, schemas.BATCH_MAX, "400"),
+    Bound("key_addresses", "addresses that a new key is bound to", REQUEST, credentials.KEY_ADDRESSES_MAX, REFUSED),
     Bound("head_bytes", "bytes of a head, its address included", REQUEST, front.HEAD_BYTES_MAX, "431"),
     Bound("body_bytes", "bytes of a body", REQUEST, "api.body_bytes_max", "413"),
     Bound("head_seconds", "seconds for a head", REQUEST, int(front.HEAD_TIMEOUT_S), "closed"),
@@ -187,6 +243,13 @@ BOUNDS: Final = (
           setting="[history] query_seconds"),
     Bound("question_rows", "rows of its answer", REQUEST, "history.rows_max", "cut off, and it says so",
           setting="[history] query_rows_max"),
+    Bound("question_bytes", "bytes of its answer", REQUEST, QueryLimits().bytes_max, "cut off, and it says so"),
+    Bound("question_memory", "bytes of memory for it", REQUEST, "history.memory_bytes", "ended",
+          setting="[history] query_megabytes"),
+    Bound("export_rows", "rows of an export, or accounts in a ranking", REQUEST, "history.export_rows_max",
+          "an export is cut off, and it says so; a ranking is refused"),
+    Bound("export_bytes", "bytes of an export", REQUEST, "history.export_bytes_max",
+          "JSON is cut off, and it says so; other files are refused", setting="[history] export_megabytes"),
 )  # fmt: skip
 
 

@@ -22,6 +22,13 @@ def test_every_bound_that_can_be_set_is_named_once() -> None:
     assert len({bound.name for bound in bounds.BOUNDS}) == len(bounds.BOUNDS)
 
 
+def test_what_users_meet_of_keys_sessions_and_diff_is_named() -> None:
+    found = {bound.name: bound.number(bounds.Values()) for bound in bounds.BOUNDS}
+    wanted = {"keys": 50, "armed_sessions": 100, "ended_logins": 1_000, "rows_per_second": 20_000}
+    wanted |= {"chart_bars": 500_000, "diff_charts": 200, "diff_questions": 100, "diff_outbox_bytes": 16 * 2**20}
+    assert {name: found.get(name) for name in wanted} == wanted
+
+
 def test_the_page_is_up_to_date() -> None:
     text = bounds.PATH.read_text("utf-8")
     assert text == bounds.written(text), "python -m api.bounds"
