@@ -1,4 +1,4 @@
-"""Bounds of the front door that are kept here: connections, REST requests that run at the same time, and rates.
+"""Bounds of the front door that are kept here: connections and rates.
 
 All bounds, with what happens beyond each, are in `api.bounds`.
 """
@@ -15,11 +15,11 @@ from typing import Final
 
 import trio
 
-from api.errors import OVERLOADED, TOO_MANY_REQUESTS, ApiError, Unavailable
+from api.errors import TOO_MANY_REQUESTS, ApiError
 
 REQUESTS_IN_FLIGHT_MAX: Final = 512
-UPLOADS_MAX: Final = 512  # times `body_bytes_max` is what they may hold of memory
-ADDRESS_UPLOADS_MAX: Final = 128
+UPLOADS_MAX: Final = 512  # with `api.in_progress` a third more; each may hold `body_bytes_max` of memory
+ADDRESS_UPLOADS_MAX: Final = 128  # or of one user, where a token says who it is
 HANDSHAKES_MAX: Final = 512
 HANDSHAKE_TIMEOUT_S: Final = 10.0  # as for the head that follows
 HEAD_BYTES_MAX: Final = 16 * 1024
@@ -33,6 +33,7 @@ SEND_TIMEOUT_S: Final = 5.0  # for one write to a REST client that does not read
 RETRY_MS: Final = 100
 BURST_S: Final = 2.0  # a bucket holds what flows in within this time
 CANCELS_PER_ORDER: Final = 2  # whoever enters an order may change it and cancel it, at any rate of orders
+ROWS_PER_REQUEST: Final = 40  # `api.cost`; at 500 requests a second they are a tenth of the thread
 BUCKETS_MAX: Final = 100_000  # users or addresses remembered; the one that was silent for longest is forgotten
 
 
@@ -146,61 +147,6 @@ class Connections:
         scope.cancel()
 
 
-class InFlight:
-    """Counts the REST requests in progress."""
-
-    def __init__(self, limit: int) -> None:
-        self.limit = limit
-        self.count = 0
-
-    @contextmanager
-    def enter(self) -> Iterator[None]:
-        """Raises Unavailable when the bound is reached."""
-        if self.count >= self.limit:
-            raise Unavailable(
-                OVERLOADED,
-                f"{self.count} requests are in progress, the limit is {self.limit}",
-                retry="after_ms",
-                retry_after_ms=RETRY_MS,
-            )
-        self.count += 1
-        try:
-            yield
-        finally:
-            self.count -= 1
-
-
-class Uploads:
-    """Counts the requests whose bodies are still coming, all of them and those of each address."""
-
-    def __init__(self, limit: int, address_limit: int) -> None:
-        self.limit = limit
-        self.address_limit = address_limit
-        self.count = 0
-        self._of: Counter[str] = Counter()
-
-    @contextmanager
-    def enter(self, address: str) -> Iterator[None]:
-        """Raises Unavailable when a bound is reached."""
-        if self.count >= self.limit or self._of[address] >= self.address_limit:
-            raise Unavailable(
-                OVERLOADED,
-                f"{self._of[address]} requests of this address are being received, {self.count} in all; the limits are "
-                f"{self.address_limit} and {self.limit}",
-                retry="after_ms",
-                retry_after_ms=RETRY_MS,
-            )
-        self.count += 1
-        self._of[address] += 1
-        try:
-            yield
-        finally:
-            self.count -= 1
-            self._of[address] -= 1
-            if not self._of[address]:
-                del self._of[address]
-
-
 class Kept:
     """An answer that is the same for everybody: made again only when it is older than `life_s`."""
 
@@ -250,6 +196,12 @@ class Bucket:
     def spend(self, count: int) -> None:
         """Somebody has taken `count` tokens already, whether there were as many or not."""
         self._tokens -= count
+
+    def owe(self, count: int) -> None:
+        """Take `count` tokens now, if need be as a debt. `take(0)` says when that is paid."""
+        if self.rate:
+            self.take(0)
+            self.spend(count)
 
     @property
     def remaining(self) -> int:
@@ -302,6 +254,11 @@ class Buckets:
             raise _too_many(self._what, bucket, wait_s)
         return bucket
 
+    async def cleared(self, key: str) -> None:
+        """Wait until there is no debt; without one there is no checkpoint."""
+        while wait_s := self.of(key).take(0):  # noqa: ASYNC110 (time alone pays it)
+            await trio.sleep(wait_s)
+
 
 class Rates:
     """The rates of one front door. They are of this node: a new leader begins with full buckets."""
@@ -318,6 +275,8 @@ class Rates:
         """Per second; 0: no limit."""
         made = self._buckets
         self.requests = made("requests of one user", requests, now_s)
+        self.relief = made("requests of one user", requests, now_s)  # for cancels, when those are used up
+        self.rows = made("rows in large answers to one user", ROWS_PER_REQUEST * requests, now_s)
         self.address_requests = made("requests of one address", address_requests, now_s)
         self.socket_requests = made("requests of one user on sockets", socket_requests, now_s)
         self.orders = made("orders of one user", orders, now_s)

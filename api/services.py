@@ -11,6 +11,7 @@ import trio
 
 from api.audit_trail import Trail
 from api.context import ApiContext
+from api.diff.symbols import ContractsFile
 from api.elections import Elections
 from api.everybody import Everybody
 from api.floor.inside import Inside
@@ -21,6 +22,7 @@ from api.identity.passwords import Passwords
 from api.identity.seldom import Seldom
 from api.identity.strangers import Strangers
 from api.identity.tokens import Tokens
+from api.in_progress import Places
 from api.leader import Leadership
 from api.limits import (
     ADDRESS_UPLOADS_MAX,
@@ -28,10 +30,8 @@ from api.limits import (
     REQUESTS_IN_FLIGHT_MAX,
     UPLOADS_MAX,
     Connections,
-    InFlight,
     Kept,
     Rates,
-    Uploads,
 )
 from api.operations import Answers
 from api.risk_warnings import RiskWarnings
@@ -62,13 +62,14 @@ class Services:
     leadership: Leadership
     elections: Elections
     answers: Answers
-    in_flight: InFlight
-    uploads: Uploads
+    in_flight: Places
+    uploads: Places
     connections: Connections
     rates: Rates
     trail: Trail
     warnings: RiskWarnings
     everybody: Everybody
+    contracts_file: ContractsFile
     metrics: Kept = field(default_factory=lambda: Kept(METRICS_S, time.monotonic))
     asking: Counter[str] = field(default_factory=Counter)  # REST requests that wait for their commit, by user
     # Held while somebody lists an instrument.
@@ -105,11 +106,11 @@ def services_for(context: ApiContext) -> Services:
         orders=context.settings.orders_per_second,
         now_s=time.monotonic,
     )
-    in_flight = InFlight(REQUESTS_IN_FLIGHT_MAX)
+    in_flight = Places("requests are in progress", REQUESTS_IN_FLIGHT_MAX)
     connections = Connections(context.settings.connections_max, context.settings.address_connections_max)
     answers = Answers(context)
     errands = Errands()
-    floor = Inside(context, tokens, leadership, answers, errands)
+    floor = Inside(context, tokens, leadership, answers, errands, rates)
     errands.services = Services(
         context,
         floor,
@@ -124,11 +125,12 @@ def services_for(context: ApiContext) -> Services:
         elections,
         answers,
         in_flight,
-        Uploads(UPLOADS_MAX, ADDRESS_UPLOADS_MAX),
+        Places("requests are being received", UPLOADS_MAX, ADDRESS_UPLOADS_MAX),
         connections,
         rates,
         Trail(context.replica),
         RiskWarnings(context.machine),
         Everybody(context.machine),
+        ContractsFile(floor),
     )
     return errands.services

@@ -1,13 +1,14 @@
 """The gate of every REST route: from the parts of a request to its answer, whoever speaks HTTP for us.
 
 In this order: does this node lead (or may it answer all the same) → who asks → not too often → do the roles allow it →
-query string → body. Whatever goes wrong, the answer is the JSON envelope.
+query string → body → a place among those in progress. Whatever goes wrong, the answer is the JSON envelope.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import logging
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from http import HTTPStatus
 from time import perf_counter
@@ -15,7 +16,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from api import big_integers, history_pages
+from api import big_integers, cost, history_pages
 from api.encoding import encode
 from api.errors import REDIRECT_HINT, ApiError, Forbidden, Internal, Unauthenticated
 from api.health import staleness_ms
@@ -99,6 +100,20 @@ async def _answer(
         return bug(services, error, asked)
 
 
+def uploading(services: Services, asked: Asked) -> AbstractContextManager[None]:
+    """A place for the body of a request, by its head. What is wrong with a token is said later, when the body is there.
+
+    Raises Unavailable.
+    """
+    proxies = services.context.settings.trusted_proxies
+    address = client_behind(asked.address, asked.forwarded_for or "", proxies)
+    try:
+        principal = authenticate(services.tokens, services.context.machine, asked.authorization, address)
+    except ApiError:
+        return services.uploads.enter(address)
+    return services.uploads.enter(principal.user_id, administrator=principal.may(cost.OVERSEES))
+
+
 def _answered(services: Services, route: Route, result: Result, asked: Asked) -> Answered:
     request_id = _request_id(services, asked)
     if result.stream is not None:
@@ -174,21 +189,27 @@ async def _serve(services: Services, route: Route, path: dict[str, str], asked: 
     history_pages.caller.set(principal)
     if route.access is Access.READ:  # the answer holds all up to here, whatever is applied while it is made
         headers["X-Applied-Index"] = str(services.context.machine.index)
-    result = await route.handler(
-        Call(
-            services,
-            principal,
-            path,
-            query,
-            body,
-            asked.address,
-            member,
-            asked.accept,
-            asked.client,
-            asked.authorization,
-            trace,
-        )
+    call = Call(
+        services,
+        principal,
+        path,
+        query,
+        body,
+        asked.address,
+        member,
+        asked.accept,
+        asked.client,
+        asked.authorization,
+        trace,
     )
+    administrator = principal is not None and principal.may(cost.OVERSEES)
+    holder = principal.user_id if principal is not None else member or asked.address
+    with services.in_flight.enter((holder, route.relief), administrator=administrator):
+        if route.access is Access.READ and principal is not None and not administrator:
+            with cost.Meter(services.rates.rows, holder, cost.ORDINARY_ROWS):
+                result = await route.handler(call)
+        else:
+            result = await route.handler(call)
     acquainted()
     result.headers.update(headers | limit)
     return result
@@ -215,7 +236,12 @@ def _admit(services: Services, route: Route, asked: Asked) -> tuple[Principal | 
         raise
     if isinstance(caller, str):
         return caller, {}
-    told = rates.requests.take(caller.user_id).headers()
+    try:
+        told = rates.requests.take(caller.user_id).headers()
+    except ApiError:
+        if not route.relief:
+            raise
+        told = rates.relief.take(caller.user_id).headers()
     try:
         caller.require(route.allow)
     except Forbidden as error:
