@@ -34,18 +34,35 @@ def paged(key: str, items: Collection[T], page: int, page_size: int, body: Any) 
     return {key: shown, "total": len(items), "page": page, "page_size": page_size}
 
 
+class _Spellings:
+    """Instruments by their ids and codes in any letter case: an array of misspelt orders must not go through all of
+    them for each. None ever leaves the exchange, so the newest one tells whether this is of today."""
+
+    def __init__(self) -> None:
+        self._newest: object = None  # its terms: the instrument would keep a whole exchange that was replaced
+        self._names: dict[str, list[str]] = {}
+
+    def of(self, machine: Machine) -> dict[str, list[str]]:
+        terms = next((one.terms for one in reversed(machine.instruments.values())), None)
+        if terms is not self._newest:
+            self._newest, self._names = terms, {}
+            for name, one in machine.instruments.items():
+                for spelling in dict.fromkeys((name.casefold(), one.code.casefold())):
+                    self._names.setdefault(spelling, []).append(name)
+        return self._names
+
+
+_spellings: Final = _Spellings()
+
+
 def instrument(machine: Machine, instrument_id: str) -> Instrument:
     """By EXCHANGE.code or the bare code, in any letter case, where that is unambiguous. Raises Refused (404)."""
     found = machine.resolve(instrument_id)
     if found is not None:
         return found
-    cost.look(len(machine.instruments))
     asked = instrument_id.casefold()
-    alike = [
-        one
-        for one in machine.instruments.values()
-        if one.instrument_id.casefold() == asked or (one.code.casefold() == asked and one.status not in ENDED)
-    ]
+    named = (machine.instruments[name] for name in _spellings.of(machine).get(asked, ()))
+    alike = [one for one in named if one.instrument_id.casefold() == asked or one.status not in ENDED]
     if len(alike) == 1:
         return alike[0]
     if alike:

@@ -192,6 +192,7 @@ class Holdings(msgspec.Struct, frozen=True):
     """Everything of a user at one moment. `orders` are live ones, the newest of `orders_total`."""
 
     log_index: int
+    event_seq: int  # of the user's newest private event
     accounts: list[Account]
     orders: list[Order]
     orders_total: int

@@ -243,6 +243,7 @@ class Inside:
         return grace_ns // MS_NS
 
     async def _everything(self, work: questions.Everything) -> Holdings:
-        log_index = self._machine.index
+        await self._rows.cleared(work.user_id)
+        moment = self._machine.index, self.ask(questions.NewestEvent(work.user_id))
         with cost.Meter(self._rows, work.user_id, cost.ORDINARY_SOCKET_ROWS, refuses=False):
-            return Holdings(log_index, **await reads.snapshot(self._machine.users[work.user_id], work.orders_max))
+            return Holdings(*moment, **await reads.snapshot(self._machine.users[work.user_id], work.orders_max))

@@ -262,7 +262,7 @@ class Arm(Work[int], frozen=True):
 
 
 class Everything(Work[Holdings], frozen=True):
-    """What a user has, as of the call, with the newest live orders."""
+    """What a user has at one moment, with the newest live orders. It waits while they owe rows (`api.cost`)."""
 
     user_id: str
     orders_max: int

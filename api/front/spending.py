@@ -33,6 +33,11 @@ class _Bucket(Bucket):
             self._noted[self._key] += count
         return wait_s
 
+    def owe(self, count: int) -> None:
+        super().owe(count)
+        if self.rate:
+            self._noted[self._key] += count
+
 
 class _Buckets(Buckets):
     def __init__(self, what: str, rate: float, now_s: Callable[[], float]) -> None:

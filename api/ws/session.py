@@ -380,15 +380,16 @@ class Session:
             await self._connection.drained()
 
     async def _reset(self, asked: int, seq: int) -> int:
-        """The client's place in the stream cannot be served: everything of its user, as it is now; returns `seq`."""
+        """The client's place in the stream cannot be served: everything of its user, as it is now. `seq`: its newest
+        event; returns the one that the client goes on behind."""
         assert self._caller is not None
         if asked < seq:
             reason = f"the events after {asked} are not kept any more"
         else:
             reason = f"event {asked} does not exist; the newest is {seq}"
         everything = await self._floor.do(Everything(self._caller.user_id, RESET_ORDERS_MAX))
-        self._say(ms.Reset(event_seq=seq, reason=reason, **asdict(everything)))
-        return seq
+        self._say(ms.Reset(reason=reason, **asdict(everything)))
+        return everything.event_seq
 
     def _subscribe(self, request: rq.Subscribe | rq.Unsubscribe, follow_ups: list[Broadcast]) -> ms.SubscribeResponse:
         """Raises ApiError."""

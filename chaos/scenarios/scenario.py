@@ -12,8 +12,8 @@ from chaos.workload import Size
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """`needs`: means without which it is skipped. `overrides`: keys of `cluster.toml`, by table; `smoke_overrides`: more
-    of them for a smoke run. `words`: those of `qaexchange chaos` that run it, where that is not `run` and its id."""
+    """`needs`: means without which it is skipped. `overrides`: keys of `cluster.toml`, by table; `smoke_overrides`:
+    more for a smoke run. `words`: those of `qaexchange chaos` that run it, where that is not `run` and its id."""
 
     id: str  # S05
     name: str  # isolate the leader

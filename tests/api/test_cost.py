@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from api import history_pages, lists, render
+from api import history_pages, lists, reads, render
+from api.errors import Refused
 from api.rest import statistics
 from node.exchange.commands import PlaceOrder
 from node.exchange.types import Role
@@ -189,6 +191,43 @@ async def test_many_subscriptions_at_once_and_a_reset_count(tmp_path: Path, monk
             assert (await trader.events(1))[0]["type"] == "reset"
             assert [(await trader.ask(**many))["success"] for _ in range(2)] == [True, False]
             assert (await trader.ask(**many | {"instruments": [COPPER]}))["success"]
+
+
+async def test_a_reset_waits_while_rows_are_owed_and_is_of_the_moment_after(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now_s = stop_rates(monkeypatch)
+    async with exchange(tmp_path, requests_per_second=5) as cluster:  # 400 rows at once
+        node = await cluster.leader()
+        alice, hers = await node.add_trader("alice", RICH)
+        await rest_orders(node, [hers], 450)
+        async with Trader.connect(node, alice, resume_from=10**6) as first:
+            (before,) = await first.events(1)
+        async with Trader.connect(node, alice, resume_from=10**6) as second:
+            await rest_orders(node, [hers])
+            now_s[0] += 1.0
+            (after,) = await second.events(1)
+        assert (before["orders_total"], after["orders_total"]) == (450, 451)
+        assert after["event_seq"] == before["event_seq"] + 2  # of the order, and of its account
+
+
+async def test_misspelt_instruments_are_not_sought_among_all_again_and_again(node: Node) -> None:
+    class Counting(dict[str, Any]):
+        walks = 0
+
+        def items(self) -> Any:
+            self.walks += 1
+            return super().items()
+
+    names = await list_more(node, 20)
+    instruments = Counting(node.machine.instruments)
+    machine: Any = SimpleNamespace(instruments=instruments, resolve=node.machine.resolve)
+    assert [reads.instrument(machine, name.upper()).instrument_id for name in names] == names
+    assert instruments.walks == 1
+    with pytest.raises(Refused, match="is not listed"):
+        reads.instrument(node.machine, "shfe.later")
+    await node.apply(copper(instrument_id="SHFE.later"))
+    assert reads.instrument(node.machine, "shfe.later").instrument_id == "SHFE.later"
 
 
 @pytest.mark.parametrize("door", ["rest", "socket"])

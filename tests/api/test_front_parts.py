@@ -88,3 +88,13 @@ def test_what_a_user_takes_of_one_process_is_missing_in_the_others() -> None:
     total: dict[str, dict[str, int]] = {"orders": {"alice": 1}}
     add(total, {"orders": {"alice": 2, "bob": 1}, "cancels": {"bob": 3}})
     assert total == {"orders": {"alice": 3, "bob": 1}, "cancels": {"bob": 3}}
+
+
+def test_rows_that_are_owed_to_one_process_are_owed_to_the_others() -> None:
+    here, there = (
+        SharedRates(requests=1, address_requests=0, socket_requests=0, orders=0, now_s=lambda: 0.0) for _ in range(2)
+    )
+    here.rows.of("alice").owe(1_000)
+    there.spend(here.taken())
+    with pytest.raises(ApiError, match="rows"):
+        there.rows.take("alice", 0)
