@@ -10,6 +10,7 @@ from typing import Final
 
 from api.errors import LOGIN_DELAYED, LOGIN_FAILED, SECOND_FACTOR_NEEDED, ApiError, Refused, Unauthenticated, beginning
 from api.identity import forgotten, program_keys, second_factor
+from api.identity.lanes import Claimant, Lane, proven
 from api.identity.places import place_of
 from api.identity.principal import Principal, lacks_factor
 from api.identity.spelling import same_name
@@ -91,6 +92,7 @@ async def check_password(
     client: str = "",
     device: str = "",
     code: str | None = None,
+    asker: User | None = None,
 ) -> User:
     """The user, if it is their password, and where there is a second factor its `code`; None asks for no code.
 
@@ -98,14 +100,15 @@ async def check_password(
 
     Of many guesses at once each is looked at after the one before was counted: only the free ones learn anything. For a
     `name` that nobody has everything is the same. `login_id`: of the login that begins with it. `device`: what
-    `Tokens.device_of` knows the client by.
+    `Tokens.device_of` knows the client by. `asker`: whose token came with the request.
     """
     attempt = _Attempt(services, user, name, origin, device)
     attempt.check_delay()
-    async with services.passwords.turn(attempt.counted, attempt.known):
+    claimant = attempt.claimant if asker is None else proven(asker, origin)
+    async with services.passwords.turn(attempt.counted, claimant):
         attempt.check_delay()
         looked_at = user.password_hash if user is not None else None
-        fits = await services.passwords.matches(password, looked_at, attempt.known)
+        fits = await services.passwords.matches(password, looked_at, claimant)
         if fits and user is not None and code is not None:
             await attempt.check_code(user, code, _shown(client))
         await attempt.record(fits, login_id, _shown(client))
@@ -127,9 +130,12 @@ class _Attempt:
         self._places = user.places if user is not None else services.strangers.places(name)
         place = self._places.get(self._place)
         self._device = device
-        self.known = bool(device) or (place is not None and place.known)
+        known = bool(device) or (place is not None and place.known)
         self.counted = user.user_id if user is not None else services.strangers.digest(name).hex()
-        if self.known:  # no stranger holds up whoever has been here before
+        self.claimant = Claimant(Lane.KNOWN if known else Lane.STRANGERS, self.counted, self._place)
+        if device and user is not None:
+            self.claimant = proven(user, origin)
+        if known:  # no stranger holds up whoever has been here before
             self.counted += f" {device or self._place}"
 
     def check_delay(self) -> None:

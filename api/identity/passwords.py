@@ -1,10 +1,10 @@
 """Password hashing: bcrypt in a worker thread, one at a time, for clients that are still there.
 
 One at a time, because each takes a core for 0.4 s (at cost 12) and two cores carry the whole node. The queue before it
-is bounded, with places and precedence for known users (`api.identity.lanes`), and a client that leaves it is not hashed
-for (`api.awaited`). One that leaves in the middle of its hash has
-not cost it in vain: a password that was found right, or made, is known again for a minute without another hash. So
-every hash lets somebody in, however soon clients lose patience and come again.
+is bounded, with a fair share for each user and address (`api.identity.lanes`), and a client that leaves it is not
+hashed for (`api.awaited`). One that leaves in the middle of its hash has not cost it in vain: a password that was found
+right, or made, is known again for a minute without another hash. So every hash lets somebody in, however soon clients
+lose patience and come again.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ import trio
 
 from api.awaited import while_awaited
 from api.errors import OVERLOADED, Malformed, Unavailable
-from api.identity.lanes import Lanes
+from api.identity.lanes import Claimant, Lane, Lanes, gives_way
 from api.identity.spelling import password_spellings, written_password
 
 PASSWORD_BYTES_MIN: Final = 8
 PASSWORD_BYTES_MAX: Final = 72  # what bcrypt reads
-WAITING_MAX: Final = 256  # half of the requests that may be in progress; beyond it 503
+WAITING_MAX: Final = 256  # half of the requests that may be in progress; beyond it 503 for whoever has most
 STRANGERS_MAX: Final = 224  # of them: who registers, or logs in where nobody of that name has before
 HASH_MS: Final = 400
 KNOWN_S: Final = 60.0  # how long a right password needs no second hash
@@ -41,8 +41,8 @@ class Passwords:
         self._cost = cost
         self._nobody = f"$2b${cost:02}$" + "." * 53  # a well-formed hash of no password: an unknown user's
         self._hashing = Lanes()
-        self.waiting = 0  # for their turn or their hash
-        self._strangers = 0  # of them
+        self._waiting: dict[trio.CancelScope, Claimant] = {}  # for their turn or their hash, the oldest first
+        self._served: trio.CancelScope | None = None  # of them
         self._turns: WeakValueDictionary[str, trio.Lock] = (
             WeakValueDictionary()
         )  # by what is counted, while somebody has it
@@ -50,31 +50,32 @@ class Passwords:
         self._now_s = now_s
         self._known: OrderedDict[str, tuple[float, bytes]] = OrderedDict()  # by hash: until when, and the keyed digest
 
+    @property
+    def waiting(self) -> int:
+        return len(self._waiting)
+
     @asynccontextmanager
-    async def turn(self, counted: str, known: bool = False) -> AsyncIterator[None]:
+    async def turn(self, counted: str, claimant: Claimant) -> AsyncIterator[None]:
         """To be held from the look at failures that are `counted` together until the next one is.
 
         Raises Unavailable if too many wait, or the client leaves.
         """
         lock = self._turns.setdefault(counted, trio.Lock())
-        with self._wait(known):
+        with self._wait(claimant):
             await while_awaited(lock.acquire)
         try:
             yield
         finally:
             lock.release()
 
-    async def hash(self, password: str, known: bool = False) -> str:
-        """`known`: for somebody who has logged in.
-
-        Raises Malformed for a password that is too short or too long, Unavailable if too many wait.
-        """
+    async def hash(self, password: str, claimant: Claimant) -> str:
+        """Raises Malformed for a password that is too short or too long, Unavailable if too many wait."""
         data = password_bytes(password)
-        made: str = (await self._run(known, bcrypt.hashpw, data, bcrypt.gensalt(self._cost))).decode("ascii")
+        made: str = (await self._run(claimant, bcrypt.hashpw, data, bcrypt.gensalt(self._cost))).decode("ascii")
         self._remember(made, data)
         return made
 
-    async def matches(self, password: str, password_hash: str | None, known: bool = False) -> bool:
+    async def matches(self, password: str, password_hash: str | None, claimant: Claimant) -> bool:
         """Whether a password fits a hash in any of its spellings; without a hash (unknown user) it costs the same and
         is False.
 
@@ -83,40 +84,60 @@ class Passwords:
         spellings = [data for data in password_spellings(password) if len(data) <= PASSWORD_BYTES_MAX and 0 not in data]
         if password_hash is not None and any(self._knows(password_hash, data) for data in spellings):
             return True
+        # Who leaves before their hash is not counted: "not answered at once" must not be a guess for nothing twice.
+        self._known.pop(password_hash or "", None)
         if not spellings:
             spellings, password_hash = [b"\xff"], None
         for data in spellings:
-            fits = await self._run(known, bcrypt.checkpw, data, (password_hash or self._nobody).encode("ascii"))
+            fits = await self._run(claimant, bcrypt.checkpw, data, (password_hash or self._nobody).encode("ascii"))
             if fits and password_hash is not None:
                 self._remember(password_hash, data)
                 return True
         return False
 
-    async def _run(self, known: bool, work: Callable[..., Any], *args: bytes) -> Any:
+    async def _run(self, claimant: Claimant, work: Callable[..., Any], *args: bytes) -> Any:
         async def in_turn() -> Any:
-            async with self._hashing.turn(known):
+            async with self._hashing.turn(claimant):
+                self._served = place
                 with trio.CancelScope(shield=True):  # a thread cannot be ended: what it comes to is not lost
                     return await trio.to_thread.run_sync(work, *args)
 
-        with self._wait(known):
+        with self._wait(claimant) as place:
             return await while_awaited(in_turn)
 
     @contextmanager
-    def _wait(self, known: bool) -> Iterator[None]:
-        if self.waiting >= WAITING_MAX or (not known and self._strangers >= STRANGERS_MAX):
-            raise Unavailable(
-                OVERLOADED,
-                f"{self.waiting} logins and registrations are waiting",
-                retry="after_ms",
-                retry_after_ms=self.waiting * HASH_MS,
-            )
-        self.waiting += 1
-        self._strangers += not known
+    def _wait(self, claimant: Claimant) -> Iterator[trio.CancelScope]:
+        """A place in the queue. Raises Unavailable if there is none, or somebody who has fewer takes it."""
+        place = trio.CancelScope()
+        self._waiting[place] = claimant
         try:
-            yield
+            self._make_room()
+            if place.cancel_called:
+                raise self._overloaded()
+            with place:
+                yield place
+            if place.cancelled_caught:
+                raise self._overloaded()
         finally:
-            self.waiting -= 1
-            self._strangers -= not known
+            self._waiting.pop(place, None)
+
+    def _make_room(self) -> None:
+        strangers = [place for place, one in self._waiting.items() if one.lane is Lane.STRANGERS]
+        if len(strangers) <= STRANGERS_MAX and self.waiting <= WAITING_MAX:
+            return
+        too_many = strangers if len(strangers) > STRANGERS_MAX else self._waiting
+        places = [place for place in too_many if place is not self._served]
+        lost = places[gives_way([self._waiting[place] for place in places])]
+        del self._waiting[lost]
+        lost.cancel()
+
+    def _overloaded(self) -> Unavailable:
+        return Unavailable(
+            OVERLOADED,
+            f"{self.waiting} logins and registrations are waiting",
+            retry="after_ms",
+            retry_after_ms=self.waiting * HASH_MS,
+        )
 
     def _knows(self, password_hash: str, data: bytes) -> bool:
         until_s, digest = self._known.get(password_hash, (0.0, b""))

@@ -10,8 +10,10 @@ from msgspec.structs import replace
 from api import admin_schemas, operations, render, schemas
 from api.errors import LOGIN_FAILED, Forbidden, Refused, Unauthenticated
 from api.identity.common_passwords import refuse_common
+from api.identity.lanes import Claimant, Lane, proven
 from api.identity.logins import check_password, log_in
 from api.identity.permissions import ONESELF, PUBLIC
+from api.identity.places import place_of
 from api.identity.principal import Principal
 from api.identity.tokens import NO_GRANT, Grant
 from api.rest.route import Call, Result, Route, read, write
@@ -39,29 +41,32 @@ async def register(call: Call) -> Result:
 async def enter_user(call: Call, body: NewUser, command: Callable[[NewUser, str], RegisterUser]) -> Result:
     """Register under the name as it is to be stored. A name that is refused, and a repetition, cost no new hash."""
     services = call.services
+    asker = call.maybe_principal.user if call.maybe_principal is not None else None
     name = await services.names.for_registration(body.username, body.request_id)
     known = call.context.machine.usernames.get(name)
     if known is not None:
-        await _check_repetition(call, known, body)
+        await _check_repetition(call, known, body, asker)
         password_hash = known.password_hash  # the exchange answers its first result and looks at no hash
     else:
         if services.context.settings.refuse_common_passwords:
             await refuse_common("password", body.password, name)
-        password_hash = await services.passwords.hash(body.password, known=call.maybe_principal is not None)
+        stranger = Claimant(Lane.STRANGERS, services.strangers.digest(name).hex(), place_of(call.origin))
+        claimant = stranger if asker is None else proven(asker, call.origin)
+        password_hash = await services.passwords.hash(body.password, claimant)
         name = await services.names.for_registration(body.username, body.request_id)  # somebody may have come meanwhile
     made = await call.submit(_as_of_now(call, command(replace(body, username=name), password_hash)))
     if known is None and made.data.get("repeated"):  # two at once: the other one was first
-        await _check_repetition(call, call.context.machine.usernames[name], body)
+        await _check_repetition(call, call.context.machine.usernames[name], body, asker)
     return made
 
 
-async def _check_repetition(call: Call, known: User, body: NewUser) -> None:
+async def _check_repetition(call: Call, known: User, body: NewUser, asker: User | None) -> None:
     """Raises Refused for a registration that only looks repeated: its sender would believe that their password counts.
 
     Whoever tries passwords like this is delayed as at a login.
     """
     try:
-        await check_password(call.services, known, body.password, call.origin)
+        await check_password(call.services, known, body.password, call.origin, asker=asker)
     except Unauthenticated:
         detail = f"request_id {body.request_id!r} was used with another password, or it has changed since"
         raise Refused(rejects.REQUEST_ID_REUSED, detail) from None
@@ -135,8 +140,8 @@ async def password(call: Call) -> Result:
     user, grant = principal.user, principal.claims.grant
     generation = user.generation
     await refuse_common("new_password", body.new_password, user.username)
-    await check_password(call.services, user, body.old_password, call.origin)
-    new_hash = await call.services.passwords.hash(body.new_password, known=True)
+    await check_password(call.services, user, body.old_password, call.origin, asker=user)
+    new_hash = await call.services.passwords.hash(body.new_password, proven(user, call.origin))
     if user.generation != generation or not principal.is_good:
         raise Unauthenticated("the password or the login was changed meanwhile", LOGIN_FAILED)
     command: Command = SetPassword(user.user_id, new_hash, user.user_id)

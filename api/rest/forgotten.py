@@ -9,6 +9,7 @@ from api.bodies.logins import MailSent
 from api.errors import Malformed, Refused
 from api.identity import forgotten
 from api.identity.common_passwords import refuse_common
+from api.identity.lanes import proven
 from api.identity.permissions import ONESELF, PUBLIC
 from api.rest.route import Call, Result, Route, write
 from api.rest.second_factor import proved
@@ -41,7 +42,7 @@ async def choose(call: Call) -> Result:
     user = forgotten.user_of(call.services, body.code)
     generation = user.generation
     await refuse_common("new_password", body.new_password, user.username)
-    password_hash = await call.services.passwords.hash(body.new_password)
+    password_hash = await call.services.passwords.hash(body.new_password, proven(user, call.origin))
     return await call.submit(ChangePassword(user.user_id, password_hash, user.user_id, generation))
 
 

@@ -7,6 +7,7 @@ from typing import Final
 from api import admin_schemas, render
 from api.errors import Refused
 from api.identity.common_passwords import refuse_common
+from api.identity.lanes import proven
 from api.identity.permissions import Allow, P, permissions_of
 from api.rest.auth import token_of
 from api.rest.route import Call, Result, Route, write
@@ -25,7 +26,7 @@ async def recover(call: Call) -> Result:
         raise Refused(rejects.USER_NOT_FOUND, f"username {body.username!r}")
     _check_administrator(user)
     await refuse_common("new_password", body.new_password, user.username)
-    password_hash = await call.services.passwords.hash(body.new_password, known=True)
+    password_hash = await call.services.passwords.hash(body.new_password, proven(user, call.origin))
     _check_administrator(user)  # somebody may have changed that meanwhile
     by_place = call.context.machine.rules.keeps_logins
     about = f"with the secrets of node {call.member}"

@@ -83,7 +83,7 @@ async def proved(call: Call, password: str, code: str) -> User:
     principal = call.principal
     principal.require_person()
     user, generation = principal.user, principal.user.generation
-    await check_password(call.services, user, password, call.origin, code=code)
+    await check_password(call.services, user, password, call.origin, code=code, asker=user)
     if user.generation != generation or not principal.is_good:
         raise Unauthenticated("the password or the login was changed meanwhile")
     return user

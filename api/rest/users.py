@@ -9,6 +9,7 @@ from api import admin_schemas as schemas
 from api import admin_views, administration
 from api.errors import Refused
 from api.identity.common_passwords import refuse_common
+from api.identity.lanes import proven
 from api.identity.permissions import P, any_of
 from api.rest.auth import enter_user
 from api.rest.route import Call, Result, Route, read, write
@@ -91,7 +92,7 @@ async def reset_password(call: Call) -> Result:
     asker = call.principal.user
     generation = asker.generation
     await refuse_common("new_password", body.new_password, named.username)
-    password_hash = await call.services.passwords.hash(body.new_password, known=True)
+    password_hash = await call.services.passwords.hash(body.new_password, proven(asker, call.origin))
     call.check_again()
     command: Command = SetPassword(named.user_id, password_hash, asker.user_id)
     if call.context.machine.rules.keeps_logins:

@@ -9,6 +9,7 @@ from threading import Event
 from typing import Any
 
 import bcrypt
+import httpx
 import msgspec
 import pytest
 import trio
@@ -71,13 +72,16 @@ def send(node: Node, data: bytes) -> socket.socket:
     return sock
 
 
-async def wait_for_queue(node: Node, length: int) -> None:
-    """Until so many logins and registrations wait or are being looked at, by what the node counts."""
+async def queue_length(http: httpx.AsyncClient) -> int:
+    """How many logins and registrations wait or are being looked at, by what the node counts."""
+    found = re.search(r'queue\{queue="passwords"\} (\d+)', (await http.get("/metrics")).text)
+    assert found
+    return int(found[1])
 
+
+async def wait_for_queue(node: Node, length: int) -> None:
     async def so_long() -> bool:
-        found = re.search(r'queue\{queue="passwords"\} (\d+)', (await http.get("/metrics")).text)
-        assert found
-        return int(found[1]) == length
+        return await queue_length(http) == length
 
     async with client(node) as http:
         await until(so_long)

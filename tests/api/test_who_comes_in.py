@@ -7,11 +7,9 @@ from typing import Any
 
 import pytest
 import trio
-import trio.testing
 from websockets.trio.client import connect
 
 from api.identity import carried, passwords
-from api.identity.lanes import Lanes
 from node.exchange.commands import RecordAttempt, RevokeTokens, SetRoles
 from node.exchange.types import Role
 from tests.api.exchange import KEYS, PASSWORD, Node, client, exchange
@@ -127,24 +125,6 @@ def test_only_a_member_says_where_a_carried_connection_came_from() -> None:
         (["x" * 5_000], "test", 100.0, None),
     ):
         assert carried.address_in(headers, KEYS, cluster=cluster, now_s=now_s) == found
-
-
-async def test_known_users_come_before_strangers_but_not_for_ever() -> None:
-    lanes, order = Lanes(), list[str]()
-
-    async def one(name: str, known: bool) -> None:
-        async with lanes.turn(known):
-            order.append(name)
-            await trio.testing.wait_all_tasks_blocked()
-
-    async with trio.open_nursery() as nursery, lanes.turn(False):
-        for number in range(3):
-            nursery.start_soon(one, f"s{number}", False)
-        await trio.testing.wait_all_tasks_blocked()
-        for number in range(5):
-            nursery.start_soon(one, f"k{number}", True)
-        await trio.testing.wait_all_tasks_blocked()
-    assert [name[0] for name in order] == ["k", "k", "k", "s", "k", "k", "s", "s"]
 
 
 async def test_strangers_who_fill_the_queue_leave_places_for_known_users(
