@@ -11,11 +11,14 @@ from node.exchange import rejects
 from node.exchange.accounts import close, what_is_left
 from node.exchange.codec import encode_command
 from node.exchange.commands import (
+    ChangeEmail,
     ChangePassword,
+    ChangePasswordEndKeys,
     CreateUser,
     RecordAccess,
     RecordLogin,
     RegisterUser,
+    ResetPassword,
     RevokeTokens,
     SetPassword,
     SetProfile,
@@ -32,7 +35,7 @@ from node.exchange.events import (
     UserRegistered,
     UserStatusChanged,
 )
-from node.exchange.logins import check_asker, check_level, present
+from node.exchange.logins import check_administrator, check_asker, check_known, check_level, present
 from node.exchange.rejects import Refused
 from node.exchange.requests import Request, repeated
 from node.exchange.state import Handlers, State
@@ -124,13 +127,35 @@ def change_password(state: State, command: ChangePassword, raw: bytes, events: l
     """As `set_password`, if whoever asks may still do so: of two changes at once the second one is refused."""
     check_level(state, command)
     user = present(state, command.user_id)
-    check_asker(state, command.by, command.generation)
-    _check_hash(command.password_hash)
-    user.password_hash = command.password_hash
-    user.revoke(command.login_id)
-    user.password_given = state.rules.marks_given_passwords and command.by != user.user_id
+    check_asker(state, command.by, command.generation, command.login_id)
+    _replace_password(user, command.password_hash, command.login_id, events)
     if command.by != user.user_id:  # the remedy after a theft: the thief may have made some
         user.keys.clear()
+        user.password_given = state.rules.marks_given_passwords
+
+
+def change_password_end_keys(state: State, command: ChangePasswordEndKeys, raw: bytes, events: list[Event]) -> None:
+    check_known(state, command, state.rules.checks_askers)
+    change_password(state, command, raw, events)
+    state.user(command.user_id).keys.clear()
+
+
+def reset_password(state: State, command: ResetPassword, raw: bytes, events: list[Event]) -> None:
+    """Whatever raises the generation makes the code void, so the code stands for it."""
+    check_known(state, command, state.rules.checks_askers)
+    user = present(state, command.user_id)
+    if user.status != ACTIVE or user.reset_digest != command.code_digest or user.reset_until_ns < state.time_ns:
+        raise Refused(rejects.RIGHTS_ENDED, f"user_id {user.user_id}: the code of the mail counts no more")
+    _replace_password(user, command.password_hash, "", events)
+    user.keys.clear()
+
+
+def _replace_password(user: User, password_hash: str, login_id: str, events: list[Event]) -> None:
+    """Raises Refused before anything has changed."""
+    _check_hash(password_hash)
+    user.password_hash = password_hash
+    user.password_given = False
+    user.revoke(login_id)
     for place in user.places.values():
         place.forgive()
     events.append(TokensRevoked(user.user_id, user.generation))
@@ -144,6 +169,7 @@ def revoke_tokens(state: State, command: RevokeTokens, raw: bytes, events: list[
 
 def set_roles(state: State, command: SetRoles, raw: bytes, events: list[Event]) -> None:
     user = present(state, command.user_id)
+    check_administrator(state, command.by)
     _check_roles(command.roles)
     if not command.roles & ADMIN:
         _check_administrator_remains(state, user)
@@ -155,6 +181,7 @@ def set_roles(state: State, command: SetRoles, raw: bytes, events: list[Event]) 
 def set_user_status(state: State, command: SetUserStatus, raw: bytes, events: list[Event]) -> None:
     """Freeze, unfreeze, delete. A deleted user keeps its name for the record, and gives its contacts free."""
     user = present(state, command.user_id)
+    check_administrator(state, command.by)
     status = command.status
     if status not in (ACTIVE, FROZEN, DELETED):
         raise Refused(rejects.BAD_USER_PARAMETERS, f"status {status} is unknown")
@@ -186,6 +213,17 @@ def set_profile(state: State, command: SetProfile, raw: bytes, events: list[Even
     user = present(state, command.user_id)
     _check_profile(state, user, command.phone, command.email, command.real_name)
     _set_profile(state, user, command.phone, command.email, command.real_name)
+    events.append(ProfileSet(user.user_id))
+
+
+def change_email(state: State, command: ChangeEmail, raw: bytes, events: list[Event]) -> None:
+    check_known(state, command, state.rules.checks_askers)
+    user = present(state, command.user_id)
+    check_asker(state, command.by, command.generation, command.login_id)
+    _check_profile(state, user, "", command.email, "")
+    if command.email != user.email:  # whoever reads the old mailbox may be why it is replaced
+        user.reset_digest, user.reset_until_ns = "", 0
+    _set_profile(state, user, user.phone, command.email, user.real_name)
     events.append(ProfileSet(user.user_id))
 
 
@@ -257,10 +295,13 @@ HANDLERS: Final[Handlers] = {
     CreateUser: create_user,
     SetPassword: set_password,
     ChangePassword: change_password,
+    ChangePasswordEndKeys: change_password_end_keys,
+    ResetPassword: reset_password,
     RevokeTokens: revoke_tokens,
     SetRoles: set_roles,
     SetUserStatus: set_user_status,
     SetProfile: set_profile,
+    ChangeEmail: change_email,
     RecordLogin: record_login,
     RecordAccess: record_access,
 }

@@ -664,6 +664,35 @@ class AllowReset(Command, frozen=True, tag=53):
     origin: str = ""
 
 
+# From level 6 of the rules on
+
+
+class ChangeEmail(Command, frozen=True, tag=54):
+    """Where mails to a user go, if the login `login_id` that asks still counts. A code that was sent before is void."""
+
+    user_id: str
+    email: str
+    by: str
+    generation: int
+    login_id: str = ""
+    origin: str = ""
+
+
+class ResetPassword(Command, frozen=True, tag=55):
+    """A new password by the code of AllowReset, if that still counts. Every token and key of the user dies, and delays
+    after failed logins end."""
+
+    user_id: str
+    password_hash: str
+    code_digest: str
+    by: str = ""
+    origin: str = ""
+
+
+class ChangePasswordEndKeys(ChangePassword, frozen=True, tag=56):
+    """As ChangePassword, and the keys of the user end whoever does it."""
+
+
 AnyCommand = (
     RegisterUser
     | SetPassword
@@ -718,4 +747,7 @@ AnyCommand = (
     | EndFactor
     | UseCode
     | AllowReset
+    | ChangeEmail
+    | ResetPassword
+    | ChangePasswordEndKeys
 )

@@ -13,7 +13,7 @@ from node.exchange import rejects
 from node.exchange.commands import AllowReset, Command, EndFactor, SetFactor, UseCode
 from node.exchange.credentials import RECOVERY_CODES_MAX, Factor
 from node.exchange.events import CodeUsed, Event, FactorEnded, FactorSet, ResetAllowed, TokensRevoked
-from node.exchange.logins import DIGEST_CHARACTERS, check_asker, present
+from node.exchange.logins import DIGEST_CHARACTERS, check_asker, check_known, present
 from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
 from node.exchange.users import User
@@ -23,9 +23,7 @@ SEALED_MAX: Final = 256  # characters
 
 def _check_level(state: State, command: Command) -> None:
     """Raises Refused below the level that knows these commands."""
-    if not state.rules.has_factors:
-        detail = f"level {state.rules.level} is in force; `qaexchange upgrade` raises it"
-        raise Refused(rejects.RULES_NOT_RAISED, f"{type(command).__name__}: {detail}")
+    check_known(state, command, state.rules.has_factors)
 
 
 def _of(user: User) -> Factor:
@@ -38,7 +36,7 @@ def _of(user: User) -> Factor:
 def set_factor(state: State, command: SetFactor, raw: bytes, events: list[Event]) -> None:
     _check_level(state, command)
     user = present(state, command.user_id)
-    check_asker(state, command.by, command.generation)
+    check_asker(state, command.by, command.generation, command.login_id)
     if not 1 <= len(command.sealed) <= SEALED_MAX or command.step < 0:
         raise Refused(rejects.BAD_FACTOR, "sealed and step are made by the front door")
     recovery = command.recovery
@@ -56,7 +54,7 @@ def end_factor(state: State, command: EndFactor, raw: bytes, events: list[Event]
     _check_level(state, command)
     user = present(state, command.user_id)
     if command.by:
-        check_asker(state, command.by, command.generation)
+        check_asker(state, command.by, command.generation, command.login_id)
     _of(user)
     user.factor = None
     user.revoke(command.login_id)

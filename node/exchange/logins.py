@@ -11,9 +11,10 @@ from node.exchange.events import DelaysLifted, Event, KeyCreated, KeyEnded, Logi
 from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
 from node.exchange.texts import LABEL_RULE, check_length, check_note, is_label
-from node.exchange.types import TEXT_MAX, UserStatus
+from node.exchange.types import TEXT_MAX, Role, UserStatus
 from node.exchange.users import User
 
+ADMIN: Final = int(Role.ADMIN)
 ACTIVE: Final = int(UserStatus.ACTIVE)
 DELETED: Final = int(UserStatus.DELETED)
 DIGEST_CHARACTERS: Final = 64
@@ -21,16 +22,31 @@ DIGEST_CHARACTERS: Final = 64
 
 def check_level(state: State, command: Command) -> None:
     """Raises Refused below the level that knows these commands."""
-    if not state.rules.keeps_logins:
+    check_known(state, command, state.rules.keeps_logins)
+
+
+def check_known(state: State, command: Command, known: bool) -> None:
+    """Raises Refused unless the rules in force know the command."""
+    if not known:
         detail = f"level {state.rules.level} is in force; `qaexchange upgrade` raises it"
         raise Refused(rejects.RULES_NOT_RAISED, f"{type(command).__name__}: {detail}")
 
 
-def check_asker(state: State, by: str, generation: int) -> None:
-    """Raises Refused if who asks has lost their rights since they asked: each loss raises the generation."""
+def check_asker(state: State, by: str, generation: int, login_id: str = "") -> None:
+    """Raises Refused if who asks has lost their rights since they asked: each loss raises the generation, but for the
+    end of a single login."""
     asker = state.user(by)
-    if asker.status != ACTIVE or asker.generation != generation:
+    login = asker.logins.get(login_id) if state.rules.checks_askers else None
+    if asker.status != ACTIVE or asker.generation != generation or (login is not None and login.ended_ns):
         raise Refused(rejects.RIGHTS_ENDED, f"user_id {by}")
+
+
+def check_administrator(state: State, by: str) -> None:
+    """For commands without a generation: raises Refused if who asks is no active administrator (any more)."""
+    if by and state.rules.checks_askers:
+        asker = state.user(by)
+        if asker.status != ACTIVE or not asker.roles & ADMIN:
+            raise Refused(rejects.RIGHTS_ENDED, f"user_id {by}")
 
 
 def present(state: State, user_id: str) -> User:
@@ -65,6 +81,7 @@ def lift_delays(state: State, command: LiftDelays, raw: bytes, events: list[Even
     """Places that the user is known to come from stay known."""
     check_level(state, command)
     user = present(state, command.user_id)
+    check_administrator(state, command.by)
     for place in user.places.values():
         place.forgive()
     events.append(DelaysLifted(user.user_id))

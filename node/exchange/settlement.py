@@ -22,7 +22,9 @@ from node.exchange.commands import (
     AdvanceClock,
     AllowReset,
     ArmSession,
+    ChangeEmail,
     ChangePassword,
+    ChangePasswordEndKeys,
     Command,
     CreateKey,
     CreateUser,
@@ -38,6 +40,7 @@ from node.exchange.commands import (
     RecordAttempt,
     RecordLogin,
     RegisterUser,
+    ResetPassword,
     RevokeTokens,
     SetFactor,
     SetPassword,
@@ -100,6 +103,9 @@ ALLOWED_WHILE_RUNNING: Final = (
     EndFactor,
     UseCode,
     AllowReset,
+    ChangeEmail,
+    ResetPassword,
+    ChangePasswordEndKeys,
 )
 
 

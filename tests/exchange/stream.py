@@ -101,6 +101,7 @@ ODDS = {
     commands.CreateUser: 1, commands.ChangePassword: 2, commands.RecordAttempt: 12, commands.LiftDelays: 1,
     commands.EndLogin: 3, commands.CreateKey: 4, commands.EndKey: 2,
     commands.SetFactor: 4, commands.EndFactor: 2, commands.UseCode: 6, commands.AllowReset: 3,
+    commands.ChangeEmail: 2, commands.ResetPassword: 3, commands.ChangePasswordEndKeys: 2,
 }  # fmt: skip
 KINDS, WEIGHTS = tuple(ODDS), tuple(ODDS.values())
 
@@ -262,7 +263,7 @@ ABOUT_USERS = (
     commands.SetProfile, commands.RecordLogin, commands.RecordAccess, commands.ArmSession, commands.LoseSession,
     commands.CreateUser, commands.ChangePassword, commands.RecordAttempt, commands.LiftDelays, commands.EndLogin,
     commands.CreateKey, commands.EndKey, commands.SetFactor, commands.EndFactor, commands.UseCode,
-    commands.AllowReset,
+    commands.AllowReset, commands.ChangeEmail, commands.ResetPassword, commands.ChangePasswordEndKeys,
 )  # fmt: skip
 
 
@@ -301,7 +302,7 @@ def about_users(rng: random.Random, machine: Machine, kind: type) -> commands.Co
 WHO_COMES_IN = (
     commands.CreateUser, commands.ChangePassword, commands.RecordAttempt, commands.LiftDelays, commands.EndLogin,
     commands.CreateKey, commands.EndKey, commands.SetFactor, commands.EndFactor, commands.UseCode,
-    commands.AllowReset,
+    commands.AllowReset, commands.ChangeEmail, commands.ResetPassword, commands.ChangePasswordEndKeys,
 )  # fmt: skip
 
 
@@ -310,8 +311,13 @@ def who_comes_in(rng: random.Random, machine: Machine, kind: type, user_id: str,
     generation = user.generation - (rng.random() < 0.1)
     if kind is commands.CreateUser:
         return commands.CreateUser("new" + some, "hash", 1, some, by=rng.choice(("", user_id)), generation=generation)
-    if kind is commands.ChangePassword:
-        return commands.ChangePassword(user_id, "another hash", user_id, generation, rng.choice(("", *user.logins)))
+    if issubclass(kind, commands.ChangePassword):
+        return kind(user_id, "another hash", user_id, generation, rng.choice(("", *user.logins)))
+    if kind is commands.ChangeEmail:
+        return commands.ChangeEmail(user_id, f"{some}@example.com", user_id, generation, rng.choice(("", *user.logins)))
+    if kind is commands.ResetPassword:
+        invited = rng.choice([one for one in machine.users.values() if one.reset_digest] or [user])
+        return commands.ResetPassword(invited.user_id, "another hash", invited.reset_digest, invited.user_id)
     if kind is commands.RecordAttempt:
         place, login = "10.0.0." + some, rng.choice(("", str(rng.randint(0, 10**6))))
         return commands.RecordAttempt(

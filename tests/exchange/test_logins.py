@@ -6,6 +6,7 @@ import pytest
 
 from node.exchange import commands, credentials, rejects
 from node.exchange.events import (
+    CommandRejected,
     DelaysLifted,
     KeyCreated,
     KeyEnded,
@@ -264,3 +265,73 @@ def test_nothing_of_it_is_there_below_level_4() -> None:
         commands.EndKey(user_id, "k"),
     ):
         assert "level 3 is in force" in refused(exchange, command, rejects.RULES_NOT_RAISED)
+
+
+# --- level 6 ----------------------------------------------------------------------------------------------------------
+
+
+def test_a_login_that_was_ended_changes_nothing_from_level_6_on() -> None:
+    user_id = "U00000001"
+    for command in (
+        commands.ChangePassword(user_id, "his", user_id, 2, "his"),
+        commands.SetFactor(user_id, "his", 1, [], user_id, 2, "his"),
+        commands.EndFactor(user_id, user_id, 2, "his"),
+    ):
+        before, now = Driver(level=5), Driver(level=6)
+        for exchange in (before, now):
+            register(exchange, "zhang")
+            exchange.do(commands.SetFactor(user_id, "hers", 1, [], user_id, 1))
+            exchange.do(commands.EndLogin(user_id, "his"))
+        assert before.do(command)[-1] == TokensRevoked(user_id, 3)
+        refused(now, command, rejects.RIGHTS_ENDED)
+
+
+def test_users_are_managed_by_who_is_an_active_administrator_then_from_level_6_on() -> None:
+    other, zhang = "U00000002", "U00000003"
+    for loss in (commands.SetRoles(other, TRADER), commands.SetUserStatus(other, UserStatus.FROZEN)):
+        for command in (
+            commands.SetRoles(zhang, ADMIN, other),
+            commands.SetUserStatus(zhang, UserStatus.DELETED, by=other),
+            commands.LiftDelays(zhang, other),
+        ):
+            before, now = Driver(level=5), Driver(level=6)
+            for exchange in (before, now):
+                for name, roles in (("root", ADMIN), ("other", ADMIN), ("zhang", TRADER)):
+                    register(exchange, name, roles)
+                exchange.do(loss)
+            assert not isinstance(before.do(command)[0], CommandRejected)
+            refused(now, command, rejects.RIGHTS_ENDED)
+
+
+def test_the_code_of_a_mail_replaces_a_password_once_and_in_time_and_ends_keys(driver: Driver) -> None:
+    user_id = register(driver, "zhang")
+    user, reset = driver.machine.users[user_id], commands.ResetPassword(user_id, "hers", DIGEST)
+    driver.do(commands.CreateKey(user_id, "k1", "desk", DIGEST, 3))
+    refused(driver, commands.ResetPassword(user_id, "his", ""), rejects.RIGHTS_ENDED)
+    driver.do(commands.AllowReset(user_id, DIGEST, driver.machine.time_ns + SECOND))
+    driver.let_pass(2)
+    refused(driver, reset, rejects.RIGHTS_ENDED)
+    driver.do(commands.AllowReset(user_id, DIGEST, driver.machine.time_ns + DAY))
+    refused(driver, commands.ResetPassword(user_id, "his", "1" * 64), rejects.RIGHTS_ENDED)
+    refused(driver, commands.ResetPassword(user_id, "", DIGEST), rejects.BAD_USER_PARAMETERS)
+    assert user.keys and driver.do(reset) == [TokensRevoked(user_id, 2)]
+    assert (user.password_hash, user.keys) == ("hers", {})
+    refused(driver, reset, rejects.RIGHTS_ENDED)
+
+
+def test_an_address_is_changed_alone(driver: Driver) -> None:
+    user = driver.machine.users[register(driver, "zhang", phone="13800000000", real_name="Zhang")]
+    refused(driver, commands.ChangeEmail(user.user_id, "no address", user.user_id, 1), rejects.BAD_USER_PARAMETERS)
+    driver.do(commands.ChangeEmail(user.user_id, "z@example.com", user.user_id, 1))
+    assert (user.phone, user.email, user.real_name) == ("13800000000", "z@example.com", "Zhang")
+
+
+def test_the_commands_of_level_6_are_not_there_below_it() -> None:
+    exchange = Driver(level=5)
+    user_id = register(exchange, "zhang")
+    for command in (
+        commands.ChangeEmail(user_id, "", user_id, 1),
+        commands.ResetPassword(user_id, "hash", DIGEST),
+        commands.ChangePasswordEndKeys(user_id, "hash", user_id, 1),
+    ):
+        assert "level 5 is in force" in refused(exchange, command, rejects.RULES_NOT_RAISED)
