@@ -109,9 +109,10 @@ async def check_password(
         attempt.check_delay()
         looked_at = user.password_hash if user is not None else None
         fits = await services.passwords.matches(password, looked_at, claimant)
-        if fits and user is not None and code is not None:
-            await attempt.check_code(user, code, _shown(client))
-        await attempt.record(fits, login_id, _shown(client))
+        if user is None or not fits or user.password_hash != looked_at:
+            await attempt.record(False, login_id, _shown(client))
+        else:
+            await attempt.let_in(user, code, login_id, _shown(client))
     # The old password opens nothing that the new one is to shut.
     if user is None or not fits or user.password_hash != looked_at:
         raise Unauthenticated("user name or password is wrong", LOGIN_FAILED)
@@ -156,7 +157,21 @@ class _Attempt:
                 retry_after_ms=-(-wait_ns // 1_000_000),
             )
 
-    async def check_code(self, user: User, code: str, client: str) -> None:
+    async def let_in(self, user: User, code: str | None, login_id: str, client: str) -> None:
+        """After a right password. Tokens are signed for the generation that is in force afterwards, so whatever has
+        raised it meanwhile is looked at. Raises Unauthenticated."""
+        password_hash, factor = user.password_hash, user.factor
+        if code is not None:
+            await self._check_code(user, code, client)
+        while user.password_hash == password_hash:
+            generation = user.generation
+            await self.record(True, login_id, client)
+            if code is not None and user.factor not in (factor, None):
+                raise Unauthenticated("a second factor was set up meanwhile; send a code of it", SECOND_FACTOR_NEEDED)
+            if user.generation == generation or not login_id or login_id in user.logins:
+                return  # else a logout has taken it off the list, where nobody could see and end it
+
+    async def _check_code(self, user: User, code: str, client: str) -> None:
         """Raises Unauthenticated: for want of a code, which counts as no failure, or for a wrong one, which does."""
         try:
             await second_factor.use(self._services, user, code, self._origin)

@@ -173,8 +173,8 @@ class Tokens:
         self._heard.clear()
         self._judges_from_s = self.now_s() if judges else None
 
-    def issue(self, user: User, grant: Grant = NO_GRANT) -> tuple[str, int]:
-        """A token for a user's current generation, and when it expires (s since the epoch).
+    def issue(self, user: User, grant: Grant = NO_GRANT, generation: int = 0) -> tuple[str, int]:
+        """A token for a user's current generation unless another is named, and when it expires (s since the epoch).
 
         Raises Unauthenticated if the login that it belongs to is too old.
         """
@@ -197,7 +197,7 @@ class Tokens:
             "nbf": now,
             "exp": expires,
             "jti": self._random_bytes(16).hex(),
-            "gen": user.generation,
+            "gen": generation or user.generation,
             "roles": role_names(user.roles),
         }
         if since != now:  # else `iat` says it

@@ -27,6 +27,7 @@ async def open_account(call: Call) -> Result:
     opened = await call.submit(operations.open_account(call.context, call.principal, body))
     if not body.init_cash:
         return opened
+    call.check_again()
     funded = await call.submit(
         operations.initial_deposit(call.principal, opened.data["account_id"], int(body.init_cash), body.request_id)
     )

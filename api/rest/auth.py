@@ -15,7 +15,7 @@ from api.identity.logins import check_password, log_in
 from api.identity.permissions import ONESELF, PUBLIC
 from api.identity.places import place_of
 from api.identity.principal import Principal
-from api.identity.tokens import NO_GRANT, Grant
+from api.identity.tokens import Grant
 from api.rest.route import Call, Result, Route, read, write
 from node.exchange import rejects
 from node.exchange.commands import (
@@ -107,7 +107,7 @@ def _known(call: Call, principal: Principal) -> Result:
     user = principal.user
     return Result(
         {
-            **token_of(call, user, principal.claims.grant),
+            **token_of(call, user, principal.claims.grant, user.generation),
             **render.user_body(user),
             "permissions": sorted(principal.permissions),
             "password_given": user.password_given,
@@ -121,9 +121,12 @@ def standing(principal: Principal) -> str:
     return "set" if principal.user.factor is not None else "missing" if principal.lacks_factor else "none"
 
 
-def token_of(call: Call, user: User, grant: Grant = NO_GRANT) -> dict[str, Any]:
-    """What a login answers besides who it is. Raises Unauthenticated if it is too old to go on."""
-    token, expires_s = call.services.tokens.issue(user, grant)
+def token_of(call: Call, user: User, grant: Grant, generation: int) -> dict[str, Any]:
+    """What a login answers besides who it is. Raises Unauthenticated if it is too old to go on.
+
+    After a command, `generation` is the one that it made: a later one is somebody else's, and is to end this token too.
+    """
+    token, expires_s = call.services.tokens.issue(user, grant, generation)
     return {"token": token, "expires_at": expires_s}
 
 
@@ -148,7 +151,7 @@ async def password(call: Call) -> Result:
     if call.context.machine.rules.keeps_logins:
         command = ChangePassword(user.user_id, new_hash, user.user_id, generation, grant.login_id)
     changed = await call.submit(command)
-    return Result({**changed.data, **token_of(call, user, grant._replace(since_s=0))}, changed.receipt)
+    return Result({**changed.data, **token_of(call, user, grant._replace(since_s=0), generation + 1)}, changed.receipt)
 
 
 async def logout(call: Call) -> Result:

@@ -14,7 +14,7 @@ from api.identity.permissions import ONESELF, PUBLIC
 from api.rest.route import Call, Result, Route, write
 from api.rest.second_factor import proved
 from node.exchange import rejects
-from node.exchange.commands import ChangePassword, RecordAccess, SetProfile
+from node.exchange.commands import ChangeEmail, ChangePassword, RecordAccess, ResetPassword, SetProfile
 
 
 async def ask(call: Call) -> Result:
@@ -27,30 +27,38 @@ async def ask(call: Call) -> Result:
         raise Refused(rejects.RULES_NOT_RAISED, f"level {level} is in force; `qaexchange upgrade` raises it")
     body: schemas.ForgotPassword = call.body
     forgotten.count(call.services, body.username, call.origin)
-    invitation = forgotten.invite(call.services, await call.services.names.find(body.username))
-    if invitation is None:  # as much is logged: how long it takes tells nothing
+    user = await call.services.names.find(body.username)
+    invitation = forgotten.invite(call.services, user)
+    if user is None or invitation is None:  # as much is logged: how long it takes tells nothing
         await call.submit(RecordAccess("password forgotten"))
     else:
         await call.submit(invitation.command)
-        call.context.post.send(invitation.address, forgotten.SUBJECT, invitation.text)
+        if user.email == invitation.address:  # else it was replaced ahead of the code, which is not void by that
+            call.context.post.send(invitation.address, forgotten.SUBJECT, invitation.text)
     return Result(MailSent("if this user has an address, a mail with a link is on its way; it is good for 30 minutes"))
 
 
 async def choose(call: Call) -> Result:
-    """A new password by the code of a mail, which counts once. Every token of the user dies; a second factor stays."""
+    """A new password by the code of a mail, which counts once. Every token and key of the user dies; a second factor
+    stays."""
     body: schemas.ChooseForgotten = call.body
     user = forgotten.user_of(call.services, body.code)
-    generation = user.generation
     await refuse_common("new_password", body.new_password, user.username)
     password_hash = await call.services.passwords.hash(body.new_password, proven(user, call.origin))
-    return await call.submit(ChangePassword(user.user_id, password_hash, user.user_id, generation))
+    forgotten.user_of(call.services, body.code)  # it may have become void meanwhile
+    if call.context.machine.rules.checks_askers:
+        return await call.submit(ResetPassword(user.user_id, password_hash, user.reset_digest, user.user_id))
+    return await call.submit(ChangePassword(user.user_id, password_hash, user.user_id, user.generation))
 
 
 async def set_email(call: Call) -> Result:
     """Where mails to the caller go; empty: none are sent."""
     body: schemas.SetEmail = call.body
     user = await proved(call, body.password, body.code)
-    return await call.submit(SetProfile(user.user_id, user.phone, body.email.lower(), user.real_name, user.user_id))
+    email, login_id = body.email.lower(), call.principal.claims.grant.login_id
+    if call.context.machine.rules.checks_askers:
+        return await call.submit(ChangeEmail(user.user_id, email, user.user_id, user.generation, login_id))
+    return await call.submit(SetProfile(user.user_id, user.phone, email, user.real_name, user.user_id))
 
 
 ROUTES: Final[tuple[Route, ...]] = (

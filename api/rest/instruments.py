@@ -58,6 +58,7 @@ async def create(call: Call) -> Result:
         commands.append(administration.set_price_band(machine, call.principal, terms.instrument_id, rate))
     warning = administration.check_margin(call.context, terms)
     async with call.services.listing:
+        call.check_again()
         if terms.instrument_id in machine.instruments:
             commands = [terms]  # it will be refused, and a band must not reach the one that is there
         results = await call.submit_all(commands)

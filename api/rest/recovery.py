@@ -9,6 +9,7 @@ from api.errors import Refused
 from api.identity.common_passwords import refuse_common
 from api.identity.lanes import proven
 from api.identity.permissions import Allow, P, permissions_of
+from api.identity.tokens import NO_GRANT
 from api.rest.auth import token_of
 from api.rest.route import Call, Result, Route, write
 from node.exchange import rejects
@@ -37,11 +38,13 @@ async def recover(call: Call) -> Result:
     ]
     if body.end_second_factor and user.factor is not None:
         commands.append(EndFactor(user.user_id, "", 0))
+    generation = user.generation + sum(isinstance(command, SetPassword | EndFactor) for command in commands)
     results = await call.submit_all(commands)
     for result in results:
         if isinstance(result, Exception):
             raise result
-    return Result({**token_of(call, user), **render.user_body(user)}, results[1].receipt)  # type: ignore[union-attr]
+    token = token_of(call, user, NO_GRANT, generation)
+    return Result({**token, **render.user_body(user)}, results[1].receipt)  # type: ignore[union-attr]
 
 
 def _check_administrator(user: User) -> None:

@@ -58,6 +58,7 @@ async def raise_rules(call: Call) -> Result:
             # The exchange would refuse it, and an older program could never pass that entry of the log.
             raise Refused(rejects.SETTLEMENT_IN_PROGRESS, "the rules are raised between two days")
     for rules in following:
+        call.check_again()
         await call.submit(RaiseRules(rules.level, rules.release, call.principal.user_id))
         log.warning("the rules are at level %d now, asked by user %s", rules.level, call.principal.user_id)
     return Result({"level": context.machine.rules.level, "raised_from": before, "release": context.release})

@@ -55,7 +55,7 @@ async def confirm(call: Call) -> Result:
     digests = [second_factor.digest(code) for code in codes]
     command = SetFactor(user.user_id, sealed, step, digests, user.user_id, user.generation, grant.login_id)
     made = await call.submit(command)
-    token = token_of(call, user, grant)
+    token = token_of(call, user, grant, command.generation + 1)
     return Result(RecoveryCodes(user.user_id, codes, token["token"], token["expires_at"]), made.receipt)
 
 
@@ -65,8 +65,9 @@ async def end(call: Call) -> Result:
     grant = call.principal.claims.grant
     if user.roles & call.services.factor_roles:
         raise Forbidden("this exchange asks for a second factor; set up another one in the place of yours")
-    ended = await call.submit(EndFactor(user.user_id, user.user_id, user.generation, grant.login_id))
-    return Result({**ended.data, **token_of(call, user, grant)}, ended.receipt)
+    command = EndFactor(user.user_id, user.user_id, user.generation, grant.login_id)
+    ended = await call.submit(command)
+    return Result({**ended.data, **token_of(call, user, grant, command.generation + 1)}, ended.receipt)
 
 
 async def take_off(call: Call) -> Result:
