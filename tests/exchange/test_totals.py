@@ -27,7 +27,7 @@ def test_totals_are_the_figures_of_all_accounts_at_every_index(seed: int) -> Non
 
 
 def test_a_census_counts_whoever_is_shown_to_it_once_and_names_the_nearest() -> None:
-    machine, _ = run(42, 4_000)
+    machine, _ = run(47, 4_000)
     accounts = list(machine.accounts.values())
     census = Census(3)
     for first in range(0, len(accounts), 4):

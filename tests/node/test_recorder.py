@@ -241,7 +241,7 @@ def test_books_are_sorted_bounded_and_at_most_one_a_second(recording: Recording)
 
 def beginnings(recording: Recording) -> tuple[dict[int, int], dict[tuple[str, int], int]]:
     """From level 3 of the rules on: when each trading day was opened by a settlement, and when trading began behind the
-    auction that brought a trade."""
+    auction that brought a trade; 0: the log ends before that."""
     level, opened, began, waiting = 1, {}, {}, defaultdict(list)
     phases: dict[str, int] = {}
     instruments = recording.machine.instruments
@@ -263,7 +263,7 @@ def beginnings(recording: Recording) -> tuple[dict[int, int], dict[tuple[str, in
             calendar = instruments[event.instrument_id].terms.calendar
             if Phase.AUCTION_ORDER <= phases.get(calendar, 0) <= Phase.AUCTION_MATCH:
                 waiting[calendar].append((event.instrument_id, event.trade_id))
-    return opened, began
+    return opened, began | {trade: 0 for trades in waiting.values() for trade in trades}
 
 
 def test_bars_are_those_that_the_trades_give(recording: Recording) -> None:
@@ -273,6 +273,9 @@ def test_bars_are_those_that_the_trades_give(recording: Recording) -> None:
     periods = (3, 60, 300, 900, 1_800, 3_600)
     for trade in recording.of(history.TRADES):
         time_ns = began.get((trade["instrument_id"], trade["trade_id"]), trade["timestamp"])
+        if not time_ns:
+            assert trade["instrument_id"] in recording.recorder.candles.waiting()
+            continue
         for period in periods:
             start = time_ns // (period * 10**9) * period * 10**9
             start = max(start, opened.get(trade["trading_day"], 0))
@@ -291,9 +294,7 @@ def test_bars_are_those_that_the_trades_give(recording: Recording) -> None:
     for (instrument_id, period, start, _), trades in grouped.items():  # what is left is open still
         assert start + period * 10**9 > recording.machine.time_ns
         current = recording.recorder.candles.current(instrument_id, period)
-        if current is None:  # an opening auction brought them, and the log ends before trading begins
-            assert instrument_id in recording.recorder.candles.waiting()
-            continue
+        assert current is not None
         assert (current.start_ns, current.volume, current.trades) == (
             start, sum(trade["volume"] for trade in trades), len(trades),
         )  # fmt: skip
