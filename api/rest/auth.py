@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from api import admin_schemas, operations, render, schemas
 from api.errors import LOGIN_FAILED, Forbidden, Refused, Unauthenticated
+from api.identity import free_names
 from api.identity.common_passwords import refuse_common
 from api.identity.lanes import Claimant, Lane, proven
 from api.identity.logins import check_password, log_in
@@ -48,12 +49,16 @@ async def enter_user(call: Call, body: NewUser, command: Callable[[NewUser, str]
         await _check_repetition(call, known, body, asker)
         password_hash = known.password_hash  # the exchange answers its first result and looks at no hash
     else:
+        if asker is None:
+            free_names.check(services, call.origin, take=False)
         if services.context.settings.refuse_common_passwords:
             await refuse_common("password", body.password, name)
         stranger = Claimant(Lane.STRANGERS, services.strangers.digest(name).hex(), place_of(call.origin))
         claimant = stranger if asker is None else proven(asker, call.origin)
         password_hash = await services.passwords.hash(body.password, claimant)
         name = await services.names.for_registration(body.username, body.request_id)  # somebody may have come meanwhile
+        if asker is None:
+            free_names.check(services, call.origin, take=True)
     made = await call.submit(_as_of_now(call, command(replace(body, username=name), password_hash)))
     if known is None and made.data.get("repeated"):  # two at once: the other one was first
         await _check_repetition(call, call.context.machine.usernames[name], body, asker)
