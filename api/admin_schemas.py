@@ -55,6 +55,7 @@ class RecoverPassword(Body, frozen=True, kw_only=True):
 class ChangePassword(Body, frozen=True, kw_only=True):
     old_password: str
     new_password: NewPassword
+    end_keys: bool = False  # of programs, too: somebody else may have made some
 
 
 class ProveOneself(Body, frozen=True, kw_only=True):
@@ -87,13 +88,17 @@ class ConfirmFactor(Body, frozen=True, kw_only=True):
 
 
 class CreateKey(Body, frozen=True, kw_only=True):
-    """A key for a program. Every key may read; it never expires unless `days` or `expires_ns` says when."""
+    """A key for a program. Every key may read; it never expires unless `days` or `expires_ns` says when.
+
+    `password`, with the `code` of a second factor, is needed where `GET /api/auth/keys` says `password_needed`."""
 
     name: Id
     scopes: Annotated[list[ScopeName], Meta(max_length=3)] = field(default_factory=lambda: ["read", "trade"])
     days: Annotated[int, Meta(ge=0, le=3_650)] = 0
     expires_ns: Nanoseconds = 0
     addresses: Annotated[list[Id], Meta(max_length=KEY_ADDRESSES_MAX)] = field(default_factory=list)
+    password: str = ""
+    code: Code = ""
 
 
 class UserQuery(PageQuery, frozen=True, kw_only=True):

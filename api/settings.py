@@ -37,6 +37,7 @@ class ApiSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     second_factor: SecondFactor = SecondFactor.OPTIONAL
     password_cost: Annotated[int, msgspec.Meta(ge=PASSWORD_COST_MIN, le=16)] = 12  # of bcrypt
     refuse_common_passwords: bool = False  # of new users, too: programs of earlier releases register with them
+    password_for_keys: bool = False  # a token alone makes no key: programs of earlier releases make them so
     body_bytes_max: Annotated[int, msgspec.Meta(ge=1_024, le=16_777_216)] = 1_048_576
     frame_bytes_max: Annotated[int, msgspec.Meta(ge=1_024, le=16_777_216)] = 65_536
     heartbeat_seconds: Annotated[int, msgspec.Meta(ge=1, le=300)] = 5
@@ -77,7 +78,7 @@ class FundingSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
 
 
 class MailSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The server that takes mail to users, for forgotten passwords and logins from new addresses."""
+    """The server that takes mail to users, for forgotten passwords, logins from new addresses and new keys."""
 
     host: Annotated[str, msgspec.Meta(max_length=253)] = ""  # empty: no mail is sent
     port: Annotated[int, msgspec.Meta(ge=1, le=65_535)] = 587

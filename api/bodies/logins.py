@@ -39,6 +39,7 @@ class Keys(msgspec.Struct):
     """The oldest first."""
 
     keys: list[Key]
+    password_needed: bool = False  # for a new one
 
 
 class NewKey(msgspec.Struct):

@@ -50,6 +50,7 @@ class NewPassword(TokensRevoked, kw_only=True):
 
     token: str
     expires_at: int  # seconds since the epoch
+    keys: list[str] | None = None  # names of those of programs that go on; nodes before 0.9.0 do not say
 
 
 class Recovered(msgspec.Struct):

@@ -86,7 +86,7 @@ class Calls:
     def keys(self) -> list[m.Key]:
         """The own keys for programs, without what opens anything."""
 
-    @write("POST", "/api/auth/keys")
+    @write("POST", "/api/auth/keys", share=PASSWORD)
     def create_key(
         self,
         name: str,
@@ -95,8 +95,11 @@ class Calls:
         days: int = 0,
         expires_ns: int = 0,
         addresses: Sequence[str] = (),
+        password: str | None = None,
+        code: str | None = None,
     ) -> m.NewKey:
-        """A key that a program shows instead of a password. Its `key` is never shown again."""
+        """A key that a program shows instead of a password. Its `key` is never shown again. `password`, and the `code`
+        of a second factor: where the exchange asks for them."""
 
     @write("DELETE", "/api/auth/keys/<key_id>", reached=KEY_NOT_FOUND)
     def end_key(self, key_id: str) -> m.Receipt | None:

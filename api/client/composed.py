@@ -74,9 +74,12 @@ def logout(caller: Caller) -> Flow[None]:
     yield from caller.session.log_out(caller.deadline)
 
 
-def change_password(caller: Caller, old_password: str, new_password: str) -> Flow[None]:
-    """Change the own password. Every older token dies; this client goes on with a new one."""
-    yield from caller.session.change_password(old_password, new_password, caller.deadline)
+def change_password(
+    caller: Caller, old_password: str, new_password: str, *, end_keys: bool = False
+) -> Flow[list[str] | None]:
+    """Change the own password. Every older token dies; this client goes on with a new one. Keys of programs go on
+    unless `end_keys` is set: returns their names, or None where no answer said them (`keys` does)."""
+    return (yield from caller.session.change_password(old_password, new_password, end_keys, caller.deadline))
 
 
 def confirm_second_factor(caller: Caller, setup: str, code: str) -> Flow[RecoveryCodes]:

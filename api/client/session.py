@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 from msgspec.structs import replace
 
 from api.bodies.logins import OwnFactorEnded, RecoveryCodes
+from api.bodies.outcomes import NewPassword
 from api.client import errors
 from api.client.codec import decode, encode
 from api.client.flow import PASSWORD, Again, Done, Flow, Lost, Pause, Request, Send, judge
@@ -82,9 +83,12 @@ class Session:
         """Be who the token says; no password is known."""
         self.token, self.user_id, self._credentials = token, None, None
 
-    def change_password(self, old_password: str, new_password: str, deadline: float) -> Flow[None]:
-        """Every token of the user dies; go on with a new one."""
-        body = encode({"old_password": old_password, "new_password": new_password})
+    def change_password(
+        self, old_password: str, new_password: str, end_keys: bool, deadline: float
+    ) -> Flow[list[str] | None]:
+        """Every token of the user dies; go on with a new one. Returns the names of the keys that go on, if told."""
+        more = {"end_keys": True} if end_keys else {}  # nodes of earlier releases refuse a field that they do not know
+        body = encode({"old_password": old_password, "new_password": new_password, **more})
         credentials = self._credentials and (self._credentials[0], new_password)
         request = Request("POST", "/api/auth/password", "change password", body, mutating=True, share=PASSWORD)
         try:
@@ -97,9 +101,10 @@ class Session:
                 yield from self.log_in(credentials, deadline)
             except errors.Unauthenticated:
                 raise error from None
-            return
-        self.token = decode(done.data, Login, request.asked).token
-        self._credentials = credentials
+            return None
+        changed = decode(done.data, NewPassword, request.asked)
+        self.token, self._credentials = changed.token, credentials
+        return changed.keys
 
     def log_out(self, deadline: float) -> Flow[None]:
         """Every token of the user dies, on all nodes."""

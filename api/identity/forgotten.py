@@ -1,4 +1,5 @@
-"""A forgotten password, by mail: a code that counts once and soon expires, and of which the exchange keeps a digest."""
+"""A forgotten password, by mail: a code that counts once and soon expires, and of which the exchange keeps a digest.
+And the mails by which a user notices somebody else: of a login from a new address, of a new key."""
 
 from __future__ import annotations
 
@@ -7,7 +8,8 @@ from base64 import urlsafe_b64encode
 from hashlib import sha256
 from typing import Final, NamedTuple
 
-from api.errors import Malformed
+from api.errors import ApiError, Malformed
+from api.identity.places import place_of
 from api.identity.seldom import PER_ADDRESS, PER_NAME
 from api.identity.spelling import same_name
 from api.services import Services
@@ -38,11 +40,21 @@ If it was not you, end that session in the settings, and change the password:
 
 {link}
 """
+NEW_KEY_SUBJECT: Final = "新的程序密钥 / A new key for a program"
+NEW_KEY_TEXT: Final = """\
+您在 {cluster} 的账号 {name} 刚从 {address} 创建了程序密钥“{key}”（{may}）。
+Somebody has just made the key "{key}" ({may}) for {name} at {cluster}, from {address}.
+
+如果不是您本人，请在“设置”中修改密码，并同时结束所有密钥：
+If it was not you, change the password in the settings, and end all keys with it:
+
+{link}
+"""
 
 
 def count(services: Services, name: str, origin: str) -> None:
     """Whether anybody has this name makes no difference. Raises 429."""
-    services.seldom.count(f"address {origin}", PER_ADDRESS)
+    services.seldom.count(f"address {place_of(origin)}", PER_ADDRESS)
     services.seldom.count(f"name {same_name(name)}", PER_NAME)
 
 
@@ -81,6 +93,25 @@ def tell_new_place(services: Services, seen: NewPlaceSeen) -> None:
             link=link,
         )
         post.send(user.email, NEW_PLACE_SUBJECT, text)
+
+
+def tell_new_key(services: Services, user: User, key: str, may: list[str], origin: str) -> None:
+    post = services.context.post
+    if post is None or not user.email:
+        return
+    try:  # nobody proves an address, and keys are made as fast as orders
+        services.seldom.count(f"keys {user.user_id}", PER_NAME)
+    except ApiError:
+        return
+    text = NEW_KEY_TEXT.format(
+        cluster=services.context.cluster,
+        name=user.username,
+        key=key,
+        may=", ".join(may),
+        address=origin,
+        link=f"{_pages(services)}/#/me",
+    )
+    post.send(user.email, NEW_KEY_SUBJECT, text)
 
 
 def _pages(services: Services) -> str:

@@ -21,6 +21,7 @@ from api.rest.route import Call, Result, Route, read, write
 from node.exchange import rejects
 from node.exchange.commands import (
     ChangePassword,
+    ChangePasswordEndKeys,
     Command,
     CreateUser,
     EndLogin,
@@ -141,22 +142,29 @@ async def refresh(call: Call) -> Result:
 
 
 async def password(call: Call) -> Result:
-    """Change the caller's password. Every older token dies, and the answer carries a new one."""
+    """Change the caller's password. Every older token dies, and the answer carries a new one. Keys of programs go
+    on, and the answer names them, unless `end_keys` is set."""
     body: admin_schemas.ChangePassword = call.body
     principal = call.principal
     principal.require_person()
     user, grant = principal.user, principal.claims.grant
-    generation = user.generation
+    generation, machine = user.generation, call.context.machine
+    if body.end_keys and not machine.rules.checks_askers:
+        detail = f"end_keys: level {machine.rules.level} is in force; `qaexchange upgrade` raises it"
+        raise Refused(rejects.RULES_NOT_RAISED, f"{detail}, and `qaexchange key end` ends keys one by one")
     await refuse_common("new_password", body.new_password, user.username)
     await check_password(call.services, user, body.old_password, call.origin, asker=user)
     new_hash = await call.services.passwords.hash(body.new_password, proven(user, call.origin))
     if user.generation != generation or not principal.is_good:
         raise Unauthenticated("the password or the login was changed meanwhile", LOGIN_FAILED)
     command: Command = SetPassword(user.user_id, new_hash, user.user_id)
-    if call.context.machine.rules.keeps_logins:
-        command = ChangePassword(user.user_id, new_hash, user.user_id, generation, grant.login_id)
+    if machine.rules.keeps_logins:
+        change = ChangePasswordEndKeys if body.end_keys else ChangePassword
+        command = change(user.user_id, new_hash, user.user_id, generation, grant.login_id)
     changed = await call.submit(command)
-    return Result({**changed.data, **token_of(call, user, grant._replace(since_s=0), generation + 1)}, changed.receipt)
+    token = token_of(call, user, grant._replace(since_s=0), generation + 1)
+    keys = [key.name for key in user.keys.values() if not 0 < key.expires_ns <= machine.time_ns]
+    return Result({**changed.data, **token, "keys": keys}, changed.receipt)
 
 
 async def logout(call: Call) -> Result:

@@ -6,11 +6,12 @@ from typing import Final
 
 from api import admin_schemas as schemas
 from api.bodies.logins import Key, Keys, Session, Sessions
-from api.errors import Malformed, Refused
-from api.identity import program_keys
+from api.errors import PERMISSION_DENIED, ApiError, Malformed, Refused
+from api.identity import forgotten, program_keys
 from api.identity.permissions import EVERYBODY, ONESELF, SCOPE_NAMES
 from api.identity.places import is_network
 from api.rest.route import Call, Result, Route, read, write
+from api.rest.second_factor import proved
 from node.exchange import rejects
 from node.exchange.commands import CreateKey, EndKey, EndLogin
 
@@ -56,20 +57,26 @@ async def keys(call: Call) -> Result:
                     key.created_ns,
                 )
                 for key in call.principal.user.keys.values()
-            ]
+            ],
+            call.context.settings.password_for_keys,
         )
     )
 
 
 async def create_key(call: Call) -> Result:
     """A key that a program shows wherever a password or a token is asked for. The answer alone has it. It may do what
-    its scopes say, as far as the roles of its user go, and never manage anything."""
+    its scopes say, as far as the roles of its user go, and never manage anything. Its user is told of it."""
     body: schemas.CreateKey = call.body
     principal = call.principal
     principal.require_person()
     for address in body.addresses:
         if not is_network(address):
             raise Malformed(f"addresses: {address!r} is no address and no network, like 203.0.113.7 or 10.0.0.0/8")
+    if body.password:
+        await proved(call, body.password, body.code)
+    elif call.context.settings.password_for_keys:  # no 401: the token is good, and clients would log in again
+        detail = "this exchange asks for `password` with a new key, and for the `code` of a second factor"
+        raise ApiError(PERMISSION_DENIED, detail, details={"needs": "password"})
     now_ns = call.context.clock.wall_ns()
     expires_ns = body.expires_ns or (now_ns + body.days * DAY_NS if body.days else 0)
     scopes = sum(_SCOPES[name] for name in {"read", *body.scopes})
@@ -87,6 +94,8 @@ async def create_key(call: Call) -> Result:
             principal.user.generation,
         )
     )
+    may = [name for scope, name in SCOPE_NAMES.items() if scopes & scope]
+    forgotten.tell_new_key(call.services, principal.user, body.name, may, call.origin)
     return Result({**created.data, "key": made.text}, created.receipt)
 
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Annotated, Any, Final, cast, get_args
 
 import typer
 
-from api.client import SyncClient
+from api.client import Forbidden, SyncClient
 from api.client.office import Scope
+from node.cli.identity import ask_code, ask_password
 from node.cli.verbs import group, verb
 
 SCOPES: Final = ", ".join(get_args(Scope))
@@ -29,9 +31,15 @@ def create(
     ] = None,
 ) -> Any:
     """Make a key that a program shows instead of your password. It is shown this once."""
-    return client.create_key(
-        name, scopes=cast(list[Scope], may or ["read", "trade"]), days=days, addresses=address or ()
-    )
+    scopes = cast(list[Scope], may or ["read", "trade"])
+    make = partial(client.create_key, name, scopes=scopes, days=days, addresses=address or ())
+    try:
+        return make()
+    except Forbidden as error:
+        if error.details.get("needs") != "password":
+            raise
+    password = ask_password("password")
+    return make(password=password, code=ask_code() if client.second_factor().state == "set" else None)
 
 
 @verb(app, "key_id name scopes addresses? expires_at_ns created_at_ns??")

@@ -57,13 +57,19 @@ def create(client: SyncClient, name: str, roles: RolesArgument) -> Any:
 
 
 @verb(app)
-def password(client: SyncClient) -> Any:
+def password(
+    client: SyncClient,
+    end_keys: Annotated[bool, typer.Option("--end-keys", help="End all your keys for programs, too.")] = False,
+) -> Any:
     """Change your own password."""
-    client.change_password(ask_password("old password"), ask_password("new password", new=True))
-    return (
-        "Changed. Every login is ended: `qaexchange login` begins a new one. Keys of programs go on; "
-        "`qaexchange key list` shows them."
-    )
+    old, new = ask_password("old password"), ask_password("new password", new=True)
+    keys = client.change_password(old, new, end_keys=end_keys)
+    said = f"Changed. Every login{' and key' if end_keys else ''} is ended: `qaexchange login` begins a new one."
+    if keys:
+        return f"{said} These keys of programs go on: {', '.join(keys)}; `qaexchange key end` ends one."
+    if keys is None and not end_keys:
+        return f"{said} Keys of programs go on; `qaexchange key list` shows them."
+    return said
 
 
 @verb(app, ROW)

@@ -16,7 +16,7 @@ import trio
 from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import AuthResult, LoginPassword
 
-from api.identity import forgotten
+from api.identity import forgotten, seldom
 from api.settings import MailSettings
 from node.ports import free_ports
 from tests.api.exchange import PASSWORD, Node, client, exchange
@@ -147,3 +147,15 @@ async def test_a_login_from_a_new_address_is_told_by_mail(post: tuple[Node, Mail
 async def test_without_a_server_it_says_who_can_help(node: Node) -> None:
     answer = await ask(node, "alice")
     assert answer.status_code == 400 and "an administrator" in answer.text
+
+
+async def test_the_addresses_of_one_network_of_ipv6_ask_for_mails_as_one(tmp_path: Path) -> None:
+    settings = MailSettings(host="127.0.0.1", port=free_ports(1)[0], tls="none", sender="exchange@example.com")
+    async with exchange(tmp_path, mail=settings, trusted_proxies=("127.0.0.1",)) as cluster:
+        node = await cluster.leader()
+        await node.raise_rules()
+        async with client(node) as http:
+            for number in range(seldom.PER_ADDRESS + 1):
+                behind = {"X-Forwarded-For": f"2001:db8::{number + 1}"}
+                answer = await http.post("/api/auth/forgot", json={"username": f"nobody{number}"}, headers=behind)
+                assert answer.status_code == (200 if number < seldom.PER_ADDRESS else 429)
