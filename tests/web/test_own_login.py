@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 import time
+from typing import Any
 
 import httpx
 import pyotp
@@ -70,3 +72,49 @@ def test_whoever_was_given_a_password_is_led_to_change_it(look: Open, market: Ma
         panel.get_by_label(label).fill(text)
     panel.get_by_role("button", name="Change").click()
     expect(page.get_by_text("Somebody else chose your password")).to_have_count(0)
+
+
+def test_a_key_that_was_made_elsewhere_is_shown_and_ends_with_a_new_password(look: Open, market: Market) -> None:
+    _, http, _ = market.trader()
+    for name in ("his first", "his second"):
+        sent(http, "POST", "/api/auth/keys", name=name, scopes=["withdraw"])
+    page = look("me", http)
+    bars = page.locator(".news", has_text="A key for a program was made")
+    keys = page.locator("section", has=page.get_by_role("heading", name="Keys for programs"))
+    keys.get_by_label("Name").fill("my own")
+    keys.locator("form button").click()
+    expect(keys).to_contain_text("qxk_")
+    bars.filter(has_text="his first").get_by_role("button", name="End").click()
+    expect(bars).to_have_text([re.compile("his second read, Withdraw")])
+    panel = page.locator("section", has=page.get_by_role("heading", name="Password"))
+
+    def change(old: str, new: str) -> None:
+        for label, text in (("Old password", old), ("New password", new), ("Once more", new)):
+            panel.get_by_label(label).fill(text)
+        panel.get_by_role("button", name="Change").click()
+
+    change(PASSWORD, "my own horse 7")
+    expect(panel).to_contain_text("old password: his second, my own")
+    expect(bars).to_have_count(1)
+    expect(page.locator("#link")).to_have_text("connected")
+    panel.get_by_label("End all keys").check()
+    change("my own horse 7", "my last horse 7")
+    expect(bars).to_have_count(0)
+    expect(page.locator("#link")).to_have_text("connected")
+    expect(page.get_by_text("his second")).to_have_count(0)
+
+
+def test_the_password_is_asked_for_a_key_where_the_exchange_needs_it(look: Open, market: Market) -> None:
+    def needed(route: Any) -> None:
+        if route.request.method == "GET":
+            route.fulfill(json={"success": True, "data": {"keys": [], "password_needed": True}, "error": None})
+        else:
+            route.continue_()
+
+    page = look("me", market.trader()[1], before=lambda page: page.route("**/api/auth/keys*", needed))
+    keys = page.locator("section", has=page.get_by_role("heading", name="Keys for programs"))
+    keys.get_by_label("Name").fill("desk")
+    for password, said in (("wrong horse", "password is wrong"), (PASSWORD, "qxk_")):
+        keys.get_by_label("Password").fill(password)
+        keys.locator("form button").click()
+        expect(keys).to_contain_text(said)

@@ -58,7 +58,7 @@ export async function call<T>(method: string, path: string, body?: object, as = 
       return answer.data as T
     } else {
       const { name, outcome, retry, details } = answer.error
-      if (name === 'NOT_AUTHENTICATED' || name === 'TOKEN_REVOKED') forget()
+      if ((name === 'NOT_AUTHENTICATED' || name === 'TOKEN_REVOKED') && as === token.value) forget() // else a new password has brought another
       const again = (retry === 'same_id' && repeatable) || (retry === 'after_ms' && outcome === 'not_executed')
       const wait = Number(details.retry_after_ms ?? 0)
       if (late && again && outcome === 'not_executed') throw new Unanswered(t('notNow'))

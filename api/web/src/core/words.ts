@@ -86,7 +86,8 @@ const TEXTS = {
   readWithApp: ['用验证器应用扫描，然后输入它显示的验证码。', 'Read this with an app for one-time passwords, then enter the code that it shows.'], recoveryOnce: ['恢复码只显示这一次，请妥善记下。手机丢失时，每个恢复码可登录一次。', 'Note these recovery codes: they are shown this once. If the app is lost, each opens one login.'], notedThem: ['已记下', 'I have noted them'],
   setUp: ['设置', 'Set up'], turnOn: ['启用', 'Turn on'], turnOff: ['停用', 'Turn off'], replaceIt: ['更换', 'Replace'], factorSince: ['已启用，自', 'On since'], recoveryLeft: ['剩余恢复码：', 'recovery codes left:'], aboutTakeOff: ['仅用于丢失手机和全部恢复码的用户；其所有登录将结束。', 'For somebody who lost the app and all recovery codes. Every login of theirs ends.'],
   passwordGiven: ['您的密码由他人设定，对方可能知道。请现在修改。', 'Somebody else chose your password, and may know it. Change it now.'], protectAdmin: ['管理员账号尚未启用双重验证，请在设置中启用。', 'This administrator has no second factor. Set one up in the settings.'],
-  forgotten: ['忘记密码', 'Forgotten password'], sendMail: ['发送邮件', 'Send a mail'], mailSent: ['如果该用户留有邮箱，邮件已发出。链接 30 分钟内有效。', 'If this user has an address, a mail is on its way. Its link is good for 30 minutes.'], aboutEmail: ['用于重置密码和新地址登录提醒。', 'For a forgotten password, and logins from new addresses.'],
+  forgotten: ['忘记密码', 'Forgotten password'], sendMail: ['发送邮件', 'Send a mail'], mailSent: ['如果该用户留有邮箱，邮件已发出。链接 30 分钟内有效。', 'If this user has an address, a mail is on its way. Its link is good for 30 minutes.'], aboutEmail: ['用于重置密码，以及新地址登录和新密钥的提醒。', 'For a forgotten password, logins from new addresses, and new keys.'],
+  newKey: ['您的账号有了新的程序密钥：', 'A key for a program was made as you:'], endKeys: ['同时结束所有程序密钥', 'End all keys for programs, too'], keysGoOn: ['这些程序密钥在修改密码后仍然有效：', 'These keys for programs outlived the old password:'],
   newAddress: ['您的账号从新地址登录：', 'A login as you came from a new address:'], newHere: ['新地址', 'new address'], wasMe: ['是我', 'It was me'], changePassword: ['修改密码', 'Change the password'],
 } as const satisfies Record<string, Both>
 

@@ -1,13 +1,15 @@
 /** How somebody comes in: the sessions that go on, and the keys of their programs. */
 import { useState } from 'preact/hooks'
 import type { Key, NewKey, Session } from '../core/api'
-import { useAsk } from '../core/ask'
+import { useAfter, useAsk } from '../core/ask'
 import { clock } from '../core/numbers'
 import { call } from '../core/session'
+import { me } from '../core/state'
 import { t, type Word } from '../core/words'
 import { Form, type Values } from './Form'
 import { Panel } from './Layout'
 import { List } from './List'
+import { keyChanges, know } from './Safety'
 
 const SCOPES = ['read', 'trade', 'withdraw'] as const
 
@@ -27,12 +29,15 @@ export function Sessions() {
 
 /** A key is shown once, when it is made. */
 export function Keys() {
-  const { data, again } = useAsk<{ keys: Key[] }>('/api/auth/keys')
+  const { data, again } = useAsk<{ keys: Key[]; password_needed?: boolean }>('/api/auth/keys')
+  useAfter(keyChanges.value, again)
   const [made, show] = useState<NewKey>()
-  const end = async (one: Key) => { await call('DELETE', `/api/auth/keys/${one.key_id}`); again() }
-  const make = async ({ name, days, addresses, ...chosen }: Values) => {
+  const end = async (one: Key) => { await call('DELETE', `/api/auth/keys/${one.key_id}`); again(); keyChanges.value++ }
+  const make = async ({ name, days, addresses, password, code, ...chosen }: Values) => {
     const named = String(addresses ?? '').split(/[\s,;，；]+/).filter(Boolean)
-    show(await call<NewKey>('POST', '/api/auth/keys', { name, days: Number(days ?? 0), addresses: named, scopes: SCOPES.filter((one) => chosen[one]) }))
+    const key = await call<NewKey>('POST', '/api/auth/keys', { name, days: Number(days ?? 0), addresses: named, scopes: SCOPES.filter((one) => chosen[one]), password, code })
+    know(key.key_id)
+    show(key)
     again()
   }
   return (
@@ -50,6 +55,8 @@ export function Keys() {
         action="newOne" send={make} fields={[
           { name: 'name', label: 'name' }, { name: 'read', label: 'read', type: 'checkbox', value: true }, { name: 'trade', label: 'trade', type: 'checkbox', value: true }, { name: 'withdraw', label: 'withdraw', type: 'checkbox', value: false },
           { name: 'days', label: 'daysValid', type: 'number', optional: true }, { name: 'addresses', label: 'addresses', optional: true },
+          ...(data?.password_needed ? [{ name: 'password', label: 'password', type: 'password', complete: 'current-password' } as const] : []),
+          ...(data?.password_needed && me.value?.second_factor === 'set' ? [{ name: 'code', label: 'code', complete: 'one-time-code' } as const] : []),
         ]}
       />
     </Panel>
