@@ -10,6 +10,7 @@ from typing import Final
 
 from api.errors import LOGIN_DELAYED, LOGIN_FAILED, SECOND_FACTOR_NEEDED, ApiError, Refused, Unauthenticated, beginning
 from api.identity import forgotten, program_keys, second_factor
+from api.identity.lanes import Claimant, Lane, proven
 from api.identity.places import place_of
 from api.identity.principal import Principal, lacks_factor
 from api.identity.spelling import same_name
@@ -91,6 +92,7 @@ async def check_password(
     client: str = "",
     device: str = "",
     code: str | None = None,
+    asker: User | None = None,
 ) -> User:
     """The user, if it is their password, and where there is a second factor its `code`; None asks for no code.
 
@@ -98,17 +100,19 @@ async def check_password(
 
     Of many guesses at once each is looked at after the one before was counted: only the free ones learn anything. For a
     `name` that nobody has everything is the same. `login_id`: of the login that begins with it. `device`: what
-    `Tokens.device_of` knows the client by.
+    `Tokens.device_of` knows the client by. `asker`: whose token came with the request.
     """
     attempt = _Attempt(services, user, name, origin, device)
     attempt.check_delay()
-    async with services.passwords.turn(attempt.counted, attempt.known):
+    claimant = attempt.claimant if asker is None else proven(asker, origin)
+    async with services.passwords.turn(attempt.counted, claimant):
         attempt.check_delay()
         looked_at = user.password_hash if user is not None else None
-        fits = await services.passwords.matches(password, looked_at, attempt.known)
-        if fits and user is not None and code is not None:
-            await attempt.check_code(user, code, _shown(client))
-        await attempt.record(fits, login_id, _shown(client))
+        fits = await services.passwords.matches(password, looked_at, claimant)
+        if user is None or not fits or user.password_hash != looked_at:
+            await attempt.record(False, login_id, _shown(client))
+        else:
+            await attempt.let_in(user, code, login_id, _shown(client))
     # The old password opens nothing that the new one is to shut.
     if user is None or not fits or user.password_hash != looked_at:
         raise Unauthenticated("user name or password is wrong", LOGIN_FAILED)
@@ -127,9 +131,12 @@ class _Attempt:
         self._places = user.places if user is not None else services.strangers.places(name)
         place = self._places.get(self._place)
         self._device = device
-        self.known = bool(device) or (place is not None and place.known)
+        known = bool(device) or (place is not None and place.known)
         self.counted = user.user_id if user is not None else services.strangers.digest(name).hex()
-        if self.known:  # no stranger holds up whoever has been here before
+        self.claimant = Claimant(Lane.KNOWN if known else Lane.STRANGERS, self.counted, self._place)
+        if device and user is not None:
+            self.claimant = proven(user, origin)
+        if known:  # no stranger holds up whoever has been here before
             self.counted += f" {device or self._place}"
 
     def check_delay(self) -> None:
@@ -150,7 +157,21 @@ class _Attempt:
                 retry_after_ms=-(-wait_ns // 1_000_000),
             )
 
-    async def check_code(self, user: User, code: str, client: str) -> None:
+    async def let_in(self, user: User, code: str | None, login_id: str, client: str) -> None:
+        """After a right password. Tokens are signed for the generation that is in force afterwards, so whatever has
+        raised it meanwhile is looked at. Raises Unauthenticated."""
+        password_hash, factor = user.password_hash, user.factor
+        if code is not None:
+            await self._check_code(user, code, client)
+        while user.password_hash == password_hash:
+            generation = user.generation
+            await self.record(True, login_id, client)
+            if code is not None and user.factor not in (factor, None):
+                raise Unauthenticated("a second factor was set up meanwhile; send a code of it", SECOND_FACTOR_NEEDED)
+            if user.generation == generation or not login_id or login_id in user.logins:
+                return  # else a logout has taken it off the list, where nobody could see and end it
+
+    async def _check_code(self, user: User, code: str, client: str) -> None:
         """Raises Unauthenticated: for want of a code, which counts as no failure, or for a wrong one, which does."""
         try:
             await second_factor.use(self._services, user, code, self._origin)

@@ -9,15 +9,19 @@ from msgspec.structs import replace
 
 from api import admin_schemas, operations, render, schemas
 from api.errors import LOGIN_FAILED, Forbidden, Refused, Unauthenticated
+from api.identity import free_names
 from api.identity.common_passwords import refuse_common
+from api.identity.lanes import Claimant, Lane, proven
 from api.identity.logins import check_password, log_in
 from api.identity.permissions import ONESELF, PUBLIC
+from api.identity.places import place_of
 from api.identity.principal import Principal
-from api.identity.tokens import NO_GRANT, Grant
+from api.identity.tokens import Grant
 from api.rest.route import Call, Result, Route, read, write
 from node.exchange import rejects
 from node.exchange.commands import (
     ChangePassword,
+    ChangePasswordEndKeys,
     Command,
     CreateUser,
     EndLogin,
@@ -39,29 +43,36 @@ async def register(call: Call) -> Result:
 async def enter_user(call: Call, body: NewUser, command: Callable[[NewUser, str], RegisterUser]) -> Result:
     """Register under the name as it is to be stored. A name that is refused, and a repetition, cost no new hash."""
     services = call.services
+    asker = call.maybe_principal.user if call.maybe_principal is not None else None
     name = await services.names.for_registration(body.username, body.request_id)
     known = call.context.machine.usernames.get(name)
     if known is not None:
-        await _check_repetition(call, known, body)
+        await _check_repetition(call, known, body, asker)
         password_hash = known.password_hash  # the exchange answers its first result and looks at no hash
     else:
+        if asker is None:
+            free_names.check(services, call.origin, take=False)
         if services.context.settings.refuse_common_passwords:
             await refuse_common("password", body.password, name)
-        password_hash = await services.passwords.hash(body.password, known=call.maybe_principal is not None)
+        stranger = Claimant(Lane.STRANGERS, services.strangers.digest(name).hex(), place_of(call.origin))
+        claimant = stranger if asker is None else proven(asker, call.origin)
+        password_hash = await services.passwords.hash(body.password, claimant)
         name = await services.names.for_registration(body.username, body.request_id)  # somebody may have come meanwhile
+        if asker is None:
+            free_names.check(services, call.origin, take=True)
     made = await call.submit(_as_of_now(call, command(replace(body, username=name), password_hash)))
     if known is None and made.data.get("repeated"):  # two at once: the other one was first
-        await _check_repetition(call, call.context.machine.usernames[name], body)
+        await _check_repetition(call, call.context.machine.usernames[name], body, asker)
     return made
 
 
-async def _check_repetition(call: Call, known: User, body: NewUser) -> None:
+async def _check_repetition(call: Call, known: User, body: NewUser, asker: User | None) -> None:
     """Raises Refused for a registration that only looks repeated: its sender would believe that their password counts.
 
     Whoever tries passwords like this is delayed as at a login.
     """
     try:
-        await check_password(call.services, known, body.password, call.origin)
+        await check_password(call.services, known, body.password, call.origin, asker=asker)
     except Unauthenticated:
         detail = f"request_id {body.request_id!r} was used with another password, or it has changed since"
         raise Refused(rejects.REQUEST_ID_REUSED, detail) from None
@@ -102,7 +113,7 @@ def _known(call: Call, principal: Principal) -> Result:
     user = principal.user
     return Result(
         {
-            **token_of(call, user, principal.claims.grant),
+            **token_of(call, user, principal.claims.grant, user.generation),
             **render.user_body(user),
             "permissions": sorted(principal.permissions),
             "password_given": user.password_given,
@@ -116,9 +127,12 @@ def standing(principal: Principal) -> str:
     return "set" if principal.user.factor is not None else "missing" if principal.lacks_factor else "none"
 
 
-def token_of(call: Call, user: User, grant: Grant = NO_GRANT) -> dict[str, Any]:
-    """What a login answers besides who it is. Raises Unauthenticated if it is too old to go on."""
-    token, expires_s = call.services.tokens.issue(user, grant)
+def token_of(call: Call, user: User, grant: Grant, generation: int) -> dict[str, Any]:
+    """What a login answers besides who it is. Raises Unauthenticated if it is too old to go on.
+
+    After a command, `generation` is the one that it made: a later one is somebody else's, and is to end this token too.
+    """
+    token, expires_s = call.services.tokens.issue(user, grant, generation)
     return {"token": token, "expires_at": expires_s}
 
 
@@ -128,22 +142,29 @@ async def refresh(call: Call) -> Result:
 
 
 async def password(call: Call) -> Result:
-    """Change the caller's password. Every older token dies, and the answer carries a new one."""
+    """Change the caller's password. Every older token dies, and the answer carries a new one. Keys of programs go
+    on, and the answer names them, unless `end_keys` is set."""
     body: admin_schemas.ChangePassword = call.body
     principal = call.principal
     principal.require_person()
     user, grant = principal.user, principal.claims.grant
-    generation = user.generation
+    generation, machine = user.generation, call.context.machine
+    if body.end_keys and not machine.rules.checks_askers:
+        detail = f"end_keys: level {machine.rules.level} is in force; `qaexchange upgrade` raises it"
+        raise Refused(rejects.RULES_NOT_RAISED, f"{detail}, and `qaexchange key end` ends keys one by one")
     await refuse_common("new_password", body.new_password, user.username)
-    await check_password(call.services, user, body.old_password, call.origin)
-    new_hash = await call.services.passwords.hash(body.new_password, known=True)
+    await check_password(call.services, user, body.old_password, call.origin, asker=user)
+    new_hash = await call.services.passwords.hash(body.new_password, proven(user, call.origin))
     if user.generation != generation or not principal.is_good:
         raise Unauthenticated("the password or the login was changed meanwhile", LOGIN_FAILED)
     command: Command = SetPassword(user.user_id, new_hash, user.user_id)
-    if call.context.machine.rules.keeps_logins:
-        command = ChangePassword(user.user_id, new_hash, user.user_id, generation, grant.login_id)
+    if machine.rules.keeps_logins:
+        change = ChangePasswordEndKeys if body.end_keys else ChangePassword
+        command = change(user.user_id, new_hash, user.user_id, generation, grant.login_id)
     changed = await call.submit(command)
-    return Result({**changed.data, **token_of(call, user, grant._replace(since_s=0))}, changed.receipt)
+    token = token_of(call, user, grant._replace(since_s=0), generation + 1)
+    keys = [key.name for key in user.keys.values() if not 0 < key.expires_ns <= machine.time_ns]
+    return Result({**changed.data, **token, "keys": keys}, changed.receipt)
 
 
 async def logout(call: Call) -> Result:

@@ -7,7 +7,9 @@ from typing import Final
 from api import admin_schemas, render
 from api.errors import Refused
 from api.identity.common_passwords import refuse_common
+from api.identity.lanes import proven
 from api.identity.permissions import Allow, P, permissions_of
+from api.identity.tokens import NO_GRANT
 from api.rest.auth import token_of
 from api.rest.route import Call, Result, Route, write
 from node.exchange import rejects
@@ -25,7 +27,7 @@ async def recover(call: Call) -> Result:
         raise Refused(rejects.USER_NOT_FOUND, f"username {body.username!r}")
     _check_administrator(user)
     await refuse_common("new_password", body.new_password, user.username)
-    password_hash = await call.services.passwords.hash(body.new_password, known=True)
+    password_hash = await call.services.passwords.hash(body.new_password, proven(user, call.origin))
     _check_administrator(user)  # somebody may have changed that meanwhile
     by_place = call.context.machine.rules.keeps_logins
     about = f"with the secrets of node {call.member}"
@@ -36,11 +38,13 @@ async def recover(call: Call) -> Result:
     ]
     if body.end_second_factor and user.factor is not None:
         commands.append(EndFactor(user.user_id, "", 0))
+    generation = user.generation + sum(isinstance(command, SetPassword | EndFactor) for command in commands)
     results = await call.submit_all(commands)
     for result in results:
         if isinstance(result, Exception):
             raise result
-    return Result({**token_of(call, user), **render.user_body(user)}, results[1].receipt)  # type: ignore[union-attr]
+    token = token_of(call, user, NO_GRANT, generation)
+    return Result({**token, **render.user_body(user)}, results[1].receipt)  # type: ignore[union-attr]
 
 
 def _check_administrator(user: User) -> None:
