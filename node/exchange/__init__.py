@@ -6,7 +6,7 @@
   account) → `clearing` (what an order reserves, what a fill does) → `positions`, `ledger`; `auction`, `triggers`
   on `conditionals`
 * time: `timers` says what is due and when: `sessions` on `calendar`, `settlement` on `mark_to_market`, `monitor` (risk
-  levels), `liquidation` on `closing_plan`, `presence` (clients that are gone)
+  levels), `liquidation` on `closing_plan`, `presence` (clients that are gone), `debts` and `debtors` (their orders)
 * office: `administration` (users), `accounts`, `former` (closed ones), `listing` (instruments), `announcements`
 * what all users share, and who may have how much of it: `shares`
 * what is corrected: `rules` (by level), `upgrading` (the next level), `shapes` (what snapshots have at each)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from node.exchange import debts, flows, former, monitor, rejects, shares
+from node.exchange import debtors, debts, flows, former, monitor, rejects, shares
 from node.exchange.codec import asked
 from node.exchange.commands import (
     BindAccount,
@@ -145,6 +145,8 @@ def bind_account(state: State, command: BindAccount, raw: bytes, events: list[Ev
     user.debt += account.debt
     user.accounts[account.account_id] = account
     account.user = user
+    if account.debt:
+        debtors.add(state, user)
     account.client_orders.follow(user)
     account.requests.follow(user)
     if state.rules.fair_shares:
@@ -215,6 +217,7 @@ def deposit(state: State, command: Deposit, raw: bytes, events: list[Event]) -> 
             raise Refused(rejects.DEPOSIT_FAILED, detail)
         account.pay_in(amount)
         state.external_units += amount
+        debts.release(state)
         kind = FundsKind.BANK_IN if command.bank else FundsKind.DEPOSIT
         _moved(state, account, kind, amount, balance, command.bank, command.remark, events)
 

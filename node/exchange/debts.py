@@ -6,13 +6,20 @@ gets no new one. What is free in his other accounts pays the debt as soon as no 
 
 What remains is covered by the fund that administrators keep (`Fund`). While debts exceed it, profits that were settled
 meanwhile stay in their accounts: they can be traded with, not taken out, for nobody has paid them yet.
+
+Why no more leaves than came in and the fund has, from level 6 on: an account lets go of what is booked
+(`Account.booked`) and not withheld, at most. All that is booked is what came in, less fees, so what accounts may take
+exceeds it by `Fund.unpaid` less what is withheld (`Fund.pledged`), and the fund must have that. No price enters any of
+these. A settlement withholds each profit that it books; withholding ends only when the fund has all that is unpaid;
+money that moves between accounts stays withheld; and the fund gives nothing away that is pledged.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from node.exchange import flows, rejects
+from node.exchange import debtors, flows, rejects
 from node.exchange.commands import CoverDebt, SetFund
 from node.exchange.events import Event, FundChanged, FundsMoved
 from node.exchange.rejects import Refused
@@ -26,54 +33,85 @@ if TYPE_CHECKING:
 
 HELD: Final = (int(FreezeKind.WITHDRAW), int(FreezeKind.FULL))
 NAMED_MAX: Final = 3  # accounts that a refusal names
+ACCOUNTS_PER_POSITION: Final = 8  # walking past an account costs that much less than rating a position
 
 
 def follow(state: State, account: Account, balance: int, events: list[Event]) -> int:
     """Note what an account owes at this balance, and collect it; returns what that cost, in positions."""
     if not state.rules.debts_bind:
         return 0
-    _note(state, account, max(0, -balance), events)
+    _note(state, account, _owed(state, account, balance), events)
     if account.debt:
-        return 0 if account.margin or account.liquidating else _collect(state, account, events)
-    if account.user.debt:  # this account may have money for the others
-        for other in account.user.accounts.values():
-            if other.debt:
-                state.monitor.touched[other.account_id] = other
-    return 0
+        return 0 if account.margin or account.liquidating or account.closed else _collect(state, account, events)
+    if not account.user.debt:
+        return 0
+    for other in account.user.accounts.values():  # this account may have money for them
+        if other.debt:
+            state.monitor.touched[other.account_id] = other
+    return len(account.user.accounts) // ACCOUNTS_PER_POSITION if state.rules.money_pays_debts else 0
+
+
+def _owed(state: State, account: Account, balance: int) -> int:
+    """A price can make a debt, and take that one back; what a settlement found owing it cannot."""
+    return max(-balance, account.unpaid() if state.rules.money_pays_debts else 0)
 
 
 def _note(state: State, account: Account, debt: int, events: list[Event]) -> None:
     change = debt - account.debt
     if not change:
         return
-    fund = state.fund
+    fund, user = state.fund, account.user
     short = fund.short
+    if not user.debt:
+        debtors.add(state, user)
     account.debt = debt
-    account.user.debt += change
+    user.debt += change
     fund.debts += change
-    if not fund.short:
+    if not fund.short and not state.rules.money_pays_debts:
         fund.covered = True
     if bool(short) != bool(fund.short):
         events.append(FundChanged(fund.units, saturate(fund.debts), account.account_id))
 
 
+def release(state: State) -> None:
+    """After money came to a debtor or to the fund: profits are free if the fund has all that is still unpaid."""
+    fund = state.fund
+    if state.rules.money_pays_debts and fund.unpaid <= fund.units:
+        fund.covered = True
+
+
 def _collect(state: State, account: Account, events: list[Event]) -> int:
     """Pay a debt from what is free in the other accounts of its owner, the oldest first."""
     cost = 0
-    for other in account.user.accounts.values():
-        if other is account or other.closed or other.freeze in HELD:
-            continue
+    for other in _payers(account):
         cost += 1 + len(other.positions)
-        amount = min(account.debt, other.withdrawable())
+        amount = min(account.debt, other.spare() if state.rules.money_pays_debts else other.withdrawable())
         if amount:
             other.pay_out(amount)
             _moved(state, other, FundsKind.WITHDRAW, amount, f"pays the debt of {account.account_id}", events)
             account.pay_in(amount)
             _moved(state, account, FundsKind.DEPOSIT, amount, f"paid by {other.account_id}", events)
+            if state.rules.money_pays_debts and not state.fund.covered:
+                withheld = min(amount, other.withheld)
+                other.withhold(other.withheld - withheld)
+                _withhold(account, account.withheld + withheld)  # today's loss may yet turn into none
+                release(state)
             _note(state, account, account.debt - amount, events)
         if not account.debt:
             break
     return cost
+
+
+def _payers(account: Account) -> Iterator[Account]:
+    """The other accounts of its owner from which money may be taken."""
+    for other in account.user.accounts.values():
+        if other is not account and not other.closed and other.freeze not in HELD:
+            yield other
+
+
+def _withhold(account: Account, profit: int) -> None:
+    """What of a profit has paid the account's own debt is gone: a later deposit is not withheld in its place."""
+    account.withhold(max(0, min(profit, account.booked())))
 
 
 def _moved(state: State, account: Account, kind: FundsKind, amount: int, remark: str, events: list[Event]) -> None:
@@ -87,7 +125,11 @@ def settle(state: State, account: Account, marked: Marked, events: list[Event]) 
     if not state.rules.debts_bind:
         return
     before = 0 if state.fund.covered else account.withheld
-    account.withheld = max(0, before + marked.close_profit + marked.position_profit - marked.commission)
+    profit = before + marked.close_profit + marked.position_profit - marked.commission
+    if state.rules.money_pays_debts:
+        _withhold(account, profit)
+    else:
+        account.withhold(max(0, profit))
     _note(state, account, max(0, -account.pre_balance), events)
     if account.debt:
         state.monitor.touched[account.account_id] = account
@@ -95,7 +137,15 @@ def settle(state: State, account: Account, marked: Marked, events: list[Event]) 
 
 def end_day(state: State) -> None:
     """All accounts are settled: from now on it counts whether their debts are covered."""
-    state.fund.covered = not state.fund.short
+    fund = state.fund
+    fund.covered = fund.unpaid <= fund.units if state.rules.money_pays_debts else not fund.short
+
+
+def count_money(state: State) -> None:
+    """The rules begin to let money alone pay debts: what a price has released, and is still there, is withheld."""
+    for account in state.accounts.values():
+        _withhold(account, account.withheld)
+    end_day(state)
 
 
 def note_all(state: State, events: list[Event]) -> None:
@@ -109,7 +159,7 @@ def check(state: State, user: User, what: str) -> None:
     """Raises Refused if somebody owes at this moment, naming how much and where."""
     if not state.rules.debts_bind:
         return
-    owing = [(account_id, -account.balance()) for account_id, account in user.accounts.items()]
+    owing = [(name, _owed(state, account, account.balance())) for name, account in user.accounts.items()]
     owing = [(account_id, debt) for account_id, debt in owing if debt > 0]
     if owing:
         words = state.rules.words
@@ -125,35 +175,66 @@ def check(state: State, user: User, what: str) -> None:
 def set_fund(state: State, command: SetFund, raw: bytes, events: list[Event]) -> None:
     """Have the fund hold so much. Administrators pay in and take out; what it has paid for debts is gone."""
     check_level(state)
+    fund, words = state.fund, state.rules.words
+    amount = f"amount {words.money(command.units)}{words.currency}"
     if not 0 <= command.units <= BALANCE_UNITS_MAX:
-        words = state.rules.words
-        bounds = f"[0, {words.money(BALANCE_UNITS_MAX)}]"
-        raise Refused(rejects.BAD_AMOUNT, f"amount {words.money(command.units)}{words.currency} is not in {bounds}")
-    fund = state.fund
+        raise Refused(rejects.BAD_AMOUNT, f"{amount} is not in [0, {words.money(BALANCE_UNITS_MAX)}]")
+    if state.rules.money_pays_debts and command.units < min(fund.units, fund.pledged):
+        detail = f"{amount}: the fund stands behind {words.money(fund.pledged)} of profits that are free to leave"
+        raise Refused(rejects.WITHDRAWAL_FAILED, detail)
     fund.units = command.units
-    if not fund.short:
+    if not fund.short and not state.rules.money_pays_debts:
         fund.covered = True
+    release(state)
     events.append(FundChanged(fund.units, saturate(fund.debts), ""))
 
 
 def cover_debt(state: State, command: CoverDebt, raw: bytes, events: list[Event]) -> None:
-    """Let the fund pay what an account owes, for good: its owner is free of it."""
+    """Let the fund pay what an account owes and its owner cannot, for good."""
     check_level(state)
     account, fund, words = state.account(command.account_id), state.fund, state.rules.words
-    balance = account.balance()
-    if balance >= 0:
-        raise Refused(rejects.DEPOSIT_FAILED, f"{account.account_id} owes nothing")
+    missing = -account.balance()
+    if missing <= 0:
+        settled = state.rules.money_pays_debts and account.unpaid()
+        why = "has won what it owes: the next settlement pays it" if settled else "owes nothing"
+        raise Refused(rejects.DEPOSIT_FAILED, f"{account.account_id} {why}")
     if account.liquidating or account.margin:
         raise Refused(rejects.DEPOSIT_FAILED, f"{account.account_id} still holds positions")
-    if fund.units < -balance:
-        has = f"the fund has {words.money(fund.units)}{words.currency}"
-        raise Refused(rejects.DEPOSIT_FAILED, f"{has}, and {account.account_id} owes {words.money(-balance)}")
-    account.pay_in(-balance)
-    state.external_units -= balance
-    _moved(state, account, FundsKind.DEPOSIT, -balance, "paid by the fund", events)
-    _note(state, account, 0, events)
-    fund.units += balance
+    amount = _beyond_its_owner(state, account, missing) if state.rules.money_pays_debts else missing
+    has = f"the fund has {words.money(fund.units)}{words.currency}"
+    if fund.units < amount:
+        raise Refused(rejects.DEPOSIT_FAILED, f"{has}, and {account.account_id} owes {words.money(amount)}")
+    others = fund.pledged - min(amount, account.unpaid())
+    if state.rules.money_pays_debts and amount and fund.units - amount < others:
+        behind = f"stands behind {words.money(others)} of other debts"
+        raise Refused(rejects.DEPOSIT_FAILED, f"{has}, {behind}, and {account.account_id} owes {words.money(amount)}")
+    if amount:
+        account.pay_in(amount)
+        state.external_units += amount
+        _moved(state, account, FundsKind.DEPOSIT, amount, "paid by the fund", events)
+    _note(state, account, _owed(state, account, amount - missing), events)
+    fund.units -= amount
+    if amount < missing:
+        _collect(state, account, events)
+        paid = next(event for event in events if type(event) is FundsMoved and event.account_id == account.account_id)
+        events.remove(paid)
+        events.insert(0, paid)  # the answer is about the account that was named
     events.append(FundChanged(fund.units, saturate(fund.debts), account.account_id))
+
+
+def _beyond_its_owner(state: State, account: Account, missing: int) -> int:
+    """What of a debt the other accounts of its owner cannot pay. Raises Refused if they have more, and not free."""
+    spare = {other.account_id: other.spare() for other in _payers(account)}
+    rest = missing - sum(spare.values())
+    if rest <= 0:
+        return 0
+    for other_id, other in account.user.accounts.items():
+        bound = other.balance() - spare.get(other_id, 0)
+        if bound > 0:
+            words = state.rules.words
+            held = f"{words.money(bound)}{words.currency} in margins, orders, profits of today or a freeze"
+            raise Refused(rejects.DEPOSIT_FAILED, f"{other_id} of the same user has {held}: that pays first")
+    return rest
 
 
 def check_level(state: State) -> None:

@@ -86,6 +86,7 @@ def _forget_one(state: State) -> bool:
         del position.instrument.holders[account.account_id]
     monitor.announced.pop(account.account_id, None)
     monitor.deferred.drop(account.account_id)
+    account.withhold(0)
     state.matcher.forget(account)
     state.triggers.forget(account)
     account.client_orders.clear()

@@ -36,6 +36,7 @@ def check(machine: Machine) -> None:
     """Raises InvariantError naming what does not add up."""
     check_conservation(machine)
     check_sums(machine)
+    check_debts(machine)
     check_settlement(machine)
     check_reservations(machine)
     for instrument in machine.instruments.values():
@@ -75,6 +76,29 @@ def check_sums(machine: Machine) -> None:
     for name in SUMMED:
         kept, found = getattr(machine.sums, name), getattr(counted, name)
         _demand(kept == found, f"{name} of all accounts is kept as {kept}, and is {found}")
+
+
+def check_debts(machine: Machine) -> None:
+    """The fund knows what all accounts owe and withhold. From level 6 on profits are free only while it covers what is
+    unpaid, none is withheld that is not there, and no debtor keeps orders that open."""
+    fund, accounts = machine.fund, machine.accounts.values()
+    kept = (fund.debts, fund.unpaid, fund.withheld)
+    found = (
+        sum(account.debt for account in accounts),
+        sum(account.unpaid() for account in accounts),
+        sum(account.withheld for account in accounts),
+    )
+    _demand(kept == found, f"debts, what is unpaid and what is withheld are kept as {kept}, and are {found}")
+    if machine.rules.money_pays_debts and machine.settlements.running is None:
+        _demand(fund.covered == (fund.unpaid <= fund.units), f"covered is {fund.covered}: {fund.unpaid} are unpaid")
+        for account in () if fund.covered else accounts:
+            _demand(account.withheld <= max(0, account.booked()), f"{account.account_id} withholds more than it has")
+    if machine.rules.debtors_lose_orders:
+        due = dict(fund.debtors.items())
+        for account in accounts:
+            if account.user.debt and account.user.user_id not in due:
+                opens = any(order.offset == OPEN for order in account.live.values())
+                _demand(not opens, f"{account.account_id} has orders that open, and its user owes")
 
 
 def check_settlement(machine: Machine) -> None:

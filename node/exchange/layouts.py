@@ -122,7 +122,7 @@ ACCOUNT: Final = Layout(
     linked="user position_limits conditionals statements flows finished positions products client_orders requests fund",
     derived="orders live ended_conditionals sums",
 )
-FUND: Final = Layout(Fund, stored="units covered", derived="debts")
+FUND: Final = Layout(Fund, stored="units covered", linked="debtors", derived="debts unpaid withheld")
 SUMS: Final = Layout(Sums, derived="open pre_balance deposit withdraw close_profit commission margin frozen")
 PRODUCT_MARGIN: Final = Layout(ProductMargin, stored="rule long short counted")
 POSITION: Final = Layout(Position, linked="instrument product long short")

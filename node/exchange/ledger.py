@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING
 
+from node.exchange.agenda import Agenda
 from node.exchange.instruments import Instrument
 from node.exchange.orders import Order
 from node.exchange.positions import Position, ProductMargin
@@ -19,17 +20,25 @@ if TYPE_CHECKING:
 class Fund:
     """What stands behind the debts of all accounts (`debts`): money that administrators keep here."""
 
-    __slots__ = ("covered", "debts", "units")
+    __slots__ = ("covered", "debtors", "debts", "units", "unpaid", "withheld")
 
     def __init__(self) -> None:
         self.units = 0
         self.debts = 0  # of all accounts, as last noted
         self.covered = True  # False from a settlement on that found more debts than money, until there is enough
+        self.unpaid = 0  # of all accounts (`Account.unpaid`): no price moves it
+        self.withheld = 0  # of all accounts; it counts unless `covered`
+        self.debtors: Agenda[str] = Agenda()  # ids of users whose opening orders are to be cancelled (`debtors`)
 
     @property
     def short(self) -> int:
         """What debts exceed it by."""
         return max(0, self.debts - self.units)
+
+    @property
+    def pledged(self) -> int:
+        """What it has to keep: profits that are free to leave, and that their losers have not paid."""
+        return max(0, self.unpaid - (0 if self.covered else self.withheld))
 
 
 class Sums:
@@ -201,6 +210,7 @@ class Account:
             self.sums.close_profit += profit
 
     def pay_in(self, amount: int) -> None:
+        self.fund.unpaid -= min(amount, self.unpaid())
         self.deposit += amount
         self.sums.deposit += amount
 
@@ -208,9 +218,15 @@ class Account:
         self.withdraw += amount
         self.sums.withdraw += amount
 
+    def withhold(self, units: int) -> None:
+        """So much of the account's money is profit that nobody has paid yet."""
+        self.fund.withheld += units - self.withheld
+        self.withheld = units
+
     def begin_day(self) -> None:
         """What there is now is where the next day begins."""
         balance, sums = self.balance(), self.sums
+        self.fund.unpaid += max(0, -balance) - self.unpaid()
         sums.pre_balance += balance - self.pre_balance
         sums.deposit -= self.deposit
         sums.withdraw -= self.withdraw
@@ -245,6 +261,14 @@ class Account:
             profit += (instrument.last_ticks * lots - cost) * instrument.tick_value
         return profit
 
+    def booked(self) -> int:
+        """What the last settlement left, with what was paid in and out since: more than this never leaves."""
+        return self.pre_balance + self.deposit - self.withdraw
+
+    def unpaid(self) -> int:
+        """What the last settlement found owing, less what was paid in since."""
+        return max(0, -self.booked())
+
     def balance(self) -> int:
         return self.balance_with(self.position_profit())
 
@@ -267,3 +291,8 @@ class Account:
         """What may leave: no profit that is not settled, or that nobody has paid yet. Never negative."""
         kept = max(0, self.close_profit) + max(0, profit) + (0 if self.fund.covered else self.withheld)
         return max(0, available - kept)
+
+    def spare(self) -> int:
+        """What may pay a debt of its owner: the same, and the profits that are withheld."""
+        profit = self.position_profit()
+        return max(0, self.available_of(self.balance_with(profit)) - max(0, self.close_profit) - max(0, profit))

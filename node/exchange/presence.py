@@ -15,12 +15,11 @@ from node.exchange import rejects, risk
 from node.exchange.agenda import Agenda
 from node.exchange.commands import ArmSession, LoseSession
 from node.exchange.events import Event, SessionArmed, SessionLapsed, SessionLost
-from node.exchange.instruments import Instrument
 from node.exchange.orders import Order
 from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
 from node.exchange.texts import is_label
-from node.exchange.trading import indicate
+from node.exchange.trading import cancel_each
 from node.exchange.types import TEXT_MAX, CancelReason, OrderSource, TimeCondition
 from node.exchange.users import User
 
@@ -120,12 +119,7 @@ def advance(state: State, events: list[Event]) -> None:
         cancelled = free[:budget]
         left = len(orders) - len(cancelled)
         events.append(SessionLapsed(armed.user.user_id, armed.name, len(cancelled), left))
-        touched: dict[str, Instrument] = {}
-        for order in cancelled:
-            touched[order.instrument.instrument_id] = order.instrument
-            state.matcher.cancel(order, DISCONNECTED, state.time_ns, events)
-        for instrument in touched.values():
-            indicate(instrument, events)
+        cancel_each(state, cancelled, DISCONNECTED, events)
         looked_at = sum(len(account.live) for account in armed.user.accounts.values())
         budget -= 1 + len(cancelled) + looked_at // ORDERS_PER_CANCEL
         if left:

@@ -86,6 +86,8 @@ class Rules(NamedTuple):
     has_factors: bool = False  # logins may ask for a second factor: `factors`
     tells_new_places: bool = False  # NewPlaceSeen
     marks_given_passwords: bool = False  # a password that somebody else chose is known as such
+    money_pays_debts: bool = False  # what a settlement found owing is paid by money, own profits first, and by no price
+    debtors_lose_orders: bool = False  # those that open: `debtors`
     checks_askers: bool = False  # what waited for a password counts only if the login that asked still does
 
 
@@ -172,8 +174,14 @@ SIX: Final = FIVE._replace(
     level=6,
     release="0.9.0",
     corrects=(
+        "a debt that a settlement found is paid by money alone (a passing price released profits that nobody had paid)",
+        "the fund keeps what it stands behind (it could be taken out, or spent on another debt)",
+        "a debtor's own withheld profits pay the debt, before the fund does (the fund paid, and the profits left)",
+        "the resting orders of a debtor that would open are cancelled (they stayed, and traded)",
         "an address for mail counts if who gave it is still logged in then (it could land behind a new password)",
     ),
+    money_pays_debts=True,
+    debtors_lose_orders=True,
     checks_askers=True,
 )
 

@@ -330,6 +330,8 @@ def _load_account(machine: Machine, row: list[Any]) -> None:
     account = ACCOUNT.make(stored, "", machine.users[user_id], "", 0, 0, machine.fund, machine.sums)
     account.user.debt += account.debt
     machine.fund.debts += account.debt
+    machine.fund.unpaid += account.unpaid()
+    machine.fund.withheld += account.withheld
     machine.sums.add(account)
     machine.accounts[account.account_id] = account
     if not machine.rules.fair_shares:  # none has left the state
@@ -835,4 +837,5 @@ SECTIONS: Final = (
     _of_users("logins", LOGIN, lambda: Login("", 0, "", ""), "login_id", lambda user: user.logins),
     _of_users("keys", KEY, lambda: Key("", "", "", 0, 0), "key_id", lambda user: user.keys),
     Section("factors", ("user_id", *FACTOR.stored), _factor_rows, _load_factor),
+    _agenda("debtors", lambda machine: machine.fund.debtors),
 )

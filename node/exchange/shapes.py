@@ -28,6 +28,7 @@ SECTIONS_SINCE: Final[Mapping[str, int]] = {
     "rules": 2,
     **dict.fromkeys(("fund", "former", "closing", "keepers", "places", "logins", "keys"), 4),
     "factors": 5,
+    "debtors": 6,
 }
 COLUMNS_SINCE: Final[Mapping[tuple[str, str], Since]] = {  # by section and column
     ("state", "account_count"): Since(4, 0),  # before, as many as there are accounts: `sections` counts them

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from node.exchange import former, liquidation, monitor, presence, sessions, settlement, triggers
+from node.exchange import debtors, former, liquidation, monitor, presence, sessions, settlement, triggers
 from node.exchange.commands import AdvanceClock
 from node.exchange.events import ClockAdvanced, Event
 from node.exchange.state import Handlers, State
@@ -23,6 +23,7 @@ def due_ns(state: State) -> int:
             triggers.due_ns(state),
             monitor.due_ns(state),
             liquidation.due_ns(state),
+            debtors.due_ns(state),
             presence.due_ns(state),
             former.due_ns(state),
         )
@@ -40,6 +41,7 @@ def advance_clock(state: State, command: AdvanceClock, raw: bytes, events: list[
         triggers.advance(state, effects)
         monitor.advance(state, effects)
         liquidation.advance(state, effects)
+        debtors.advance(state, effects)
         presence.advance(state, effects)
         former.advance(state)
     events.append(ClockAdvanced(state.trading_day))  # the answer names the day that is open now

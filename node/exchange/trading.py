@@ -232,10 +232,15 @@ def _cancel_all(state: State, account: Account, command: CancelAll, events: list
     if live and not free:
         raise Refused(rejects.CANCEL_NOT_ALLOWED, f"none of {len(live)} orders: their auction is about to match")
     events.append(AllCancelled(account.account_id, len(free)))
+    cancel_each(state, free, BY_CLIENT, events)
+
+
+def cancel_each(state: State, orders: list[Order], reason: int, events: list[Event]) -> None:
+    """End live orders; then each of their auctions tells once where it would match."""
     touched: dict[str, Instrument] = {}
-    for order in free:
+    for order in orders:
         touched[order.instrument.instrument_id] = order.instrument
-        state.matcher.cancel(order, BY_CLIENT, state.time_ns, events)
+        state.matcher.cancel(order, reason, state.time_ns, events)
     for instrument in touched.values():
         indicate(instrument, events)
 

@@ -126,6 +126,7 @@ class CancelReason(IntEnum):
     LIQUIDATION = 17
     INSTRUMENT_ENDED = 18  # expired or delisted
     DISCONNECTED = 19  # the client of an armed session did not come back
+    DEBT = 20  # it would open, and its user owes money
 
 
 # The reasons that end an order as Expired rather than Cancelled: its time was over.

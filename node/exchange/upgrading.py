@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from node.exchange import clearing, debts, former, monitor, rejects, sessions
+from node.exchange import clearing, debtors, debts, former, monitor, rejects, sessions
 from node.exchange.commands import RaiseRules
 from node.exchange.events import Event, RulesRaised
 from node.exchange.instruments import Instrument
@@ -41,7 +41,13 @@ def follow(state: State, rules: Rules) -> None:
     """Let these rules hold, and what lives follow them."""
     if rules.fair_shares and not state.rules.fair_shares:
         _share(state)
-    state.rules = rules
+    before_rules, state.rules = state.rules, rules
+    if rules.money_pays_debts and not before_rules.money_pays_debts:
+        debts.count_money(state)
+    if rules.debtors_lose_orders and not before_rules.debtors_lose_orders:
+        for user in state.users.values():
+            if user.debt:
+                debtors.add(state, user)
     if not rules.unique_contacts:
         state.contacts.clear()
     regrouped: dict[str, Account] = {}

@@ -20,6 +20,7 @@ from node.exchange.commands import (
 )
 from node.exchange.events import CommandRejected, Event, FundChanged, FundsMoved, OrderAccepted, PriceBandSet
 from node.exchange.machine import Machine
+from node.exchange.rules import NEWEST
 from node.exchange.types import RATE_SCALE
 from tests.exchange.driver import BUY, CLOSE, IOC, SELL, YUAN, Driver, code, copper, trades
 
@@ -35,7 +36,7 @@ SHARE = {
 class Market(Driver):
     """A share whose price may move by 90 % in a day, at a margin of 10 %."""
 
-    def __init__(self, level: int = 4) -> None:
+    def __init__(self, level: int = NEWEST.level) -> None:
         super().__init__(copper(**SHARE), level=level)
         self.begin_day()
 

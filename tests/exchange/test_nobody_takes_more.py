@@ -1,6 +1,6 @@
-"""Several names trade at random where a day can cost more than a margin, and take out what they may after each day.
+"""Several names trade at random where a day can cost more than a margin, and take out what they may.
 
-Whatever they do, the exchange never pays more than came in and what the fund has.
+Whatever they do, and whatever administrators do with the fund, they can never take more than came in and the fund has.
 """
 
 from __future__ import annotations
@@ -9,11 +9,15 @@ import random
 
 import pytest
 
-from node.exchange.commands import CoverDebt, Deposit, OpenAccount, SetFund, SetSettlementPrices, SettleDay, Withdraw
+from node.exchange.commands import CancelAll, CoverDebt, Deposit, OpenAccount, RaiseRules, SetFund, Withdraw
 from node.exchange.events import CommandRejected
-from tests.exchange.driver import BUY, CLOSE, SELL, YUAN, Driver, copper
+from node.exchange.rules import NEWEST
+from tests.exchange.driver import BUY, CLOSE, CLOSETODAY, IOC, OPEN, SELL, YUAN, Driver, copper
 
-PEOPLE, DAYS, ORDERS = 5, 5, 60
+CU = "SHFE.cu2701"
+PEOPLE, DAYS, TURNS = 4, 8, 8
+SEEDS = range(24)
+PRICES = (6_600, 7_000, 7_400)
 CHEAP = {
     "limit_up_rate": 500_000_000, "limit_down_rate": 500_000_000, "margin_long_amount": 5_000 * YUAN,
     "margin_short_amount": 5_000 * YUAN, "volume_max": 1_000,
@@ -23,76 +27,103 @@ CHEAP = {
 class Contest:
     """People with names and accounts of their own, who only want money out."""
 
-    def __init__(self, seed: int, level: int) -> None:
+    def __init__(self, seed: int, level: int, with_fund: bool = True) -> None:
         self.rng = random.Random(seed)
         self.driver = Driver(copper(**CHEAP), level=level)
         self.driver.begin_day()
-        self.accounts = [self.driver.account(self.rng.randint(1, 20) * 10_000) for _ in range(PEOPLE)]
+        self.accounts = [self.driver.account(self.rng.randint(5, 12) * 10_000) for _ in range(PEOPLE)]
+        self.friends = [self.driver.account(500_000) for _ in range(2)]  # who move the price with one lot
         self.machine = self.driver.machine
-        self.least = 0  # that the exchange has held, in money units
+        self.instrument = self.machine.instruments[CU]
+        self.with_fund = with_fund and self.machine.rules.debts_bind
+        self.least = 0  # that the exchange would have held if all had taken what they might, in money units
 
-    def trade(self) -> None:
-        rng, instrument = self.rng, self.machine.instruments["SHFE.cu2701"]
-        for _ in range(ORDERS):
-            account_id = rng.choice(self.accounts)
-            jump = rng.choice((1, 1, 1, 40))  # now and then somebody reaches far through an empty book
-            price = instrument.last_ticks + rng.randint(-20, 20) * jump
-            price = max(instrument.lower_limit_ticks, min(price, instrument.upper_limit_ticks))
-            offset = rng.choice((0, 0, 3, CLOSE))
-            self.driver.place(account_id, rng.choice((BUY, SELL)), rng.randint(1, 15), price, offset=offset)
-            if rng.random() < 0.2:
-                self.driver.let_pass(1.1)
+    def price(self) -> int:
+        """One of a few that lie far apart: what was lost at one is won back at another."""
+        instrument = self.instrument
+        return max(instrument.lower_limit_ticks, min(self.rng.choice(PRICES), instrument.upper_limit_ticks))
+
+    def deal(self) -> None:
+        """Two agree on a price; each opens, or closes what it can. Mostly no order stays for a liquidation to meet."""
+        rng, price, lots = self.rng, self.price(), self.rng.choice((3, 8, 8))
+        both = rng.sample(self.accounts, 2)
+        for account_id, direction in zip(both, rng.sample((BUY, SELL), 2), strict=True):
+            for offset in (CLOSE, CLOSETODAY, OPEN)[rng.choice((0, 0, 0, 2)) :]:
+                answer = self.driver.place(account_id, direction, lots, price, offset=offset)[0]
+                if not isinstance(answer, CommandRejected):
+                    break
+        for account_id in both if rng.random() < 0.8 else ():
+            self.driver.do(CancelAll(account_id))
+
+    def mark(self) -> None:
+        """One lot moves the last price, so that debts pass from one account to another."""
+        price, (seller, buyer) = self.price(), self.rng.sample(self.friends, 2)
+        self.driver.place(seller, SELL, 1, price)
+        self.driver.place(buyer, BUY, 1, price, time_condition=IOC)
+        self.driver.do(CancelAll(seller))
 
     def take_out(self) -> None:
-        """Everybody tries to get all, from whichever account, and to begin anew."""
-        for account_id in self.accounts[:]:
-            account = self.machine.accounts[account_id]
-            amount = account.withdrawable()
-            if amount and self.rng.random() < 0.7:
-                self.driver.do(Withdraw(account_id, amount))
-            if self.rng.random() < 0.2:
-                opened = self.driver.do(OpenAccount(account.user.user_id, "again", 0))[0]
-                if not isinstance(opened, CommandRejected):
-                    self.accounts.append(opened.account_id)
-                    self.driver.do(Deposit(opened.account_id, self.rng.randint(1, 10) * 10_000 * YUAN))
-            self.least = min(self.least, self.machine.external_units + self.machine.fund.units)
+        """Somebody takes all that an account lets go of."""
+        account_id = self.rng.choice(self.accounts)
+        self.driver.do(Withdraw(account_id, self.machine.accounts[account_id].withdrawable()))
 
-    def settle(self) -> None:
+    def pay_in(self) -> None:
+        """Into an account, be it a debtor's, or into a new one of its owner."""
+        account_id = self.rng.choice(self.accounts)
+        if self.rng.random() < 0.7:
+            opened = self.driver.do(OpenAccount(self.machine.accounts[account_id].user.user_id, "again", 0))[0]
+            if not isinstance(opened, CommandRejected):
+                self.accounts.append(account_id := opened.account_id)
+        self.driver.do(Deposit(account_id, self.rng.randint(1, 10) * 10_000 * YUAN))
+
+    def administer(self) -> None:
+        """The fund gets what is missing, or a part, or is emptied; or it pays for whom it can."""
+        if not self.with_fund:
+            return
+        if self.rng.random() < 0.5:
+            self.driver.do(SetFund(self.machine.fund.debts * self.rng.choice((0, 1, 2, 2)) // 2))
+            return
+        for account_id in self.accounts:
+            if self.machine.accounts[account_id].debt:
+                self.driver.do(CoverDebt(account_id))
+
+    def count(self) -> None:
+        """Margins count as free: their owners have them back by closing."""
         machine = self.machine
-        last = machine.instruments["SHFE.cu2701"].last_ticks
-        self.driver.do(SetSettlementPrices(machine.trading_day, [("cu2701", last)]))
-        self.driver.do(SettleDay(machine.trading_day))
-        self.driver.let_pass(3)
+        accounts = [account for account in machine.accounts.values() if not account.user.debt]
+        free = sum(account.withdrawable_of(account.balance(), account.position_profit()) for account in accounts)
+        self.least = min(self.least, machine.external_units + machine.fund.units - free)
 
-    def play(self) -> None:
-        for day in range(DAYS):
-            self.trade()
-            self.take_out()
-            self.settle()
-            self.take_out()
-            if day == DAYS // 2 and self.machine.rules.debts_bind and self.rng.random() < 0.5:
-                self.cover()
-
-    def cover(self) -> None:
-        """An administrator pays in what is missing, and lets go whom the fund can pay for."""
-        self.driver.do(SetFund(self.machine.fund.debts))
-        for account in list(self.machine.accounts.values()):
-            if account.debt:
-                self.driver.do(CoverDebt(account.account_id))
+    def play(self) -> int:
+        moves = (self.deal, self.mark, self.take_out, self.pay_in, self.administer)
+        for _ in range(DAYS):
+            for move in self.rng.choices(moves, (6, 3, 2, 2, 2), k=TURNS):
+                move()
+                self.count()
+                if self.rng.random() < 0.5:
+                    self.driver.let_pass(1.1)
+                    self.count()
+            self.driver.settle({CU: self.instrument.last_ticks})
+            self.count()
+        return self.least
 
 
-@pytest.mark.parametrize("seed", range(12))
-def test_the_exchange_never_pays_what_it_does_not_have(seed: int) -> None:
-    contest = Contest(seed, level=4)
+@pytest.mark.parametrize("seed", SEEDS)
+def test_the_exchange_never_lets_go_of_what_it_does_not_have(seed: int) -> None:
+    assert Contest(seed, NEWEST.level).play() == 0
+
+
+@pytest.mark.parametrize("level", [3, 5])
+def test_by_earlier_rules_it_does(level: int) -> None:
+    """The same people, and nobody touches the fund: at level 3 a debt binds nobody, at level 5 a price can pay it."""
+    assert any(Contest(seed, level, with_fund=False).play() < 0 for seed in SEEDS)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_what_level_5_has_left_is_a_state_of_level_6(seed: int) -> None:
+    contest = Contest(seed, 5)
     contest.play()
-    assert contest.least == 0
-
-
-def test_where_a_debt_binds_nobody_it_does() -> None:
-    """The same people under the rules before: the test above can fail."""
-    found = []
-    for seed in range(12):
-        contest = Contest(seed, level=3)
-        contest.play()
-        found.append(contest.least)
-    assert min(found) < 0
+    contest.driver.do(RaiseRules(6))
+    machine, contest.least = contest.machine, 0
+    missing = max(0, machine.fund.pledged - machine.fund.units)
+    assert contest.play() >= -missing

@@ -189,6 +189,7 @@ def beyond_64_bits() -> Driver:
     poor.pre_balance -= 2**63 + 10**20
     exchange.machine.external_units += 10**30 - 2**63 - 10**20
     exchange.machine.sums.pre_balance += 10**30 - 2**63 - 10**20
+    exchange.machine.fund.unpaid, exchange.machine.fund.covered = poor.unpaid(), False
     return exchange
 
 
