@@ -123,6 +123,7 @@ _STATUS_OF_REJECT: Final[dict[int, int]] = {
     **{r.code: 404 for r in (rejects.LOGIN_NOT_FOUND, rejects.KEY_NOT_FOUND, rejects.FACTOR_NOT_FOUND)},
     **{r.code: 401 for r in (rejects.RIGHTS_ENDED, rejects.CODE_USED)},
     rejects.SETTLEMENT_IN_PROGRESS.code: 503,
+    rejects.TOO_MUCH_AT_ONCE.code: 429,
     **{r.code: 409 for r in (rejects.USERNAME_TAKEN, rejects.REQUEST_ID_REUSED, rejects.INSTRUMENT_EXISTS)},
 }
 _BUSINESS: Final[dict[int, ErrorCode]] = {
@@ -178,6 +179,8 @@ class Refused(ApiError):
         text = f"{code.message}: {detail}" if detail else ""
         if code.code == rejects.SETTLEMENT_IN_PROGRESS.code:
             super().__init__(code, text, retry="after_ms", retry_after_ms=SETTLEMENT_RETRY_MS, details=details)
+        elif code.code == rejects.TOO_MUCH_AT_ONCE.code:
+            super().__init__(code, text, retry="after_ms", retry_after_ms=WORK_RETRY_MS, details=details)
         else:
             super().__init__(code, text, details=details)
 
@@ -286,5 +289,6 @@ def from_consensus(error: consensus_errors.ConsensusError, leader: dict[str, str
 BEGINS: Final = "the instruments and the administrator of this cluster are being entered"
 DISK_RETRY_MS: Final = 5_000
 SETTLEMENT_RETRY_MS: Final = 500  # ten thousand accounts settle in about a second
+WORK_RETRY_MS: Final = 20  # the next entry would do; others have their turn first
 LEADER_RETRY_MS: Final = 100  # an election takes about this long
 QUORUM_RETRY_MS: Final = 500

@@ -172,7 +172,7 @@ _BY_CODE: Final[dict[int, type[ClientError]]] = {
     1006: NotFound, 1007: NotFound, 2007: NotFound, USERNAME_TAKEN: Conflict, 2013: Conflict, 2015: Conflict,
     2016: Conflict, 2017: NotFound, 2030: Unauthenticated, LOGIN_NOT_FOUND: NotFound,
     KEY_NOT_FOUND: NotFound, FACTOR_NOT_FOUND: NotFound, 2036: Unauthenticated,
-    3001: NotFound, 3004: Conflict, 3006: NotFound, 4002: Conflict, 4008: Conflict,
+    3001: NotFound, 3004: Conflict, 3006: NotFound, 3010: RateLimited, 4002: Conflict, 4008: Conflict,
     4009: NotFound, 4011: Conflict, 6004: Conflict, 6005: Unavailable, NOT_LEADER: Unavailable,
     NO_QUORUM: Unavailable, OUTCOME_UNKNOWN: OutcomeUnknown, OVERLOADED: Unavailable, 7005: BadRequest,
     7006: Conflict, 7007: Unavailable, 7008: Conflict, 7009: Unavailable, 7010: Conflict, 7011: Unavailable,

@@ -80,7 +80,7 @@ def open_account(state: State, command: OpenAccount, raw: bytes, events: list[Ev
         state.account_count += 1
         account_id = f"ACC_{state.account_count:08d}"
         name, kind = command.account_name, command.account_type
-        account = Account(account_id, user, name, kind, state.time_ns, state.fund, state.sums)
+        account = Account(account_id, user, name, kind, state.time_ns, state.fund, state.sums, state.work)
         state.accounts[account_id] = account
         state.sums.open += 1
         user.accounts[account_id] = account

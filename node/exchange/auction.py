@@ -15,6 +15,7 @@ The remaining prices are therefore always one run of ticks, and finding them cos
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from typing import TYPE_CHECKING, Final
 
 from node.exchange.book import Book
@@ -83,6 +84,14 @@ def crossed(book: Book) -> bool:
     """Whether the best bid reaches the best ask: only in an auction, or in a halt that came upon one."""
     bids, asks = book.bids.keys, book.asks.keys
     return bool(bids) and bool(asks) and bids[-1] >= -asks[-1]
+
+
+def crossed_levels(book: Book) -> int:
+    """How many prices `clearing_price` walks, at most."""
+    if not crossed(book):
+        return 0
+    bids, asks = book.bids.keys, book.asks.keys
+    return len(bids) - bisect_left(bids, -asks[-1]) + len(asks) - bisect_left(asks, -bids[-1])
 
 
 def indicate(instrument: Instrument, events: list[Event]) -> None:

@@ -1,4 +1,4 @@
-"""One price-time book: prices in ticks, orders in the sequence of the log. It knows no account and no money.
+"""One price-time book: prices in ticks, orders in the sequence of the log. It knows no money.
 
 Each side keeps its occupied prices as a sorted list of keys whose last element is the best (key = price for bids,
 -price for asks), and per price a doubly linked queue. Entering is O(log levels), cancelling and filling are O(1).
@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from node.exchange.orders import Order
+from node.exchange.owners import Owners
 
 BUY: Final = 1
 
@@ -38,7 +39,7 @@ class Level:
 class Side:
     """The bids (direction +1) or the asks (-1) of a book."""
 
-    __slots__ = ("count", "direction", "keys", "levels", "volume")
+    __slots__ = ("count", "direction", "keys", "levels", "owners", "volume")
 
     def __init__(self, direction: int) -> None:
         self.direction = direction
@@ -46,6 +47,19 @@ class Side:
         self.levels: dict[int, Level] = {}
         self.volume = 0  # both of all levels together
         self.count = 0
+        self.owners: Owners | None = None  # only while an auction asks
+
+    def by_owner(self) -> Owners:
+        """Its orders by user. O(orders) the first time."""
+        owners = self.owners
+        if owners is None:
+            owners = self.owners = Owners()
+            for key in self.keys:
+                order = self.levels[key].head
+                while order is not None:
+                    owners.enter(order, key)
+                    order = order.after
+        return owners
 
     def orders(self) -> Iterator[Order]:
         """Level by level, as they came to be occupied, the orders of each oldest first. Nothing may end meanwhile."""
@@ -94,6 +108,8 @@ class Book:
         level.count += 1
         side.volume += order.left
         side.count += 1
+        if side.owners is not None:
+            side.owners.enter(order, key)
 
     def leave(self, order: Order) -> None:
         """Take a resting order out, wherever it stands. Its references are cleared, so that no cycle is left."""
@@ -114,6 +130,8 @@ class Book:
         side = level.side
         side.volume -= order.left
         side.count -= 1
+        if side.owners is not None:
+            side.owners.leave(order, level.key)
         if level.head is None:
             del side.levels[level.key]
             keys = side.keys
@@ -121,6 +139,10 @@ class Book:
                 keys.pop()
             else:
                 del keys[bisect_left(keys, level.key)]
+
+    def forget_owners(self) -> None:
+        """An auction is over."""
+        self.bids.owners = self.asks.owners = None
 
     def best(self, direction: int) -> Level | None:
         """The best level of the bids (+1) or the asks (-1); None if that side is empty."""

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 
 HELD: Final = (int(FreezeKind.WITHDRAW), int(FreezeKind.FULL))
 NAMED_MAX: Final = 3  # accounts that a refusal names
+RATED_MAX: Final = 256  # accounts and positions that one request rates at the prices of its moment
 ACCOUNTS_PER_POSITION: Final = 8  # walking past an account costs that much less than rating a position
 
 
@@ -159,14 +160,29 @@ def check(state: State, user: User, what: str) -> None:
     """Raises Refused if somebody owes at this moment, naming how much and where."""
     if not state.rules.debts_bind:
         return
-    owing = [(name, _owed(state, account, account.balance())) for name, account in user.accounts.items()]
-    owing = [(account_id, debt) for account_id, debt in owing if debt > 0]
+    owing = [(account_id, debt) for account_id, debt in _debts_now(state, user) if debt > 0]
     if owing:
         words = state.rules.words
         named = ", ".join(account_id for account_id, _ in owing[:NAMED_MAX])
         more = f" and {len(owing) - NAMED_MAX} more" if len(owing) > NAMED_MAX else ""
         debt = f"{words.money(sum(debt for _, debt in owing))}{words.currency}"
         raise Refused(rejects.DEBT, f"user_id {user.user_id} owes {debt} ({named}{more}): {what}")
+
+
+def _debts_now(state: State, user: User) -> Iterator[tuple[str, int]]:
+    """What the accounts of a user owe, by id. Of somebody who has very much, the oldest are rated, and the others count
+    as the monitor saw them a second ago."""
+    left, noted = RATED_MAX, user.debt
+    accounts = iter(user.accounts.values())
+    for account in accounts:
+        yield account.account_id, _owed(state, account, account.balance())
+        noted -= account.debt
+        left -= 1 + len(account.positions)
+        if left <= 0 and state.rules.bounds_work:
+            break
+    if noted:
+        state.work.walked(user, len(user.accounts))
+        yield from ((account.account_id, account.debt) for account in accounts if account.debt)
 
 
 # The fund

@@ -22,7 +22,10 @@ from node.exchange.types import (
 )
 
 if TYPE_CHECKING:
+    from node.exchange.book import Side
     from node.exchange.machine import Machine
+    from node.exchange.orders import Order
+    from node.exchange.owners import Owners
 
 OPEN: Final = 0
 SUMMED: Final = ("open", "pre_balance", "deposit", "withdraw", "close_profit", "commission", "margin", "frozen")
@@ -184,6 +187,21 @@ def check_book(machine: Machine, instrument: Instrument) -> None:
         levels = side.levels.values()
         sums = sum(level.volume for level in levels), sum(level.count for level in levels)
         _demand(sums == (side.volume, side.count), f"{name}: sums of a side")
+        if side.owners is not None:
+            _check_owners(side, side.owners, name)
+
+
+def _check_owners(side: Side, owners: Owners, name: str) -> None:
+    """The index of an auction has the orders of each user as the side has them."""
+    found: dict[str, list[Order]] = {}
+    for order in sorted(side.orders(), key=lambda order: order.direction * order.price_ticks):
+        found.setdefault(order.account.user.user_id, []).append(order)
+    _demand(sorted(owners.users) == sorted(found), f"{name}: the users of a side and of its index differ")
+    for user_id, own in owners.users.items():
+        kept = [order for key in own.keys for order in own.levels[key].values()]
+        _demand(kept == found[user_id], f"{name}: the index of the orders of {user_id}")
+        forced = sorted(order.order_id for order in kept if order.source == OrderSource.LIQUIDATION)
+        _demand(sorted(own.forced) == forced, f"{name}: the index of the forced orders of {user_id}")
 
 
 def check_resting(instrument: Instrument) -> None:

@@ -29,6 +29,7 @@ from node.exchange.mark_to_market import Marked
 from node.exchange.matching import Matcher
 from node.exchange.monitor import Alert, Announced, Monitor
 from node.exchange.orders import Order
+from node.exchange.owners import Own, Owners
 from node.exchange.positions import Position, PositionSide, ProductMargin
 from node.exchange.presence import Armed, Presence
 from node.exchange.requests import Request, Requests
@@ -37,6 +38,7 @@ from node.exchange.settlement import Running, Settlements
 from node.exchange.shares import Keepers
 from node.exchange.state import State
 from node.exchange.users import User
+from node.exchange.work import Work
 
 T = TypeVar("T")
 
@@ -75,7 +77,7 @@ STATE: Final = Layout(
     stored="index time_ns trading_day order_count external_units fees_units announcement_count account_count",
     linked="users usernames contacts accounts venues instruments codes calendars matcher risk triggers monitor "
     "liquidations settlements announcements presence rules fund former",
-    derived="orders levels sums",
+    derived="orders levels sums work",
 )
 DIGEST: Final = "_digest"  # what Machine adds to State; the header carries it
 
@@ -111,7 +113,9 @@ INSTRUMENT: Final = Layout(
 )
 CHARGE: Final = Layout(Charge, derived="numerator denominator amount")
 BOOK: Final = Layout(Book, linked="bids asks")
-SIDE: Final = Layout(Side, linked="levels", derived="direction keys volume count")
+SIDE: Final = Layout(Side, linked="levels", derived="direction keys volume count owners")
+OWNERS: Final = Layout(Owners, derived="users")
+OWN: Final = Layout(Own, derived="keys levels forced")
 LEVEL: Final = Layout(Level, linked="head", derived="side key price_ticks tail volume count")
 
 ACCOUNT: Final = Layout(
@@ -120,10 +124,11 @@ ACCOUNT: Final = Layout(
     "order_turnover_max order_volume_max risk_level assessed_round liquidating pre_balance deposit withdraw "
     "close_profit commission margin frozen_margin frozen_fee debt withheld",
     linked="user position_limits conditionals statements flows finished positions products client_orders requests fund",
-    derived="orders live ended_conditionals sums",
+    derived="orders live ended_conditionals sums work",
 )
 FUND: Final = Layout(Fund, stored="units covered", linked="debtors", derived="debts unpaid withheld")
 SUMS: Final = Layout(Sums, derived="open pre_balance deposit withdraw close_profit commission margin frozen")
+WORK: Final = Layout(Work, derived="looks over stalled")
 PRODUCT_MARGIN: Final = Layout(ProductMargin, stored="rule long short counted")
 POSITION: Final = Layout(Position, linked="instrument product long short")
 POSITION_SIDE: Final = Layout(
@@ -208,10 +213,13 @@ LAYOUTS: Final[tuple[Layout[Any], ...]] = (
     CHARGE,
     BOOK,
     SIDE,
+    OWNERS,
+    OWN,
     LEVEL,
     ACCOUNT,
     FUND,
     SUMS,
+    WORK,
     PRODUCT_MARGIN,
     POSITION,
     POSITION_SIDE,

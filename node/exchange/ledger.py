@@ -12,6 +12,7 @@ from node.exchange.positions import Position, ProductMargin
 from node.exchange.requests import Requests
 from node.exchange.types import FreezeKind, RiskLevel
 from node.exchange.users import User
+from node.exchange.work import Work
 
 if TYPE_CHECKING:
     from node.exchange.conditionals import Conditional
@@ -118,10 +119,19 @@ class Account:
         "user",
         "withdraw",
         "withheld",
+        "work",
     )
 
     def __init__(
-        self, account_id: str, user: User, account_name: str, account_type: int, created_ns: int, fund: Fund, sums: Sums
+        self,
+        account_id: str,
+        user: User,
+        account_name: str,
+        account_type: int,
+        created_ns: int,
+        fund: Fund,
+        sums: Sums,
+        work: Work,
     ) -> None:
         self.account_id = account_id
         self.user = user
@@ -153,6 +163,7 @@ class Account:
         self.frozen_fee = 0
         self.fund = fund
         self.sums = sums
+        self.work = work
         self.debt = 0  # how far the balance was below zero when `debts` looked last
         self.withheld = 0  # profits of settled days that nobody had paid by then
         self.orders: dict[int, Order] = {}  # live and finished

@@ -326,8 +326,11 @@ def _cancel_own_orders(state: State, account: Account, events: list[Event]) -> i
     """
     own = [order for order in account.live.values() if order.source != SOURCE and risk.takes_cancels(order.instrument)]
     own.sort(key=_closes)
-    for order in own[:CANCELS_PER_STEP]:
-        _cancel(state, order, events)
+    if state.rules.bounds_work:
+        trading.cancel_each(state, own[:CANCELS_PER_STEP], REASON, events)
+    else:
+        for order in own[:CANCELS_PER_STEP]:
+            _cancel(state, order, events)
     return max(0, len(own) - CANCELS_PER_STEP)
 
 
@@ -337,7 +340,7 @@ def _closes(order: Order) -> bool:
 
 def _cancel(state: State, order: Order, events: list[Event]) -> None:
     state.matcher.cancel(order, REASON, state.time_ns, events)
-    trading.indicate(order.instrument, events)
+    trading.indicate(order.account, order.instrument, events)
 
 
 def _close(state: State, liquidation: Liquidation, events: list[Event]) -> list[int]:

@@ -14,6 +14,7 @@ from node.exchange import (
     accounts,
     administration,
     announcements,
+    askers,
     conditionals,
     debts,
     factors,
@@ -36,6 +37,7 @@ from node.exchange.rejects import Refused
 from node.exchange.rules import LEVELS, Rules
 from node.exchange.state import Handlers, State
 from node.exchange.types import DETAIL_MAX
+from node.exchange.work import FREE_EVENTS
 
 HANDLERS: Final[Handlers] = {
     **administration.HANDLERS,
@@ -84,7 +86,7 @@ class Machine(State):
         self.time_ns = time_ns
         handlers = HANDLERS
         moved = self.matcher.moved
-        settlements = self.settlements
+        settlements, work = self.settlements, self.work
         results: list[list[Event]] = []
         for raw in commands:
             events: list[Event] = []
@@ -92,6 +94,8 @@ class Machine(State):
             try:
                 if settlements.running is not None:
                     settlement.check_halted(self, command)
+                if work.over:
+                    askers.check_work(self, command)
                 handlers[type(command)](self, command, raw, events)
             except Refused as refused:
                 assert not events, "a refused command must not have happened"
@@ -105,7 +109,10 @@ class Machine(State):
                 )
             if moved:
                 triggers.fire(self, events)
+            if len(events) > FREE_EVENTS:
+                askers.count(self, command, events)
             results.append(events)
+        work.end_entry()
         applied = encode_applied(index, time_ns, commands, results)
         self._digest = blake2b(self._digest + applied, digest_size=32).digest()
         return results

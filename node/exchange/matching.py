@@ -5,11 +5,12 @@ from __future__ import annotations
 from typing import Final
 
 from node.exchange import clearing
-from node.exchange.book import Book
+from node.exchange.book import Book, Side
 from node.exchange.events import Event, OrderCancelled, TradeExecuted
 from node.exchange.instruments import Instrument
 from node.exchange.ledger import Account
 from node.exchange.orders import Order
+from node.exchange.owners import Own
 from node.exchange.shares import Keepers
 from node.exchange.types import (
     EXPIRY_REASONS,
@@ -50,11 +51,13 @@ POST_ONLY_WOULD_MATCH: Final = int(CancelReason.POST_ONLY_WOULD_MATCH)
 SELF_TRADE: Final = int(CancelReason.SELF_TRADE)
 IOC_REMAINDER: Final = int(CancelReason.IOC_REMAINDER)
 MARKET_REMAINDER: Final = int(CancelReason.MARKET_REMAINDER)
+TOO_MANY_MATCHES: Final = int(CancelReason.TOO_MANY_MATCHES)
 ANY: Final = int(VolumeCondition.ANY)
 MIN: Final = int(VolumeCondition.MIN)
 CANCEL_TAKER: Final = int(SelfTrade.CANCEL_TAKER)
 CANCEL_MAKER: Final = int(SelfTrade.CANCEL_MAKER)
 CANCEL_BOTH: Final = int(SelfTrade.CANCEL_BOTH)
+TOO_FAR: Final = -1  # what `fillable` says of lots that lie behind more orders than one may meet
 GIVEN_WAY_AT_ONCE: Final = 64  # finished orders, so that who gives way is looked for that much less often
 
 
@@ -109,11 +112,12 @@ class Matcher:
         elif order.post_only:
             if crosses(order.instrument.book, order.direction, order.price_ticks):
                 reason = POST_ONLY_WOULD_MATCH
-        elif order.volume_condition == MIN:
-            if fillable(order, order.min_volume) < order.min_volume:
-                reason = MIN_VOLUME_UNFILLABLE
-        elif order.volume_condition != ANY and fillable(order, order.volume) < order.volume:
-            reason = FOK_UNFILLABLE
+        elif order.volume_condition != ANY:
+            at_least = order.volume_condition == MIN
+            enough = order.min_volume if at_least else order.volume
+            lots = fillable(order, enough)
+            if lots < enough:
+                reason = TOO_MANY_MATCHES if lots == TOO_FAR else MIN_VOLUME_UNFILLABLE if at_least else FOK_UNFILLABLE
         if reason:
             self.cancel(order, reason, time_ns, events)
         return reason != 0
@@ -129,26 +133,40 @@ class Matcher:
             self.cancel(order, DEADLINE_PASSED, time_ns, events)
             return
         own = crossed_own_orders(order.account.user, order.instrument, order.direction, order.price_ticks)
-        if own:
-            mode = order.self_trade
-            if order.instrument.phase == AUCTION_NO_CANCEL or not all(gives_way(resting, order) for resting in own):
-                mode = CANCEL_TAKER
-            if mode == CANCEL_MAKER:
-                for resting in own:
-                    self.cancel(resting, SELF_TRADE, time_ns, events)
-            elif mode == CANCEL_BOTH:
-                self.cancel(first_in_queue(own), SELF_TRADE, time_ns, events)
-            if mode != CANCEL_MAKER:
-                self.cancel(order, SELF_TRADE, time_ns, events)
-                return
-        order.instrument.book.enter(order)
+        stopped = 0 if own is None else self._make_way(order, own, time_ns, events)
+        if stopped:
+            self.cancel(order, stopped, time_ns, events)
+        else:
+            order.instrument.book.enter(order)
+
+    def _make_way(self, order: Order, own: Own, time_ns: int, events: list[Event]) -> int:
+        """End what an order of an auction crosses of its user's; returns why it ends itself, 0 if it does not."""
+        mode, account = order.self_trade, order.account
+        if mode not in (CANCEL_MAKER, CANCEL_BOTH) or order.instrument.phase == AUCTION_NO_CANCEL:
+            return SELF_TRADE
+        limit_key = -order.direction * order.price_ticks
+        account.work.walked(account.user, len(own.forced))
+        for forced in own.forced.values():
+            if forced.direction * forced.price_ticks >= limit_key and not gives_way(forced, order):
+                return SELF_TRADE
+        if mode == CANCEL_BOTH:
+            self.cancel(own.first(), SELF_TRADE, time_ns, events)
+            return SELF_TRADE
+        most = order.instrument.rules.matches_max
+        crossed = own.down_to(limit_key, most)
+        if crossed is None:
+            account.work.walked(account.user, most)
+            return TOO_MANY_MATCHES
+        for resting in _by_account_and_age(crossed):
+            self.cancel(resting, SELF_TRADE, time_ns, events)
+        return 0
 
     def trade_or_rest(self, order: Order, time_ns: int, events: list[Event]) -> None:
         """Match what crosses; cancel or rest what is left, as the order's conditions say."""
         stopped = self._match(order, time_ns, events)
         if order.left:
             if stopped:
-                self.cancel(order, SELF_TRADE, time_ns, events)
+                self.cancel(order, stopped, time_ns, events)
             elif order.time_condition == IOC:
                 self.cancel(order, IOC_REMAINDER, time_ns, events)
             else:
@@ -161,7 +179,7 @@ class Matcher:
         if not order.left:
             return
         if stopped:
-            self.cancel(order, SELF_TRADE, time_ns, events)
+            self.cancel(order, stopped, time_ns, events)
         elif order.price_type == MARKET:
             self.cancel(order, MARKET_REMAINDER, time_ns, events)
         elif order.time_condition == IOC:
@@ -202,9 +220,10 @@ class Matcher:
             if over:
                 too_many = len(account.finished) - FINISHED_ORDERS_PER_ACCOUNT_MAX
                 self._give_way(account, order.update_ns, min(too_many, 2))  # two: some may have had to stay before
-            if self.finished_count > FINISHED_ORDERS_MAX:
-                fullest = self.keepers.fullest(_finished_orders)
+            if self.finished_count > FINISHED_ORDERS_MAX and not account.work.stalled:
+                fullest, count = self.keepers.fullest(_finished_orders), self.finished_count
                 self._give_way(fullest, order.update_ns, min(GIVEN_WAY_AT_ONCE, len(fullest.finished) // 2 + 1))
+                account.work.stalled = order.instrument.rules.bounds_work and self.finished_count == count
         elif over or self.finished_count > FINISHED_ORDERS_MAX:
             self._forget_oldest(account)
 
@@ -229,29 +248,32 @@ class Matcher:
         while account.finished:
             self._forget_oldest(account)
 
-    def _match(self, taker: Order, time_ns: int, events: list[Event]) -> bool:
-        """Trade while the best opposite price crosses; True if self-trade prevention stopped the taker."""
+    def _match(self, taker: Order, time_ns: int, events: list[Event]) -> int:
+        """Trade while the best opposite price crosses; returns the types.CancelReason that stopped the taker, or 0."""
         direction = taker.direction
         book = taker.instrument.book
         opposite = book.asks if direction == BUY else book.bids
-        keys, levels = opposite.keys, opposite.levels
+        keys = opposite.keys
         limit_key = -direction * taker.price_ticks
-        user = taker.account.user
+        met = 0
         while taker.left and keys and keys[-1] >= limit_key:
-            level = levels[keys[-1]]
+            if met and met == taker.instrument.rules.matches_max:
+                return TOO_MANY_MATCHES
+            met += 1
+            level = opposite.levels[keys[-1]]
             maker = level.head
             assert maker is not None
-            if maker.account.user is user:
+            if maker.account.user is taker.account.user:
                 if not gives_way(maker, taker):
-                    return True
+                    return SELF_TRADE
                 if taker.self_trade == CANCEL_MAKER:
                     self.cancel(maker, SELF_TRADE, time_ns, events)
                     continue
                 if taker.self_trade == CANCEL_BOTH:
                     self.cancel(maker, SELF_TRADE, time_ns, events)
-                return True
+                return SELF_TRADE
             self._trade(taker, maker, level.price_ticks, time_ns, events)
-        return False
+        return 0
 
     def trade_at(self, taker: Order, maker: Order, price: int, time_ns: int, events: list[Event]) -> None:
         """One trade of a call auction: both orders rest, and the price need be neither's."""
@@ -344,95 +366,93 @@ def gives_way(maker: Order, taker: Order) -> bool:
 
 
 def fillable(order: Order, enough: int) -> int:
-    """How many lots the book would give this order now, self-trade prevention counted; stops at `enough`.
-
-    The volumes of the levels say it, unless an order of the same user may be among them.
-    """
-    instrument = order.instrument
-    opposite = instrument.book.opposite(order.direction)
-    limit_key = -order.direction * order.price_ticks
-    lots = 0
+    """How many lots the book would give this order now, self-trade prevention counted; stops at `enough`, and where
+    the volumes of the levels say that there are fewer. TOO_FAR if it takes more orders than one may meet."""
+    account, opposite = order.account, order.instrument.book.opposite(order.direction)
+    if opposite.volume < enough:
+        return 0
+    limit_key, most = -order.direction * order.price_ticks, order.instrument.rules.matches_max
+    lots = levels = 0
     for key in reversed(opposite.keys):
-        if key < limit_key:
+        if key < limit_key or lots >= enough:
             break
+        if levels == most:
+            lots = TOO_FAR
+            break
+        levels += 1
         lots += opposite.levels[key].volume
-        if lots >= enough:
-            break
-    user = order.account.user
-    if lots < enough or not has_live_orders(user, instrument, -order.direction):
+    account.work.walked(account.user, levels)
+    if lots < enough:
         return lots
-    lots = 0
+    lots, met = _lots_of_others(order, opposite, limit_key, enough)
+    account.work.walked(account.user, met)
+    return lots
+
+
+def _lots_of_others(order: Order, opposite: Side, limit_key: int, enough: int) -> tuple[int, int]:
+    """The same order by order, and how many it has met."""
+    user, most = order.account.user, order.instrument.rules.matches_max
+    lots = met = 0
     for key in reversed(opposite.keys):
         if key < limit_key:
             break
         maker = opposite.levels[key].head
         while maker is not None:
+            if met == most:
+                return TOO_FAR, met
+            met += 1
             if maker.account.user is not user:
                 lots += maker.left
                 if lots >= enough:
-                    return lots
+                    return lots, met
             elif order.self_trade != CANCEL_MAKER or not gives_way(maker, order):
-                return lots
+                return lots, met
             maker = maker.after
-    return lots
+    return lots, met
 
 
-def has_live_orders(user: User, instrument: Instrument, direction: int) -> bool:
-    """Whether any account of a user may have a live order of this direction: live orders hold lots of their position,
-    opening ones of the side that they open, closing ones of the other. O(accounts of the user)."""
-    for account in user.accounts.values():
-        position = account.positions.get(instrument.instrument_id)
-        if position is not None:
-            opened, closed = (position.long, position.short) if direction > 0 else (position.short, position.long)
-            if opened.opening or closed.frozen_today or closed.frozen_his:
-                return True
-    return False
+def crossed_own_orders(user: User, instrument: Instrument, direction: int, price_ticks: int) -> Own | None:
+    """In an auction: the opposite orders of a user, if an order of this direction and price crosses any of them."""
+    if not crosses(instrument.book, direction, price_ticks):
+        return None
+    own = instrument.book.opposite(direction).by_owner().users.get(user.user_id)
+    return own if own is not None and own.keys[-1] >= -direction * price_ticks else None
 
 
-def crossed_own_orders(user: User, instrument: Instrument, direction: int, price_ticks: int) -> list[Order]:
-    """All resting orders of a user that an order of this direction and price crosses, by account and age."""
-    if not has_live_orders(user, instrument, -direction):
-        return []
-    return [
-        order
-        for account in user.accounts.values()
-        for order in account.live.values()
-        if order.instrument is instrument
-        and order.direction != direction
-        and direction * price_ticks >= direction * order.price_ticks
-    ]
+def _by_account_and_age(orders: list[Order]) -> list[Order]:
+    """Some orders of one user, as the user came to have their accounts."""
+    if len(orders) == 1:
+        return orders
+    by_account: dict[str, list[Order]] = {}
+    for order in sorted(orders, key=_number):
+        by_account.setdefault(order.account.account_id, []).append(order)
+    account = orders[0].account
+    account.work.walked(account.user, len(account.user.accounts))
+    return [order for name in account.user.accounts if name in by_account for order in by_account[name]]
 
 
-def first_in_queue(orders: list[Order]) -> Order:
-    """Which of some resting orders of one user and side would trade first: the best price, then the queue there."""
-    best = orders[0]
-    for order in orders:
-        if order.direction * order.price_ticks > best.direction * best.price_ticks:
-            best = order
-    level = best.level
-    assert level is not None
-    user, head = best.account.user, level.head
-    while head is not None and head.account.user is not user:
-        head = head.after
-    assert head is not None
-    return head
+def _number(order: Order) -> int:
+    return order.order_id
 
 
-def meets_own_order(user: User, instrument: Instrument, direction: int, price_ticks: int, volume: int) -> bool:
+def meets_own_order(account: Account, instrument: Instrument, direction: int, price_ticks: int, volume: int) -> bool:
     """Whether an order would reach one of the same user's orders, now or in the auction (self-trade mode `reject`)."""
-    if instrument.phase != CONTINUOUS:
-        return bool(crossed_own_orders(user, instrument, direction, price_ticks))
-    if not has_live_orders(user, instrument, -direction):
+    user = account.user
+    if not user.live_orders:
         return False
+    if instrument.phase != CONTINUOUS:
+        return crossed_own_orders(user, instrument, direction, price_ticks) is not None
     opposite = instrument.book.opposite(direction)
-    limit_key = -direction * price_ticks
+    limit_key, most = -direction * price_ticks, instrument.rules.matches_max
+    met, own = 0, False
     for key in reversed(opposite.keys):
-        if key < limit_key or volume <= 0:
+        if key < limit_key or own or volume <= 0 or met == most:
             break
         maker = opposite.levels[key].head
-        while maker is not None and volume > 0:
-            if maker.account.user is user:
-                return True
+        while maker is not None and not own and volume > 0 and met < most:
+            met += 1
+            own = maker.account.user is user
             volume -= maker.left
             maker = maker.after
-    return False
+    account.work.walked(user, met)
+    return own

@@ -130,6 +130,11 @@ class Position:
         long, short = self.long, self.short
         return not (long.today or long.his or long.opening or short.today or short.his or short.opening)
 
+    @property
+    def ordered(self) -> bool:
+        """Whether it has a live order: each holds lots of the side that it opens or closes."""
+        return any(side.opening or side.frozen_today or side.frozen_his for side in (self.long, self.short))
+
     def reprice(self, side: PositionSide) -> int:
         """Make the margin of one side follow its lots and position cost; by how much the account's margin moves."""
         charge = self.instrument.margin_long if side.direction > 0 else self.instrument.margin_short

@@ -455,7 +455,7 @@ def pre_trade(
         margin, fee = check_opening(parameters, account, instrument, side, direction, price, volume, 0, 0)
     else:
         margin, fee = 0, clearing.closing_fee(instrument, price, his, today)
-    if command.self_trade == REJECT and meets_own_order(account.user, instrument, direction, price, volume):
+    if command.self_trade == REJECT and meets_own_order(account, instrument, direction, price, volume):
         raise Refused(rejects.SELF_TRADE, "the order would meet an order of the same user")
     return price, margin, fee, his, today
 

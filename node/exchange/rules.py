@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
 from node.exchange.calendar import Calendar, day_as_opened, day_in_force
-from node.exchange.types import CloseTakes, MarginRule
+from node.exchange.types import ENCODABLE_MAX, MATCHES_MAX, CloseTakes, MarginRule
 from node.exchange.wording import AS_ENTERED, AS_ENTERED_WITH_LOTS, AS_STORED, Wording
 
 
@@ -88,6 +88,8 @@ class Rules(NamedTuple):
     marks_given_passwords: bool = False  # a password that somebody else chose is known as such
     money_pays_debts: bool = False  # what a settlement found owing is paid by money, own profits first, and by no price
     debtors_lose_orders: bool = False  # those that open: `debtors`
+    matches_max: int = ENCODABLE_MAX  # resting orders that one order may meet
+    bounds_work: bool = False  # of one user in one entry (`work`), and of one withdrawal
     checks_askers: bool = False  # what waited for a password counts only if the login that asked still does
 
 
@@ -178,10 +180,14 @@ SIX: Final = FIVE._replace(
         "the fund keeps what it stands behind (it could be taken out, or spent on another debt)",
         "a debtor's own withheld profits pay the debt, before the fund does (the fund paid, and the profits left)",
         "the resting orders of a debtor that would open are cancelled (they stayed, and traded)",
+        "an order meets 1,000 resting ones at most, and its rest is cancelled (one order could keep every node busy)",
+        "what one user's requests do in one entry of the log is bounded, further ones are to be repeated (it was not)",
         "an address for mail counts if who gave it is still logged in then (it could land behind a new password)",
     ),
     money_pays_debts=True,
     debtors_lose_orders=True,
+    matches_max=MATCHES_MAX,
+    bounds_work=True,
     checks_askers=True,
 )
 

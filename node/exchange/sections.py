@@ -327,7 +327,7 @@ def _account_rows(machine: Machine) -> Rows:
 
 def _load_account(machine: Machine, row: list[Any]) -> None:
     user_id, *stored = row
-    account = ACCOUNT.make(stored, "", machine.users[user_id], "", 0, 0, machine.fund, machine.sums)
+    account = ACCOUNT.make(stored, "", machine.users[user_id], "", 0, 0, machine.fund, machine.sums, machine.work)
     account.user.debt += account.debt
     machine.fund.debts += account.debt
     machine.fund.unpaid += account.unpaid()

@@ -206,6 +206,8 @@ def change_phase(state: State, instrument: Instrument, phase: int, events: list[
     if before == phase:
         return 0
     instrument.phase = phase
+    if phase in (AUCTION_MATCH, CONTINUOUS):
+        instrument.book.forget_owners()
     looked_at = 0
     if before == CONTINUOUS:
         looked_at = auction.expire(state, instrument, GFS, CancelReason.SESSION_END, events)

@@ -18,6 +18,7 @@ from typing import Final
 import msgspec
 
 from node.exchange import auction, debts, listing, monitor, rejects, sessions, triggers
+from node.exchange.askers import was_answered
 from node.exchange.commands import (
     AdvanceClock,
     AllowReset,
@@ -31,8 +32,6 @@ from node.exchange.commands import (
     EndLogin,
     LiftDelays,
     LoseSession,
-    PlaceConditional,
-    PlaceOrder,
     PublishAnnouncement,
     RecordAccess,
     RecordAttempt,
@@ -54,7 +53,6 @@ from node.exchange.instruments import Instrument, day_limits
 from node.exchange.ledger import Account
 from node.exchange.mark_to_market import Budget, Marked, end_orders, keep_covered_orders, mark, state_account
 from node.exchange.rejects import Refused
-from node.exchange.requests import remembered_in
 from node.exchange.state import Handlers, State
 from node.exchange.types import (
     SETTLEMENTS_KEPT,
@@ -149,29 +147,9 @@ def check_halted(state: State, command: Command) -> None:
 
     A repeated request still gets its first result: told "refused", its sender would take it for not executed.
     """
-    if isinstance(command, ALLOWED_WHILE_RUNNING) or _was_answered(state, command):
+    if isinstance(command, ALLOWED_WHILE_RUNNING) or was_answered(state, command):
         return
     raise Refused(rejects.SETTLEMENT_IN_PROGRESS, f"trading day {state.trading_day} is being settled")
-
-
-def _was_answered(state: State, command: Command) -> bool:
-    if isinstance(command, PlaceOrder | PlaceConditional):
-        account = state.accounts.get(command.account_id)
-        return account is not None and account.client_orders.get(command.client_order_id) is not None
-    request_id = getattr(command, "request_id", "")
-    if not request_id:
-        return False
-    by = getattr(command, "by", "")
-    account = state.accounts.get(getattr(command, "account_id", ""))
-    if account is not None:
-        owner = account.user.user_id
-        ids, key = remembered_in(state, account.requests, request_id, account.account_id, by, owner)
-        return ids.get(key) is not None
-    user = state.users.get(getattr(command, "user_id", ""))
-    if user is None:
-        return False
-    ids, key = remembered_in(state, user.requests, request_id, user.user_id, by, user.user_id)
-    return ids.get(key) is not None
 
 
 # Prices

@@ -14,6 +14,7 @@ from node.exchange.matching import Matcher
 from node.exchange.rejects import Refused
 from node.exchange.risk import RiskParameters
 from node.exchange.rules import Rules
+from node.exchange.work import Work
 
 if TYPE_CHECKING:
     from node.exchange.announcements import Announcement
@@ -63,6 +64,7 @@ class State:
         self.risk = RiskParameters()
         self.fund = Fund()
         self.sums = Sums()
+        self.work = Work()
         self.triggers = triggers
         self.monitor = monitor
         self.liquidations = liquidations

@@ -24,6 +24,7 @@ LIQUIDATION: Final = int(OrderSource.LIQUIDATION)
 BY_CLIENT: Final = int(CancelReason.BY_CLIENT)
 CONTINUOUS: Final = int(Phase.CONTINUOUS)
 REJECT: Final = int(SelfTrade.REJECT)
+SCANNED_PER_LOOK: Final = 2  # orders of one account, of which one attribute is compared (`work`)
 
 
 def place_order(state: State, command: PlaceOrder, raw: bytes, events: list[Event]) -> None:
@@ -121,7 +122,7 @@ def enter_order(state: State, command: PlaceOrder, source: int, events: list[Eve
         state.matcher.execute(order, time_ns, command.deadline_ns, events)
     else:
         state.matcher.enter_auction(order, time_ns, command.deadline_ns, events)
-        auction.indicate(instrument, events)
+        indicate(account, instrument, events)
     return order
 
 
@@ -161,6 +162,7 @@ def _order_id(account: Account, order_id: int, client_order_id: str, words: Word
     if first is not None and first.order_id:
         return first.order_id
     # Forgotten among many younger ids (requests), or entered by a conditional order of this name.
+    account.work.walked(account.user, len(account.live) // SCANNED_PER_LOOK)
     return next((o.order_id for o in account.live.values() if o.client_order_id == client_order_id), 0)
 
 
@@ -201,13 +203,14 @@ def _cancel(state: State, account: Account, command: CancelOrder, events: list[E
             rejects.CANCEL_NOT_ALLOWED, f"{instrument.instrument_id}: no cancels until the auction has matched"
         )
     state.matcher.cancel(order, BY_CLIENT, state.time_ns, events)
-    indicate(instrument, events)
+    indicate(account, instrument, events)
     return order
 
 
-def indicate(instrument: Instrument, events: list[Event]) -> None:
-    """After the book of an instrument that may be in a call auction changed."""
+def indicate(account: Account, instrument: Instrument, events: list[Event]) -> None:
+    """After an order of this account changed the book of an instrument that may be in a call auction."""
     if instrument.phase in (risk.AUCTION_ORDER, risk.AUCTION_NO_CANCEL):
+        account.work.walked(account.user, auction.crossed_levels(instrument.book))
         auction.indicate(instrument, events)
 
 
@@ -226,23 +229,34 @@ def _cancel_all(state: State, account: Account, command: CancelAll, events: list
     if account.closed:
         raise Refused(rejects.ACCOUNT_CLOSED, f"account_id {account.account_id} is closed")
     instrument = state.instrument(command.instrument_id) if command.instrument_id else None
-    own = [o for o in account.live.values() if o.source != LIQUIDATION]
-    live = [o for o in own if instrument is None or o.instrument is instrument]
+    live = _own_orders(account, instrument)
     free = [o for o in live if risk.takes_cancels(o.instrument)]
     if live and not free:
+        account.work.walked(account.user, len(live))
         raise Refused(rejects.CANCEL_NOT_ALLOWED, f"none of {len(live)} orders: their auction is about to match")
     events.append(AllCancelled(account.account_id, len(free)))
     cancel_each(state, free, BY_CLIENT, events)
 
 
+def _own_orders(account: Account, instrument: Instrument | None) -> list[Order]:
+    """Those that the account entered itself, oldest first; in one instrument, if one is given."""
+    if instrument is not None:
+        position = account.positions.get(instrument.instrument_id)
+        if position is None or not position.ordered:
+            return []
+    account.work.walked(account.user, len(account.live) // SCANNED_PER_LOOK)
+    orders = account.live.values()
+    return [o for o in orders if (instrument is None or o.instrument is instrument) and o.source != LIQUIDATION]
+
+
 def cancel_each(state: State, orders: list[Order], reason: int, events: list[Event]) -> None:
     """End live orders; then each of their auctions tells once where it would match."""
-    touched: dict[str, Instrument] = {}
+    touched: dict[str, Order] = {}
     for order in orders:
-        touched[order.instrument.instrument_id] = order.instrument
+        touched[order.instrument.instrument_id] = order
         state.matcher.cancel(order, reason, state.time_ns, events)
-    for instrument in touched.values():
-        indicate(instrument, events)
+    for order in touched.values():
+        indicate(order.account, order.instrument, events)
 
 
 def modify_order(state: State, command: ModifyOrder, raw: bytes, events: list[Event]) -> None:
@@ -275,7 +289,7 @@ def _modify(state: State, account: Account, command: ModifyOrder, events: list[E
             words = instrument.rules.words
             shown = f"{words.price(price, instrument.terms.tick_units)}{words.ticks}"
             raise Refused(rejects.ORDER_NOT_MODIFIABLE, f"post_only: price {shown} would match")
-        if order.self_trade == REJECT and meets_own_order(account.user, instrument, order.direction, price, left):
+        if order.self_trade == REJECT and meets_own_order(account, instrument, order.direction, price, left):
             raise Refused(rejects.SELF_TRADE, "the order would meet an order of the same user")
         book.leave(order)
     else:
@@ -305,7 +319,7 @@ def _modify(state: State, account: Account, command: ModifyOrder, events: list[E
     if instrument.phase != CONTINUOUS:
         if not keeps_priority:
             state.matcher.enter_auction(order, state.time_ns, 0, events)
-        auction.indicate(instrument, events)
+        indicate(account, instrument, events)
     elif not keeps_priority:
         state.matcher.trade_or_rest(order, state.time_ns, events)
     return order

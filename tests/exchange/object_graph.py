@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from node.exchange.book import Side
 from node.exchange.orders import Order
 from node.exchange.rules import Rules
 
@@ -90,6 +91,8 @@ def differences(one: object, two: object, *, ignored: tuple[type, ...] = ()) -> 
             if isinstance(a, Order) and not a.alive and isinstance(b, Order):
                 for links in (ours, theirs):  # nothing reads them again: a settlement may have dropped the position
                     del links["position"], links["side"]
+            elif isinstance(a, Side):
+                del ours["owners"], theirs["owners"]  # made when it is asked for; invariants compare it with the book
             elif ours.keys() != theirs.keys():
                 found.append(f"{path}: attributes differ by {sorted(ours.keys() ^ theirs.keys())}")
             pending += [(f"{path}.{name}", ours[name], theirs[name]) for name in ours if name in theirs]

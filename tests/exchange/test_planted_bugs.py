@@ -52,7 +52,7 @@ closing_fee = clearing.closing_fee
         (matching.Matcher, "_trade", at_the_takers_price),
         (matching, "fillable", lambda order, enough: enough),
         (matching, "crosses", lambda *_: False),
-        (matching, "crossed_own_orders", lambda *_: []),
+        (matching, "crossed_own_orders", lambda *_: None),
         (auction, "clearing_price", lowest_price),
         (auction, "expire", lambda *_: 0),
     ],

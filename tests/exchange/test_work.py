@@ -1,0 +1,330 @@
+"""No command, and no entry of one user, costs what somebody has piled up (RULES.md, limits).
+
+Work is counted in events and in the lines that the interpreter runs, never in time.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Sequence
+from types import FrameType
+from typing import Any
+
+import pytest
+
+from api import errors
+from node.exchange import codec, commands, invariants, matching, rejects
+from node.exchange.commands import CancelAll, CancelOrder, Command, ModifyOrder, PlaceOrder, Withdraw
+from node.exchange.events import (
+    AllCancelled,
+    AuctionIndicated,
+    CommandRejected,
+    Event,
+    OrderAccepted,
+    OrderCancelled,
+    RequestRepeated,
+)
+from node.exchange.machine import Machine
+from node.exchange.types import MATCHES_MAX, CancelReason, InstrumentStatus, SelfTrade
+from tests.exchange.driver import ALL, BUY, IOC, MIN, OPEN, SELL, YUAN, Driver, code, copper, of, trades
+from tests.exchange.object_graph import differences
+
+CU, OTHER = "SHFE.cu2701", "SHFE.cu2702"
+WIDE = {"volume_max": 100_000, "limit_up_rate": 900_000_000, "limit_down_rate": 900_000_000}
+MAKER, BOTH, REJECT = int(SelfTrade.CANCEL_MAKER), int(SelfTrade.CANCEL_BOTH), int(SelfTrade.REJECT)
+TOO_MANY = int(CancelReason.TOO_MANY_MATCHES)
+TOO_MUCH = rejects.TOO_MUCH_AT_ONCE.code
+counts_lines = pytest.mark.skipif(not str(matching.__file__).endswith(".py"), reason="compiled functions have no lines")
+
+
+class Piles(Driver):
+    """A user with two accounts, and a second name."""
+
+    def __init__(self, level: int = 6) -> None:
+        super().__init__(copper(**WIDE), copper(OTHER), level=level)
+        self.begin_day()
+        self.one, self.stranger = self.account(10**10), self.account(10**10)
+        self.user = self.machine.accounts[self.one].user.user_id
+        self.two = self.account(10**10, user=self.user)
+
+    def entry(self, asked: Sequence[Command]) -> list[list[Event]]:
+        machine = self.machine
+        return machine.apply(machine.index + 1, machine.time_ns + 1_000, [codec.encode_command(one) for one in asked])
+
+    def pile(self, account_id: str, count: int, step: int = 0, direction: int = BUY, price: int = 7_000) -> None:
+        """Orders of one lot, each `step` ticks worse than the one before."""
+        orders = [order(account_id, direction, 1, price - direction * step * n) for n in range(count)]
+        while orders := [one for one, (answer, *_) in zip(orders, self.entry(orders), strict=True) if late(answer)]:
+            pass
+
+    def accounts(self, count: int) -> list[str]:
+        opened = [events[0].account_id for events in self.entry([commands.OpenAccount(self.user, "more", 0)] * count)]
+        self.entry([commands.Deposit(account_id, 10**7 * YUAN) for account_id in opened])
+        return opened
+
+    def lines(self, asked: Sequence[Command]) -> int:
+        count = 0
+
+        def trace(frame: FrameType, event: str, argument: Any) -> Any:
+            nonlocal count
+            count += event == "line"
+            return trace
+
+        before = sys.gettrace()
+        sys.settrace(trace)
+        try:
+            self.entry(asked)
+        finally:
+            sys.settrace(before)
+        return count
+
+    def auction(self) -> None:
+        self.do(commands.SetInstrumentStatus(CU, int(InstrumentStatus.AUCTION)))
+
+
+def order(account_id: str, direction: int, volume: int, price: int, *terms: Any, **named: Any) -> PlaceOrder:
+    return PlaceOrder(account_id, CU, direction, OPEN, volume, 0, price, *terms, **named)
+
+
+def late(answer: Event) -> bool:
+    return isinstance(answer, CommandRejected) and answer.code == TOO_MUCH
+
+
+# What changes nothing costs the same, however much there is
+
+
+def kill_against_own(piles: Piles, count: int) -> Command:
+    piles.pile(piles.one, count)
+    return order(piles.two, SELL, 1, 7_000, IOC, ALL, self_trade=MAKER)
+
+
+def kill_against_levels(piles: Piles, count: int) -> Command:
+    piles.pile(piles.stranger, count, step=1)
+    return order(piles.two, SELL, count, 7_000 - count + 2, IOC, ALL)
+
+
+def kill_before_an_own_order(piles: Piles, count: int) -> Command:
+    piles.pile(piles.stranger, count)
+    piles.pile(piles.one, 1)
+    return order(piles.two, SELL, count + 1, 7_000, IOC, MIN, count + 1)
+
+
+def reject_behind_a_stranger(piles: Piles, count: int) -> Command:
+    piles.pile(piles.stranger, count)
+    piles.pile(piles.one, 1)
+    return order(piles.two, SELL, count + 1, 7_000, self_trade=REJECT, deadline_ns=1)
+
+
+def cancel_all_elsewhere(piles: Piles, count: int) -> Command:
+    piles.pile(piles.one, count)
+    return CancelAll(piles.one, OTHER)
+
+
+def own_cross_in_an_auction(mode: int) -> Callable[[Piles, int], Command]:
+    def prepare(piles: Piles, count: int) -> Command:
+        piles.auction()
+        piles.pile(piles.stranger, count)
+        piles.pile(piles.one, count)
+        crossing = order(piles.two, SELL, 1, 7_000, self_trade=mode)
+        piles.entry([crossing])
+        return crossing
+
+    return prepare
+
+
+def kill_with_many_accounts(piles: Piles, count: int) -> Command:
+    piles.accounts(count // 5)
+    piles.pile(piles.stranger, 1)
+    return order(piles.two, SELL, 1, 7_000, IOC, ALL, self_trade=REJECT)
+
+
+def withdrawal_with_many_accounts(piles: Piles, count: int) -> Command:
+    piles.entry([order(account_id, BUY, 1, 7_000, IOC) for account_id in piles.accounts(count // 5)])
+    return Withdraw(piles.one, 1)
+
+
+CASES = {
+    case.__name__: case
+    for case in (
+        kill_against_own, kill_against_levels, kill_before_an_own_order, reject_behind_a_stranger, cancel_all_elsewhere,
+        kill_with_many_accounts, withdrawal_with_many_accounts,
+    )
+} | {f"auction_{mode.name}": own_cross_in_an_auction(int(mode)) for mode in SelfTrade}  # fmt: skip
+
+
+@counts_lines
+@pytest.mark.parametrize("name", CASES)
+def test_a_command_costs_no_more_where_more_is_piled_up(name: str) -> None:
+    costs = []
+    for count in (1_500, 3_000):
+        piles = Piles()
+        costs.append(piles.lines([CASES[name](piles, count)]))
+    assert costs[0] == costs[1] < 15 * MATCHES_MAX
+
+
+def unknown_client_id(piles: Piles, count: int) -> Command:
+    piles.pile(piles.one, count)
+    return CancelOrder(piles.one, 0, "nobody's")
+
+
+def order_in_a_wide_auction(piles: Piles, count: int) -> Command:
+    piles.auction()
+    piles.pile(piles.stranger, count // 4, step=1, price=9_000)
+    piles.pile(piles.one, count // 4, step=1, direction=SELL, price=5_000)
+    return order(piles.two, BUY, 1, 1_000)
+
+
+@pytest.mark.parametrize(
+    "prepare",
+    [kill_against_own, kill_against_levels, reject_behind_a_stranger, unknown_client_id, order_in_a_wide_auction],
+)
+def test_long_walks_count_for_an_entry(prepare: Callable[[Piles, int], Command]) -> None:
+    piles = Piles()
+    answers = [events[0] for events in piles.entry([prepare(piles, 2_000)] * 512)]
+    assert [late(answer) for answer in answers] == [False] * 80 + [True] * 432
+
+
+@counts_lines
+def test_who_gives_way_is_not_looked_for_again_and_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(matching, "FINISHED_ORDERS_MAX", 10)
+    piles = Piles()
+    piles.accounts(500)
+    piles.pile(piles.one, 500)
+    assert piles.lines([CancelAll(piles.one)]) < 500 * 100
+
+
+@counts_lines
+def test_a_round_of_the_monitor_counts_the_accounts_of_a_debtor() -> None:
+    piles = Piles()
+    piles.accounts(900)
+    poor = piles.account(40_000, user=piles.user)
+    piles.entry([order(piles.stranger, SELL, 2, 7_000), order(poor, BUY, 1, 7_000), CancelAll(piles.stranger)])
+    third = piles.account()
+    piles.entry([order(third, SELL, 1, 1_000), order(piles.stranger, BUY, 1, 1_000)])
+    piles.let_pass(2)
+    piles.entry([commands.Deposit(account_id, 1) for account_id in piles.machine.users[piles.user].accounts])
+    piles.machine.time_ns += 10**9
+    assert piles.machine.users[piles.user].debt
+    assert piles.lines([commands.AdvanceClock()]) < 100_000
+
+
+# One order
+
+
+@pytest.mark.parametrize(("level", "lots"), [(5, 1_200), (6, MATCHES_MAX)])
+def test_an_order_trades_with_so_many_and_its_rest_is_cancelled(level: int, lots: int) -> None:
+    piles = Piles(level)
+    piles.pile(piles.stranger, 1_200)
+    events = piles.do(order(piles.one, SELL, 1_200, 7_000))
+    assert len(trades(events)) == lots
+    assert [(one.volume_left, one.reason) for one in of(OrderCancelled, events)] == [(200, TOO_MANY)] * (level == 6)
+
+
+def test_a_modified_order_and_a_market_order_do_the_same() -> None:
+    piles = Piles()
+    piles.pile(piles.stranger, 2_001)
+    number = piles.order_id(piles.do(order(piles.one, SELL, 1_001, 7_001)))
+    for command in (ModifyOrder(piles.one, number, 7_000), PlaceOrder(piles.one, CU, SELL, OPEN, 1_001, 1, 0, IOC)):
+        events = piles.do(command)
+        assert (len(trades(events)), events[-1].reason) == (MATCHES_MAX, TOO_MANY)
+
+
+@pytest.mark.parametrize("step", [0, 1])
+@pytest.mark.parametrize(("own", "lots", "traded"), [(0, 1_000, 1_000), (0, 1_001, 0), (1, 999, 999), (1, 1_000, 0)])
+def test_all_or_nothing_stays_that(step: int, own: int, lots: int, traded: int) -> None:
+    piles = Piles()
+    piles.pile(piles.two, own)
+    piles.pile(piles.stranger, 1_100, step)
+    events = piles.do(order(piles.one, SELL, lots, 5_000, IOC, ALL, self_trade=MAKER))
+    assert len(trades(events)) == traded
+    assert traded or [event.reason for event in events[1:]] == [TOO_MANY]
+
+
+@pytest.mark.parametrize(("count", "in_auction", "left"), [(1_001, False, 1), (1_001, True, 1_001), (1_000, True, 0)])
+def test_an_order_cancels_so_many_of_its_own(count: int, in_auction: bool, left: int) -> None:
+    piles = Piles()
+    piles.pile(piles.one, count)
+    if in_auction:
+        piles.auction()
+    events = piles.do(order(piles.two, SELL, 1, 7_000, self_trade=MAKER))
+    assert len(piles.machine.accounts[piles.one].live) == left
+    assert (of(OrderCancelled, events)[-1].reason == TOO_MANY) == bool(left)
+
+
+def test_an_auction_ends_own_orders_by_account_and_age_on_a_restored_node_too() -> None:
+    piles = Piles(5)
+    piles.auction()
+    piles.do(order(piles.stranger, SELL, 1, 6_000))
+    asked = ((piles.two, 7_000), (piles.one, 6_990), (piles.one, 7_010), (piles.one, 6_000), (piles.two, 7_010))
+    numbers = [piles.order_id(piles.do(order(account_id, BUY, 1, price))) for account_id, price in asked]
+    piles.do(order(piles.stranger, SELL, 1, 6_000))
+    piles.do(ModifyOrder(piles.one, numbers[2], volume=2))
+    restored = Machine.restore(piles.machine.snapshot())
+    assert differences(piles.machine, restored) == []
+    for piles.machine in (piles.machine, restored):
+        ended = [
+            [one.order_id for one in of(OrderCancelled, piles.do(order(piles.one, SELL, 1, 6_990, self_trade=mode)))]
+            for mode in (BOTH, MAKER)
+        ]
+        assert (ended[0][0], ended[1]) == (numbers[4], [numbers[1], numbers[2], numbers[0]])
+        piles.do(commands.SetInstrumentStatus(CU, int(InstrumentStatus.ACTIVE)))
+        assert piles.machine.instruments[CU].book.bids.owners is None
+
+
+@pytest.mark.parametrize(("level", "told"), [(5, 50), (6, 1)])
+def test_a_step_of_a_liquidation_asks_an_auction_once(level: int, told: int) -> None:
+    piles = Piles(level)
+    piles.auction()
+    piles.pile(piles.one, 50)
+    piles.do(commands.ForceLiquidate(piles.one, "asked for"))
+    assert len(of(AuctionIndicated, piles.let_pass())) == told
+
+
+# One entry
+
+
+def test_a_cancel_all_is_whole_or_to_be_sent_again_and_others_go_on() -> None:
+    piles = Piles()
+    piles.pile(piles.one, 6_000)
+    piles.pile(piles.two, 10)
+    known = order(piles.two, BUY, 1, 6_000, client_order_id="known")
+    piles.entry([known])
+    second = CancelAll(piles.two, request_id="second")
+    results = piles.entry([CancelAll(piles.one), second, known, order(piles.stranger, BUY, 1, 7_000)])
+    assert (results[0][0], piles.machine.accounts[piles.one].live) == (AllCancelled(piles.one, 6_000), {})
+    assert code(results[1]) == rejects.TOO_MUCH_AT_ONCE.code
+    assert [type(events[0]) for events in results[2:]] == [RequestRepeated, OrderAccepted]
+    invariants.check(piles.machine)
+    assert differences(piles.machine, Machine.restore(piles.machine.snapshot())) == []
+    assert piles.do(second)[0] == AllCancelled(piles.two, 11)
+
+
+def test_clients_are_told_to_send_it_again() -> None:
+    body = errors.Refused(TOO_MUCH).body
+    assert (body.outcome, body.retry, body.details) == ("not_executed", "after_ms", {"retry_after_ms": 20})
+
+
+@pytest.mark.parametrize(("level", "most"), [(5, 5_120), (6, 1_790)])
+def test_the_orders_of_one_entry_trade_with_so_many(level: int, most: int) -> None:
+    piles = Piles(level)
+    piles.pile(piles.stranger, 5_120)
+    results = piles.entry([order(piles.one, SELL, 10, 7_000)] * 512)
+    assert sum(len(trades(events)) for events in results) == most
+
+
+def test_a_full_entry_of_ordinary_orders_is_far_from_it() -> None:
+    piles = Piles()
+    piles.pile(piles.stranger, 512 * 5)
+    results = piles.entry([order(piles.one, SELL, 5, 7_000, IOC, ALL)] * 512)
+    assert all(len(trades(events)) == 5 for events in results)
+
+
+def test_a_debt_beyond_what_a_withdrawal_rates_counts_once_the_monitor_saw_it() -> None:
+    piles = Piles()
+    piles.accounts(300)
+    poor, third = piles.account(40_000, user=piles.user), piles.account()
+    piles.entry([order(piles.stranger, SELL, 1, 7_000), order(poor, BUY, 1, 7_000)])
+    piles.entry([order(third, SELL, 1, 1_000), order(piles.stranger, BUY, 1, 1_000)])
+    piles.let_pass(1)
+    (answer,) = piles.do(Withdraw(piles.one, 1))
+    assert answer.code == rejects.DEBT.code and f"({poor})" in answer.detail
