@@ -10,6 +10,7 @@
 * office: `administration` (users), `accounts`, `former` (closed ones), `listing` (instruments), `announcements`
 * what all users share, and who may have how much of it: `shares`; of the time of a node: `work`, `askers`
 * what is corrected: `rules` (by level), `upgrading` (the next level), `shapes` (what snapshots have at each)
-* vocabulary: `commands`, `events`, `rejects`, `types`, `codec`; `requests` is at-most-once; `queries` computes what
-  people ask for; `invariants` is executable; `snapshot` on `sections`, `layouts`, `frames` keeps the whole state
+* vocabulary: `commands`, `events`, `rejects`, `types`, `codec`; `requests` is at-most-once, within `forgetting`;
+  `queries` computes what people ask for; `invariants` is executable; `snapshot` on `sections`, `layouts`, `frames`
+  keeps the whole state
 """

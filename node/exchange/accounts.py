@@ -147,8 +147,8 @@ def bind_account(state: State, command: BindAccount, raw: bytes, events: list[Ev
     account.user = user
     if account.debt:
         debtors.add(state, user)
-    account.client_orders.follow(user)
-    account.requests.follow(user)
+    account.client_orders.follow(state, user)
+    account.requests.follow(state, user)
     if state.rules.fair_shares:
         for keepers, kept in (
             (state.matcher.keepers, len(account.finished)),

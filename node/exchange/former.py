@@ -89,8 +89,8 @@ def _forget_one(state: State) -> bool:
     account.withhold(0)
     state.matcher.forget(account)
     state.triggers.forget(account)
-    account.client_orders.clear()
-    account.requests.clear()
+    account.client_orders.clear(state)
+    account.requests.clear(state)
     del state.accounts[account.account_id]
     del user.accounts[account.account_id]
     former.keepers.add(user, -1)

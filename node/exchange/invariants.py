@@ -51,6 +51,7 @@ def check(machine: Machine) -> None:
     check_liquidations(machine)
     check_presence(machine)
     check_shares(machine)
+    check_ids(machine)
 
 
 def _demand(condition: bool, message: str) -> None:
@@ -362,6 +363,21 @@ def check_presence(machine: Machine) -> None:
         _demand(user.armed_sessions == counts[user_id], f"{user_id} has {counts[user_id]} armed sessions")
     for key in dict(presence.agenda.items()):
         _demand(key in presence.armed, f"session {key} lapses and is not armed")
+
+
+def check_ids(machine: Machine) -> None:
+    """The request ids of all users are counted, and whoever is not spared stands in the class of theirs."""
+    ids, users = machine.ids, machine.users
+    total = sum(user.requests.total for user in users.values())
+    _demand(ids.total == total, f"{total} request ids, counted {ids.total}")
+    lengths = {
+        user_id: user.requests.total.bit_length()
+        for user_id, user in users.items()
+        if user.requests.total and machine.rules.shares_ids and user_id not in ids.spared
+    }
+    classed = {user_id: length for length, members in ids.keepers.classes.items() for user_id in members}
+    counted = {user_id: count.bit_length() for user_id, count in ids.keepers.counts.items()}
+    _demand(classed == counted == lengths, f"classes of request ids: {classed}, and not {lengths}")
 
 
 def check_shares(machine: Machine) -> None:

@@ -21,6 +21,7 @@ from node.exchange.calendar import Calendar
 from node.exchange.conditionals import Conditional, Queue, Triggers, Watch
 from node.exchange.credentials import Factor, Key, Login, Place
 from node.exchange.events import DaySettled
+from node.exchange.forgetting import Ids
 from node.exchange.former import Former
 from node.exchange.instruments import Charge, Instrument, Venue
 from node.exchange.ledger import Account, Fund, Sums
@@ -76,7 +77,7 @@ STATE: Final = Layout(
     State,
     stored="index time_ns trading_day order_count external_units fees_units announcement_count account_count",
     linked="users usernames contacts accounts venues instruments codes calendars matcher risk triggers monitor "
-    "liquidations settlements announcements presence rules fund former",
+    "liquidations settlements announcements presence rules fund former ids",
     derived="orders levels sums work",
 )
 DIGEST: Final = "_digest"  # what Machine adds to State; the header carries it
@@ -94,6 +95,7 @@ LOGIN: Final = Layout(Login, stored="login_id began_ns origin client ended_ns ne
 KEY: Final = Layout(Key, stored="key_id name digest scopes created_ns expires_ns addresses")
 FACTOR: Final = Layout(Factor, stored="sealed step recovery set_ns")
 REQUESTS: Final = Layout(Requests, linked="_by_id", derived="_ages _user total")
+IDS: Final = Layout(Ids, linked="keepers spared", derived="total")
 FORMER: Final = Layout(Former, stored="count let_go_index", linked="closing keepers")
 KEEPERS: Final = Layout(Keepers, linked="counts classes")
 
@@ -205,6 +207,7 @@ LAYOUTS: Final[tuple[Layout[Any], ...]] = (
     KEY,
     FACTOR,
     REQUESTS,
+    IDS,
     FORMER,
     KEEPERS,
     CALENDAR,

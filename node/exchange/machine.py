@@ -18,6 +18,7 @@ from node.exchange import (
     conditionals,
     debts,
     factors,
+    forgetting,
     liquidation,
     listing,
     logins,
@@ -113,6 +114,7 @@ class Machine(State):
                 askers.count(self, command, events)
             results.append(events)
         work.end_entry()
+        forgetting.end_entry(self, len(commands))
         applied = encode_applied(index, time_ns, commands, results)
         self._digest = blake2b(self._digest + applied, digest_size=32).digest()
         return results

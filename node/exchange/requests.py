@@ -15,20 +15,22 @@ from zlib import crc32
 
 import msgspec
 
-from node.exchange import rejects
+from node.exchange import forgetting, rejects, shares
 from node.exchange.events import Event, RequestRepeated
 from node.exchange.rejects import Refused, Reject
 from node.exchange.types import DETAIL_MAX, REQUEST_MEMORY_NS, REQUESTS_KEPT, REQUESTS_MAX, TEXT_MAX
 
-FORGOTTEN_AT_ONCE: Final = 1_000  # ids, by a request that finds no room
+LOOKS_PER_ACCOUNT: Final = 8  # what it costs to find room (`work`)
+LOOKS_PER_ID: Final = 4
 
 if TYPE_CHECKING:
+    from node.exchange.ledger import Account
     from node.exchange.state import State
     from node.exchange.users import User
 
 
 class Request(msgspec.Struct, frozen=True, gc=False):
-    """The first result of one request; the fields are those of `events.RequestRepeated`."""
+    """The first result of one request; but for the last, the fields are those of `events.RequestRepeated`."""
 
     fingerprint: int  # CRC-32 of the command's bytes
     index: int
@@ -43,6 +45,7 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     first_trade_id: int = 0
     trade_count: int = 0
     cancel_reason: int = 0
+    kept_ns: int = 0  # when it was last kept because its order lives
 
 
 class Requests:
@@ -56,69 +59,128 @@ class Requests:
         self._ages: deque[str] = deque()  # oldest first
         self.total = 0  # of a user's own ones: together with those of all accounts
 
-    def takes_one(self, time_ns: int, fair_shares: bool) -> bool:
+    def takes_one(self, state: State) -> bool:
         """Whether there is room for a new id.
 
         With fair shares it is of the user and not of each account, and what may be forgotten is, before the answer.
         """
-        if not fair_shares:
+        if not state.rules.fair_shares:
             return len(self._by_id) < REQUESTS_MAX
         user = self._user
-        if user.requests.total >= REQUESTS_MAX:
-            left = FORGOTTEN_AT_ONCE
-            left -= user.requests.forget(time_ns, 0, left)
+        if user.requests.total < self._most(state):
+            return True
+        state.work.walked(user, LOOKS_PER_ACCOUNT * len(user.accounts))
+        left = forgetting.FORGOTTEN_AT_ONCE
+        if state.rules.shares_ids:
+            state.work.walked(user, LOOKS_PER_ID * forgetting.give_way(state, user, left))
+        else:
+            left -= user.requests.forget(state, 0, left)
             for account in user.accounts.values():
                 if left <= 0:
                     break
-                left -= account.client_orders.forget(time_ns, 0, left)
-                left -= account.requests.forget(time_ns, 0, left)
-        return user.requests.total < REQUESTS_MAX
+                left -= account.client_orders.forget(state, 0, left)
+                left -= account.requests.forget(state, 0, left)
+        return user.requests.total < self._most(state)
+
+    def _most(self, state: State) -> int:
+        """How many ids the user may have now."""
+        if not state.rules.shares_ids:
+            return REQUESTS_MAX
+        return min(REQUESTS_MAX, shares.REQUEST_IDS.of_one(state.ids.total, bool(self._user.roles & shares.ADMIN)))
 
     def get(self, request_id: str) -> Request | None:
         return self._by_id.get(request_id)
 
     def check_room(self, state: State, scope: str) -> None:
         """Raises Refused unless it `takes_one`. `scope`: the account; empty for a user's own requests."""
-        if not self.takes_one(state.time_ns, state.rules.fair_shares):
-            raise Refused(rejects.REQUEST_MEMORY_FULL, f"{scope or 'the user'} has used {REQUESTS_MAX} ids")
+        own, taken = self._user.requests.total, state.ids.total
+        if (own < REQUESTS_MAX and taken * 2 < shares.REQUEST_IDS.whole) or self.takes_one(state):
+            return
+        if self._most(state) < REQUESTS_MAX:
+            own, administrator = self._user.requests.total, bool(self._user.roles & shares.ADMIN)
+            shares.check(shares.REQUEST_IDS, state.ids.total, own, administrator, rejects.REQUEST_MEMORY_FULL, "ids")
+        raise Refused(rejects.REQUEST_MEMORY_FULL, f"{scope or 'the user'} has used {REQUESTS_MAX} ids")
 
-    def remember(self, request_id: str, request: Request) -> None:
+    def remember(self, state: State, request_id: str, request: Request) -> None:
         """Keep a first result; forget what is old enough to be forgotten. To be called only if it `takes_one`."""
         self._by_id[request_id] = request
         self._ages.append(request_id)
-        self._user.requests.total += 1
+        state.ids.total += 1
+        own = self._user.requests
+        own.total = total = own.total + 1
+        if not total & (total - 1):  # a power of two: the next class
+            forgetting.classify(state, self._user)
         if len(self._ages) > REQUESTS_KEPT:
-            self.forget(request.time_ns, REQUESTS_KEPT, len(self._ages))
+            self.forget(state, REQUESTS_KEPT, len(self._ages))
 
-    def forget(self, time_ns: int, kept: int, most: int) -> int:
+    def restore(self, state: State, request_id: str, request: Request) -> None:
+        """Keep a first result that a snapshot held; that says who keeps most, too."""
+        self._by_id[request_id] = request
+        self._ages.append(request_id)
+        state.ids.total += 1
+        self._user.requests.total += 1
+
+    def forget(self, state: State, kept: int, most: int) -> int:
         """Forget up to `most` ids that no client sends again, so that `kept` are left at least; returns how many."""
         by_id, ages = self._by_id, self._ages
-        forgotten_before = time_ns - REQUEST_MEMORY_NS
+        forgotten_before = state.time_ns - REQUEST_MEMORY_NS
         count = 0
         while count < most and len(ages) > kept and by_id[ages[0]].time_ns < forgotten_before:
             del by_id[ages.popleft()]
             count += 1
-        self._user.requests.total -= count
+        if count:
+            self._count(state, -count)
         return count
 
-    def clear(self) -> None:
+    def give_way(self, state: State, most: int, orders_of: Account | None) -> int:
+        """The same for the whole exchange's sake; returns how many it went through.
+
+        `orders_of`: the account whose client_order_ids these are. One that names a live order goes to the back as if it
+        were new, so that it is looked at once a minute.
+        """
+        by_id, ages = self._by_id, self._ages
+        forgotten_before = state.time_ns - REQUEST_MEMORY_NS
+        done, before = 0, len(ages)
+        while done < most and ages:
+            request = by_id[ages[0]]
+            if max(request.time_ns, request.kept_ns) >= forgotten_before:
+                break
+            done += 1
+            request_id = ages.popleft()
+            del by_id[request_id]
+            if orders_of is not None and forgetting.names_live_order(orders_of, request):
+                by_id[request_id] = msgspec.structs.replace(request, kept_ns=state.time_ns)
+                ages.append(request_id)
+        if done:
+            self._count(state, len(ages) - before)
+        return done
+
+    def clear(self, state: State) -> None:
         """Forget everything: the account leaves the exchange."""
-        self._user.requests.total -= len(self._by_id)
+        self._count(state, -len(self._by_id))
         self._by_id.clear()
         self._ages.clear()
 
-    def follow(self, user: User) -> None:
+    def follow(self, state: State, user: User) -> None:
         """The account belongs to another user now."""
-        self._user.requests.total -= len(self._by_id)
+        self._count(state, -len(self._by_id))
         self._user = user
-        user.requests.total += len(self._by_id)
+        self._count(state, len(self._by_id))
+
+    def _count(self, state: State, change: int) -> None:
+        own = self._user.requests
+        before = own.total
+        own.total += change
+        state.ids.total += change
+        if before.bit_length() != own.total.bit_length():
+            forgetting.classify(state, self._user)
 
     def amend(self, request_id: str, request: Request) -> None:
         """Replace what is remembered of a request; it is forgotten when it would have been (keep its `time_ns`)."""
         self._by_id[request_id] = request
 
     def items(self) -> ItemsView[str, Request]:
-        """(id, first result), oldest first. Remembered again in this order, the same ones are kept."""
+        """(id, first result), oldest first."""
         return self._by_id.items()
 
     def __len__(self) -> int:
@@ -192,6 +254,7 @@ class Once:
             code, detail = (error.reject.code, error.detail[:DETAIL_MAX]) if isinstance(error, Refused) else (0, "")
             state = self._state
             self._requests.remember(
+                state,
                 self._key,
                 self.result or Request(self.fingerprint, state.index, state.time_ns, code, detail, self.ref),
             )

@@ -90,6 +90,7 @@ class Rules(NamedTuple):
     debtors_lose_orders: bool = False  # those that open: `debtors`
     matches_max: int = ENCODABLE_MAX  # resting orders that one order may meet
     bounds_work: bool = False  # of one user in one entry (`work`), and of one withdrawal
+    shares_ids: bool = False  # request ids have a bound for the whole exchange: `forgetting`
     checks_askers: bool = False  # what waited for a password counts only if the login that asked still does
 
 
@@ -182,12 +183,14 @@ SIX: Final = FIVE._replace(
         "the resting orders of a debtor that would open are cancelled (they stayed, and traded)",
         "an order meets 1,000 resting ones at most, and its rest is cancelled (one order could keep every node busy)",
         "what one user's requests do in one entry of the log is bounded, further ones are to be repeated (it was not)",
+        "request ids have a bound for the whole exchange, and whoever keeps most gives way (each name kept its own)",
         "an address for mail counts if who gave it is still logged in then (it could land behind a new password)",
     ),
     money_pays_debts=True,
     debtors_lose_orders=True,
     matches_max=MATCHES_MAX,
     bounds_work=True,
+    shares_ids=True,
     checks_askers=True,
 )
 

@@ -164,7 +164,7 @@ def _requests_of_each(
 
     def load(machine: Machine, row: list[Any]) -> None:
         key, request_id, *fields = row
-        requests(owners(machine)[key]).remember(request_id, Request(*fields))
+        requests(owners(machine)[key]).restore(machine, request_id, Request(*fields))
 
     return Section(name, (key_column, "request_id", *Request.__struct_fields__), rows, load)
 
@@ -639,6 +639,7 @@ def _keepers(machine: Machine) -> dict[str, Keepers]:
         "orders": machine.matcher.keepers,
         "conditionals": machine.triggers.keepers,
         "accounts": machine.former.keepers,
+        "requests": machine.ids.keepers,
     }
 
 
@@ -838,4 +839,10 @@ SECTIONS: Final = (
     _of_users("keys", KEY, lambda: Key("", "", "", 0, 0), "key_id", lambda user: user.keys),
     Section("factors", ("user_id", *FACTOR.stored), _factor_rows, _load_factor),
     _agenda("debtors", lambda machine: machine.fund.debtors),
+    _list(
+        "spared",
+        "users",
+        lambda machine: machine.ids.spared.items(),
+        lambda machine, pairs: machine.ids.spared.update(pairs),
+    ),
 )

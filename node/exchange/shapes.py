@@ -28,7 +28,7 @@ SECTIONS_SINCE: Final[Mapping[str, int]] = {
     "rules": 2,
     **dict.fromkeys(("fund", "former", "closing", "keepers", "places", "logins", "keys"), 4),
     "factors": 5,
-    "debtors": 6,
+    **dict.fromkeys(("debtors", "spared"), 6),
 }
 COLUMNS_SINCE: Final[Mapping[tuple[str, str], Since]] = {  # by section and column
     ("state", "account_count"): Since(4, 0),  # before, as many as there are accounts: `sections` counts them
@@ -40,6 +40,7 @@ COLUMNS_SINCE: Final[Mapping[tuple[str, str], Since]] = {  # by section and colu
     ("users", "reset_digest"): Since(5, ""),
     ("users", "reset_until_ns"): Since(5, 0),
     ("logins", "new_place"): Since(5, False),
+    **{(section, "kept_ns"): Since(6, 0) for section in ("user_requests", "account_requests", "client_orders")},
 }
 
 

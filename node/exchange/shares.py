@@ -4,8 +4,8 @@ Whatever has a bound for the whole exchange could be filled by a few users, and 
 given out by how much is taken, counted per user and not per account: plenty while half of it is free, a fair part after
 that, and one to each user at last. The last hundredth is kept for administrators.
 
-What is over and kept for questions alone (finished orders, ended conditional orders, closed accounts) refuses nobody:
-there whoever keeps most gives way (`Keepers`).
+What is over and kept for questions alone (finished orders, ended conditional orders, closed accounts, old request ids)
+refuses nobody: there whoever keeps most gives way (`Keepers`).
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from node.exchange import rejects
 from node.exchange.rejects import Refused, Reject
-from node.exchange.types import ACCOUNTS_MAX, ACCOUNTS_PER_USER_MAX, Role, TimeCondition
+from node.exchange.types import ACCOUNTS_MAX, ACCOUNTS_PER_USER_MAX, REQUESTS_MAX, Role, TimeCondition
 
 if TYPE_CHECKING:
     from node.exchange.commands import PlaceOrder
@@ -51,6 +51,8 @@ class Share(NamedTuple):
 ACCOUNTS: Final = Share(ACCOUNTS_MAX, ACCOUNTS_PER_USER_MAX, 10)
 LIVE_ORDERS: Final = Share(1_000_000, 100_000, 1_000)
 CONDITIONALS: Final = Share(500_000, 10_000, 100)
+# Only young ids and those of live orders come near it: half of it are 35,000 requests a second, `fair` are 1,000.
+REQUEST_IDS: Final = Share(4 * REQUESTS_MAX, REQUESTS_MAX, 65_536)
 
 
 def check(share: Share, taken: int, own: int, administrator: bool, reject: Reject, what: str) -> None:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from node.exchange import rejects
 from node.exchange.commands import Command
 from node.exchange.events import Event
+from node.exchange.forgetting import Ids
 from node.exchange.former import Former
 from node.exchange.ledger import Fund, Sums
 from node.exchange.matching import Matcher
@@ -52,6 +53,7 @@ class State:
         self.accounts: dict[str, Account] = {}
         self.account_count = 0  # ids given
         self.former = Former()
+        self.ids = Ids()
         self.venues: dict[str, Venue] = {}
         self.instruments: dict[str, Instrument] = {}
         self.codes: dict[str, Instrument | None] = {}  # bare code -> instrument; None: ambiguous

@@ -46,11 +46,12 @@ def place_order(state: State, command: PlaceOrder, raw: bytes, events: list[Even
     except Refused as refused:
         if len(client_order_id) <= TEXT_MAX:
             requests.remember(
+                state,
                 client_order_id,
                 Request(fingerprint, state.index, state.time_ns, refused.reject.code, refused.detail[:DETAIL_MAX]),
             )
         raise
-    requests.remember(client_order_id, first_result(state, order, fingerprint, events))
+    requests.remember(state, client_order_id, first_result(state, order, fingerprint, events))
 
 
 def first_result(state: State, order: Order, fingerprint: int, events: list[Event]) -> Request:

@@ -410,8 +410,8 @@ def _name_order(state: State, conditional: Conditional, order: Order, events: li
         requests.amend(
             client_order_id, msgspec.structs.replace(result, index=first.index, time_ns=first.time_ns, ref=ref)
         )
-    elif requests.takes_one(state.time_ns, state.rules.fair_shares):
-        requests.remember(client_order_id, msgspec.structs.replace(result, ref=ref))
+    elif requests.takes_one(state):
+        requests.remember(state, client_order_id, msgspec.structs.replace(result, ref=ref))
 
 
 def _withdraw(state: State, conditional: Conditional, ended: int, code: int, detail: str, events: list[Event]) -> None:

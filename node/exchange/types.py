@@ -50,6 +50,7 @@ DETAIL_MAX: Final = 200  # characters of a reject's detail: it may quote what a 
 REQUESTS_KEPT: Final = 16_384
 REQUEST_MEMORY_NS: Final = 60 * 10**9
 REQUESTS_MAX: Final = 1_048_576
+REQUESTS_OF_ALL_KEPT: Final = 500_000  # from level 6 on; above it whoever keeps most gives way (`forgetting`)
 
 
 class Direction(IntEnum):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from node.exchange import clearing, debtors, debts, former, monitor, rejects, sessions
+from node.exchange import clearing, debtors, debts, forgetting, former, monitor, rejects, sessions
 from node.exchange.commands import RaiseRules
 from node.exchange.events import Event, RulesRaised
 from node.exchange.instruments import Instrument
@@ -48,6 +48,10 @@ def follow(state: State, rules: Rules) -> None:
         for user in state.users.values():
             if user.debt:
                 debtors.add(state, user)
+    if rules.shares_ids and not before_rules.shares_ids:
+        for user in state.users.values():
+            if user.requests.total:
+                forgetting.classify(state, user)
     if not rules.unique_contacts:
         state.contacts.clear()
     regrouped: dict[str, Account] = {}

@@ -6,6 +6,7 @@ import copy
 
 from node.exchange import commands
 from node.exchange.events import CommandRejected
+from node.exchange.forgetting import Ids
 from node.exchange.rejects import Reject
 from node.exchange.requests import Requests
 from tests.exchange.driver import Driver
@@ -24,5 +25,5 @@ def refused(exchange: Driver, command: commands.Command, reject: Reject) -> str:
     after = exchange.machine
     before.index, before.time_ns, before._digest = after.index, after.time_ns, after._digest
     has_id = getattr(command, "request_id", "") or getattr(command, "client_order_id", "")
-    assert differences(before, after, ignored=(Requests,) if has_id else ()) == []
+    assert differences(before, after, ignored=(Requests, Ids) if has_id else ()) == []
     return event.detail

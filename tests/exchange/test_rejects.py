@@ -106,6 +106,7 @@ def state_of(machine: Machine, command: Command) -> dict[str, list[Any]]:
     rows: dict[str, list[Any]] = {
         section.name: list(section.rows(machine)) for section in SECTIONS if section.name not in remembered
     }
+    rows["keepers"] = [row for row in rows["keepers"] if not (has_id and row[0] == "requests")]
     (state,) = rows["state"]
     rows["state"] = [value for name, value in zip(STATE.stored, state, strict=True) if name not in ("index", "time_ns")]
     return rows

@@ -125,9 +125,8 @@ def own_cross_in_an_auction(mode: int) -> Callable[[Piles, int], Command]:
         piles.auction()
         piles.pile(piles.stranger, count)
         piles.pile(piles.one, count)
-        crossing = order(piles.two, SELL, 1, 7_000, self_trade=mode)
-        piles.entry([crossing])
-        return crossing
+        piles.entry([order(piles.two, SELL, 1, 7_000)])  # the first that asks makes the index
+        return order(piles.two, SELL, 1, 7_000, self_trade=mode)
 
     return prepare
 
@@ -261,7 +260,8 @@ def test_an_auction_ends_own_orders_by_account_and_age_on_a_restored_node_too() 
     piles.do(ModifyOrder(piles.one, numbers[2], volume=2))
     restored = Machine.restore(piles.machine.snapshot())
     assert differences(piles.machine, restored) == []
-    for piles.machine in (piles.machine, restored):
+    for machine in (piles.machine, restored):
+        piles.machine = machine
         ended = [
             [one.order_id for one in of(OrderCancelled, piles.do(order(piles.one, SELL, 1, 6_990, self_trade=mode)))]
             for mode in (BOTH, MAKER)
