@@ -55,6 +55,7 @@ EXHAUSTED_PAUSE_NS: Final = 60 * 10**9
 OPEN: Final = 0
 SOURCE: Final = int(OrderSource.LIQUIDATION)
 REASON: Final = int(CancelReason.LIQUIDATION)
+TOO_MANY_MATCHES: Final = int(CancelReason.TOO_MANY_MATCHES)
 CANCEL_MAKER: Final = int(SelfTrade.CANCEL_MAKER)
 LIMIT: Final = int(PriceType.LIMIT)
 GFD: Final = int(TimeCondition.GFD)
@@ -379,6 +380,9 @@ def _close(state: State, liquidation: Liquidation, events: list[Event]) -> list[
             if not order_id:
                 break
             entered.append(order_id)
+            if liquidation.working[order_id].cancel_reason == TOO_MANY_MATCHES:
+                more = True  # at once, and no retry: piles of small orders must not hold it up
+                break
             lots -= part
     _forget_ended(state, liquidation)  # filled at once, or ended by an order of the same step on the other side
     if more:

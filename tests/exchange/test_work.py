@@ -280,6 +280,15 @@ def test_a_step_of_a_liquidation_asks_an_auction_once(level: int, told: int) -> 
     assert len(of(AuctionIndicated, piles.let_pass())) == told
 
 
+def test_own_orders_do_not_hold_up_a_liquidation() -> None:
+    piles = Piles()
+    piles.entry([order(piles.stranger, SELL, 1, 7_000), order(piles.one, BUY, 1, 7_000)])
+    piles.pile(piles.two, 2_500)
+    piles.pile(piles.stranger, 1)
+    piles.do(commands.ForceLiquidate(piles.one, "asked for"))
+    assert trades(piles.let_pass()) == [(7_000, 1)]
+
+
 # One entry
 
 
