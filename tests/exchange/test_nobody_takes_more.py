@@ -16,7 +16,7 @@ from tests.exchange.driver import BUY, CLOSE, CLOSETODAY, IOC, OPEN, SELL, YUAN,
 
 CU = "SHFE.cu2701"
 PEOPLE, DAYS, TURNS = 4, 8, 8
-SEEDS = range(24)
+SEEDS = range(48)
 PRICES = (6_600, 7_000, 7_400)
 CHEAP = {
     "limit_up_rate": 500_000_000, "limit_down_rate": 500_000_000, "margin_long_amount": 5_000 * YUAN,
