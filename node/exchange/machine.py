@@ -88,6 +88,7 @@ class Machine(State):
         handlers = HANDLERS
         moved = self.matcher.moved
         settlements, work = self.settlements, self.work
+        work.clear()  # one node alone may have asked the checks for somebody since the last entry
         results: list[list[Event]] = []
         for raw in commands:
             events: list[Event] = []
@@ -113,7 +114,7 @@ class Machine(State):
             if len(events) > FREE_EVENTS:
                 askers.count(self, command, events)
             results.append(events)
-        work.end_entry()
+        work.clear()
         forgetting.end_entry(self, len(commands))
         applied = encode_applied(index, time_ns, commands, results)
         self._digest = blake2b(self._digest + applied, digest_size=32).digest()

@@ -49,6 +49,6 @@ class Work:
     def had_all(self, user: User) -> bool:
         return self.looks.get(user.user_id, 0) >= EVENTS_PER_ENTRY * LOOKS_PER_EVENT
 
-    def end_entry(self) -> None:
+    def clear(self) -> None:
         self.looks.clear()
         self.over = self.stalled = False

@@ -308,6 +308,15 @@ def test_a_cancel_all_is_whole_or_to_be_sent_again_and_others_go_on() -> None:
     assert piles.do(second)[0] == AllCancelled(piles.two, 11)
 
 
+def test_what_a_node_computes_between_entries_does_not_count() -> None:
+    piles = Piles()
+    asked = reject_behind_a_stranger(piles, 1_000)
+    account, instrument = piles.machine.accounts[piles.two], piles.machine.instruments[CU]
+    for _ in range(100):
+        matching.meets_own_order(account, instrument, SELL, 7_000, 1_001)
+    assert not late(piles.do(asked)[0])
+
+
 def test_clients_are_told_to_send_it_again() -> None:
     body = errors.Refused(TOO_MUCH).body
     assert (body.outcome, body.retry, body.details) == ("not_executed", "after_ms", {"retry_after_ms": 20})
