@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from node.exchange import debts, flows, former, monitor, rejects, shares
+from node.exchange import debtors, debts, flows, former, monitor, rejects, shares
 from node.exchange.codec import asked
 from node.exchange.commands import (
     BindAccount,
@@ -80,7 +80,7 @@ def open_account(state: State, command: OpenAccount, raw: bytes, events: list[Ev
         state.account_count += 1
         account_id = f"ACC_{state.account_count:08d}"
         name, kind = command.account_name, command.account_type
-        account = Account(account_id, user, name, kind, state.time_ns, state.fund, state.sums)
+        account = Account(account_id, user, name, kind, state.time_ns, state.fund, state.sums, state.work)
         state.accounts[account_id] = account
         state.sums.open += 1
         user.accounts[account_id] = account
@@ -145,8 +145,10 @@ def bind_account(state: State, command: BindAccount, raw: bytes, events: list[Ev
     user.debt += account.debt
     user.accounts[account.account_id] = account
     account.user = user
-    account.client_orders.follow(user)
-    account.requests.follow(user)
+    if account.debt:
+        debtors.add(state, user)
+    account.client_orders.follow(state, user)
+    account.requests.follow(state, user)
     if state.rules.fair_shares:
         for keepers, kept in (
             (state.matcher.keepers, len(account.finished)),
@@ -215,6 +217,7 @@ def deposit(state: State, command: Deposit, raw: bytes, events: list[Event]) -> 
             raise Refused(rejects.DEPOSIT_FAILED, detail)
         account.pay_in(amount)
         state.external_units += amount
+        debts.release(state)
         kind = FundsKind.BANK_IN if command.bank else FundsKind.DEPOSIT
         _moved(state, account, kind, amount, balance, command.bank, command.remark, events)
 

@@ -22,7 +22,10 @@ from node.exchange.types import (
 )
 
 if TYPE_CHECKING:
+    from node.exchange.book import Side
     from node.exchange.machine import Machine
+    from node.exchange.orders import Order
+    from node.exchange.owners import Owners
 
 OPEN: Final = 0
 SUMMED: Final = ("open", "pre_balance", "deposit", "withdraw", "close_profit", "commission", "margin", "frozen")
@@ -36,6 +39,7 @@ def check(machine: Machine) -> None:
     """Raises InvariantError naming what does not add up."""
     check_conservation(machine)
     check_sums(machine)
+    check_debts(machine)
     check_settlement(machine)
     check_reservations(machine)
     for instrument in machine.instruments.values():
@@ -47,6 +51,7 @@ def check(machine: Machine) -> None:
     check_liquidations(machine)
     check_presence(machine)
     check_shares(machine)
+    check_ids(machine)
 
 
 def _demand(condition: bool, message: str) -> None:
@@ -75,6 +80,29 @@ def check_sums(machine: Machine) -> None:
     for name in SUMMED:
         kept, found = getattr(machine.sums, name), getattr(counted, name)
         _demand(kept == found, f"{name} of all accounts is kept as {kept}, and is {found}")
+
+
+def check_debts(machine: Machine) -> None:
+    """The fund knows what all accounts owe and withhold. From level 6 on profits are free only while it covers what is
+    unpaid, none is withheld that is not there, and no debtor keeps orders that open."""
+    fund, accounts = machine.fund, machine.accounts.values()
+    kept = (fund.debts, fund.unpaid, fund.withheld)
+    found = (
+        sum(account.debt for account in accounts),
+        sum(account.unpaid() for account in accounts),
+        sum(account.withheld for account in accounts),
+    )
+    _demand(kept == found, f"debts, what is unpaid and what is withheld are kept as {kept}, and are {found}")
+    if machine.rules.money_pays_debts and machine.settlements.running is None:
+        _demand(fund.covered == (fund.unpaid <= fund.units), f"covered is {fund.covered}: {fund.unpaid} are unpaid")
+        for account in () if fund.covered else accounts:
+            _demand(account.withheld <= max(0, account.booked()), f"{account.account_id} withholds more than it has")
+    if machine.rules.debtors_lose_orders:
+        due = dict(fund.debtors.items())
+        for account in accounts:
+            if account.user.debt and account.user.user_id not in due:
+                opens = any(order.offset == OPEN for order in account.live.values())
+                _demand(not opens, f"{account.account_id} has orders that open, and its user owes")
 
 
 def check_settlement(machine: Machine) -> None:
@@ -160,6 +188,21 @@ def check_book(machine: Machine, instrument: Instrument) -> None:
         levels = side.levels.values()
         sums = sum(level.volume for level in levels), sum(level.count for level in levels)
         _demand(sums == (side.volume, side.count), f"{name}: sums of a side")
+        if side.owners is not None:
+            _check_owners(side, side.owners, name)
+
+
+def _check_owners(side: Side, owners: Owners, name: str) -> None:
+    """The index of an auction has the orders of each user as the side has them."""
+    found: dict[str, list[Order]] = {}
+    for order in sorted(side.orders(), key=lambda order: order.direction * order.price_ticks):
+        found.setdefault(order.account.user.user_id, []).append(order)
+    _demand(sorted(owners.users) == sorted(found), f"{name}: the users of a side and of its index differ")
+    for user_id, own in owners.users.items():
+        kept = [order for key in own.keys for order in own.levels[key].values()]
+        _demand(kept == found[user_id], f"{name}: the index of the orders of {user_id}")
+        forced = sorted(order.order_id for order in kept if order.source == OrderSource.LIQUIDATION)
+        _demand(sorted(own.forced) == forced, f"{name}: the index of the forced orders of {user_id}")
 
 
 def check_resting(instrument: Instrument) -> None:
@@ -320,6 +363,21 @@ def check_presence(machine: Machine) -> None:
         _demand(user.armed_sessions == counts[user_id], f"{user_id} has {counts[user_id]} armed sessions")
     for key in dict(presence.agenda.items()):
         _demand(key in presence.armed, f"session {key} lapses and is not armed")
+
+
+def check_ids(machine: Machine) -> None:
+    """The request ids of all users are counted, and whoever is not spared stands in the class of theirs."""
+    ids, users = machine.ids, machine.users
+    total = sum(user.requests.total for user in users.values())
+    _demand(ids.total == total, f"{total} request ids, counted {ids.total}")
+    lengths = {
+        user_id: user.requests.total.bit_length()
+        for user_id, user in users.items()
+        if user.requests.total and machine.rules.shares_ids and user_id not in ids.spared
+    }
+    classed = {user_id: length for length, members in ids.keepers.classes.items() for user_id in members}
+    counted = {user_id: count.bit_length() for user_id, count in ids.keepers.counts.items()}
+    _demand(classed == counted == lengths, f"classes of request ids: {classed}, and not {lengths}")
 
 
 def check_shares(machine: Machine) -> None:

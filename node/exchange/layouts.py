@@ -21,6 +21,7 @@ from node.exchange.calendar import Calendar
 from node.exchange.conditionals import Conditional, Queue, Triggers, Watch
 from node.exchange.credentials import Factor, Key, Login, Place
 from node.exchange.events import DaySettled
+from node.exchange.forgetting import Ids
 from node.exchange.former import Former
 from node.exchange.instruments import Charge, Instrument, Venue
 from node.exchange.ledger import Account, Fund, Sums
@@ -29,6 +30,7 @@ from node.exchange.mark_to_market import Marked
 from node.exchange.matching import Matcher
 from node.exchange.monitor import Alert, Announced, Monitor
 from node.exchange.orders import Order
+from node.exchange.owners import Own, Owners
 from node.exchange.positions import Position, PositionSide, ProductMargin
 from node.exchange.presence import Armed, Presence
 from node.exchange.requests import Request, Requests
@@ -37,6 +39,7 @@ from node.exchange.settlement import Running, Settlements
 from node.exchange.shares import Keepers
 from node.exchange.state import State
 from node.exchange.users import User
+from node.exchange.work import Work
 
 T = TypeVar("T")
 
@@ -74,8 +77,8 @@ STATE: Final = Layout(
     State,
     stored="index time_ns trading_day order_count external_units fees_units announcement_count account_count",
     linked="users usernames contacts accounts venues instruments codes calendars matcher risk triggers monitor "
-    "liquidations settlements announcements presence rules fund former",
-    derived="orders levels sums",
+    "liquidations settlements announcements presence rules fund former ids",
+    derived="orders levels sums work",
 )
 DIGEST: Final = "_digest"  # what Machine adds to State; the header carries it
 
@@ -92,6 +95,7 @@ LOGIN: Final = Layout(Login, stored="login_id began_ns origin client ended_ns ne
 KEY: Final = Layout(Key, stored="key_id name digest scopes created_ns expires_ns addresses")
 FACTOR: Final = Layout(Factor, stored="sealed step recovery set_ns")
 REQUESTS: Final = Layout(Requests, linked="_by_id", derived="_ages _user total")
+IDS: Final = Layout(Ids, linked="keepers spared", derived="total")
 FORMER: Final = Layout(Former, stored="count let_go_index", linked="closing keepers")
 KEEPERS: Final = Layout(Keepers, linked="counts classes")
 
@@ -111,7 +115,9 @@ INSTRUMENT: Final = Layout(
 )
 CHARGE: Final = Layout(Charge, derived="numerator denominator amount")
 BOOK: Final = Layout(Book, linked="bids asks")
-SIDE: Final = Layout(Side, linked="levels", derived="direction keys volume count")
+SIDE: Final = Layout(Side, linked="levels", derived="direction keys volume count owners")
+OWNERS: Final = Layout(Owners, derived="users")
+OWN: Final = Layout(Own, derived="keys levels forced")
 LEVEL: Final = Layout(Level, linked="head", derived="side key price_ticks tail volume count")
 
 ACCOUNT: Final = Layout(
@@ -120,10 +126,11 @@ ACCOUNT: Final = Layout(
     "order_turnover_max order_volume_max risk_level assessed_round liquidating pre_balance deposit withdraw "
     "close_profit commission margin frozen_margin frozen_fee debt withheld",
     linked="user position_limits conditionals statements flows finished positions products client_orders requests fund",
-    derived="orders live ended_conditionals sums",
+    derived="orders live ended_conditionals sums work",
 )
-FUND: Final = Layout(Fund, stored="units covered", derived="debts")
+FUND: Final = Layout(Fund, stored="units covered", linked="debtors", derived="debts unpaid withheld")
 SUMS: Final = Layout(Sums, derived="open pre_balance deposit withdraw close_profit commission margin frozen")
+WORK: Final = Layout(Work, derived="looks over stalled")
 PRODUCT_MARGIN: Final = Layout(ProductMargin, stored="rule long short counted")
 POSITION: Final = Layout(Position, linked="instrument product long short")
 POSITION_SIDE: Final = Layout(
@@ -200,6 +207,7 @@ LAYOUTS: Final[tuple[Layout[Any], ...]] = (
     KEY,
     FACTOR,
     REQUESTS,
+    IDS,
     FORMER,
     KEEPERS,
     CALENDAR,
@@ -208,10 +216,13 @@ LAYOUTS: Final[tuple[Layout[Any], ...]] = (
     CHARGE,
     BOOK,
     SIDE,
+    OWNERS,
+    OWN,
     LEVEL,
     ACCOUNT,
     FUND,
     SUMS,
+    WORK,
     PRODUCT_MARGIN,
     POSITION,
     POSITION_SIDE,

@@ -55,6 +55,7 @@ EXHAUSTED_PAUSE_NS: Final = 60 * 10**9
 OPEN: Final = 0
 SOURCE: Final = int(OrderSource.LIQUIDATION)
 REASON: Final = int(CancelReason.LIQUIDATION)
+TOO_MANY_MATCHES: Final = int(CancelReason.TOO_MANY_MATCHES)
 CANCEL_MAKER: Final = int(SelfTrade.CANCEL_MAKER)
 LIMIT: Final = int(PriceType.LIMIT)
 GFD: Final = int(TimeCondition.GFD)
@@ -326,8 +327,11 @@ def _cancel_own_orders(state: State, account: Account, events: list[Event]) -> i
     """
     own = [order for order in account.live.values() if order.source != SOURCE and risk.takes_cancels(order.instrument)]
     own.sort(key=_closes)
-    for order in own[:CANCELS_PER_STEP]:
-        _cancel(state, order, events)
+    if state.rules.bounds_work:
+        trading.cancel_each(state, own[:CANCELS_PER_STEP], REASON, events)
+    else:
+        for order in own[:CANCELS_PER_STEP]:
+            _cancel(state, order, events)
     return max(0, len(own) - CANCELS_PER_STEP)
 
 
@@ -337,7 +341,7 @@ def _closes(order: Order) -> bool:
 
 def _cancel(state: State, order: Order, events: list[Event]) -> None:
     state.matcher.cancel(order, REASON, state.time_ns, events)
-    trading.indicate(order.instrument, events)
+    trading.indicate(order.account, order.instrument, events)
 
 
 def _close(state: State, liquidation: Liquidation, events: list[Event]) -> list[int]:
@@ -376,6 +380,9 @@ def _close(state: State, liquidation: Liquidation, events: list[Event]) -> list[
             if not order_id:
                 break
             entered.append(order_id)
+            if liquidation.working[order_id].cancel_reason == TOO_MANY_MATCHES:
+                more = True  # at once, and no retry: piles of small orders must not hold it up
+                break
             lots -= part
     _forget_ended(state, liquidation)  # filled at once, or ended by an order of the same step on the other side
     if more:

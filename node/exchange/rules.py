@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
 from node.exchange.calendar import Calendar, day_as_opened, day_in_force
-from node.exchange.types import CloseTakes, MarginRule
+from node.exchange.types import ENCODABLE_MAX, MATCHES_MAX, CloseTakes, MarginRule
 from node.exchange.wording import AS_ENTERED, AS_ENTERED_WITH_LOTS, AS_STORED, Wording
 
 
@@ -86,6 +86,11 @@ class Rules(NamedTuple):
     has_factors: bool = False  # logins may ask for a second factor: `factors`
     tells_new_places: bool = False  # NewPlaceSeen
     marks_given_passwords: bool = False  # a password that somebody else chose is known as such
+    money_pays_debts: bool = False  # what a settlement found owing is paid by money, own profits first, and by no price
+    debtors_lose_orders: bool = False  # those that open: `debtors`
+    matches_max: int = ENCODABLE_MAX  # resting orders that one order may meet
+    bounds_work: bool = False  # of one user in one entry (`work`), and of one withdrawal
+    shares_ids: bool = False  # request ids have a bound for the whole exchange: `forgetting`
     checks_askers: bool = False  # what waited for a password counts only if the login that asked still does
 
 
@@ -172,8 +177,20 @@ SIX: Final = FIVE._replace(
     level=6,
     release="0.9.0",
     corrects=(
+        "a debt that a settlement found is paid by money alone (a passing price released profits that nobody had paid)",
+        "the fund keeps what it stands behind (it could be taken out, or spent on another debt)",
+        "a debtor's own withheld profits pay the debt, before the fund does (the fund paid, and the profits left)",
+        "the resting orders of a debtor that would open are cancelled (they stayed, and traded)",
+        "an order meets 1,000 resting ones at most, and its rest is cancelled (one order could keep every node busy)",
+        "what one user's requests do in one entry of the log is bounded, further ones are to be repeated (it was not)",
+        "request ids have a bound for the whole exchange, and whoever keeps most gives way (each name kept its own)",
         "an address for mail counts if who gave it is still logged in then (it could land behind a new password)",
     ),
+    money_pays_debts=True,
+    debtors_lose_orders=True,
+    matches_max=MATCHES_MAX,
+    bounds_work=True,
+    shares_ids=True,
     checks_askers=True,
 )
 

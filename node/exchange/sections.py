@@ -164,7 +164,7 @@ def _requests_of_each(
 
     def load(machine: Machine, row: list[Any]) -> None:
         key, request_id, *fields = row
-        requests(owners(machine)[key]).remember(request_id, Request(*fields))
+        requests(owners(machine)[key]).restore(machine, request_id, Request(*fields))
 
     return Section(name, (key_column, "request_id", *Request.__struct_fields__), rows, load)
 
@@ -327,9 +327,11 @@ def _account_rows(machine: Machine) -> Rows:
 
 def _load_account(machine: Machine, row: list[Any]) -> None:
     user_id, *stored = row
-    account = ACCOUNT.make(stored, "", machine.users[user_id], "", 0, 0, machine.fund, machine.sums)
+    account = ACCOUNT.make(stored, "", machine.users[user_id], "", 0, 0, machine.fund, machine.sums, machine.work)
     account.user.debt += account.debt
     machine.fund.debts += account.debt
+    machine.fund.unpaid += account.unpaid()
+    machine.fund.withheld += account.withheld
     machine.sums.add(account)
     machine.accounts[account.account_id] = account
     if not machine.rules.fair_shares:  # none has left the state
@@ -637,6 +639,7 @@ def _keepers(machine: Machine) -> dict[str, Keepers]:
         "orders": machine.matcher.keepers,
         "conditionals": machine.triggers.keepers,
         "accounts": machine.former.keepers,
+        "requests": machine.ids.keepers,
     }
 
 
@@ -835,4 +838,11 @@ SECTIONS: Final = (
     _of_users("logins", LOGIN, lambda: Login("", 0, "", ""), "login_id", lambda user: user.logins),
     _of_users("keys", KEY, lambda: Key("", "", "", 0, 0), "key_id", lambda user: user.keys),
     Section("factors", ("user_id", *FACTOR.stored), _factor_rows, _load_factor),
+    _agenda("debtors", lambda machine: machine.fund.debtors),
+    _list(
+        "spared",
+        "users",
+        lambda machine: machine.ids.spared.items(),
+        lambda machine, pairs: machine.ids.spared.update(pairs),
+    ),
 )

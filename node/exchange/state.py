@@ -8,12 +8,14 @@ from typing import TYPE_CHECKING, Any
 from node.exchange import rejects
 from node.exchange.commands import Command
 from node.exchange.events import Event
+from node.exchange.forgetting import Ids
 from node.exchange.former import Former
 from node.exchange.ledger import Fund, Sums
 from node.exchange.matching import Matcher
 from node.exchange.rejects import Refused
 from node.exchange.risk import RiskParameters
 from node.exchange.rules import Rules
+from node.exchange.work import Work
 
 if TYPE_CHECKING:
     from node.exchange.announcements import Announcement
@@ -51,6 +53,7 @@ class State:
         self.accounts: dict[str, Account] = {}
         self.account_count = 0  # ids given
         self.former = Former()
+        self.ids = Ids()
         self.venues: dict[str, Venue] = {}
         self.instruments: dict[str, Instrument] = {}
         self.codes: dict[str, Instrument | None] = {}  # bare code -> instrument; None: ambiguous
@@ -63,6 +66,7 @@ class State:
         self.risk = RiskParameters()
         self.fund = Fund()
         self.sums = Sums()
+        self.work = Work()
         self.triggers = triggers
         self.monitor = monitor
         self.liquidations = liquidations
