@@ -21,14 +21,14 @@ from api import limits as front
 from api.bodies.limits import Limit
 from api.diff import bars, charts, dialect, graphql, market, notices, orders, room
 from api.floor import private
-from api.identity import passwords, seldom
+from api.identity import free_names, lanes, passwords, seldom
 from api.ports import QueryLimits
 from api.services import Services
 from api.settings import ApiSettings
 from api.sockets import outbox
 from api.sockets.connection import FRAGMENTS_MAX, SLOW_GRACE_S
 from api.ws import pipeline, requests, session, subscriptions
-from node.exchange import conditionals, credentials, presence, shares, types
+from node.exchange import conditionals, credentials, presence, shares, types, work
 from node.exchange.ledger import Account
 from node.exchange.machine import Machine
 from node.exchange.risk import RiskParameters
@@ -113,9 +113,11 @@ BOUNDS: Final = (
     Bound("conditional_orders", "conditional orders that wait", USER, shares.CONDITIONALS,
           "refused (`TOO_MANY_CONDITIONALS`)",
           lambda services, user: user.waiting_conditionals, lambda machine: machine.triggers.waiting_count),
-    Bound("request_ids", "ids of requests within a minute", USER, types.REQUESTS_MAX,
+    Bound("request_ids", "ids of requests within a minute", USER, shares.REQUEST_IDS,
           "refused (`REQUEST_MEMORY_FULL`); older ones are forgotten",
-          lambda services, user: user.requests.total),
+          lambda services, user: user.requests.total, lambda machine: machine.ids.total),
+    Bound("entry_work", f"cancels in one entry of the log; a trade counts as {work.EVENTS_PER_TRADE}", USER,
+          work.EVENTS_PER_ENTRY, "further requests: 429 (`TOO_MUCH_AT_ONCE`), with a time to come back"),
     Bound("sockets", "open sockets on a node", USER, "api.user_sockets_max", "closed (4429)",
           lambda services, user: services.context.hub.attendance.count(user.user_id, "")),
     Bound("requests_per_second", "REST requests a second; when they are used up, as many more that cancel orders", USER,
@@ -132,6 +134,7 @@ BOUNDS: Final = (
           "401: log in again"),
     Bound("idle_minutes", "minutes without a request", USER, "api.idle_minutes", "401: log in again"),
     Bound("password_mails", "mails an hour about a forgotten password", USER, seldom.PER_NAME, TOO_MANY),
+    Bound("key_mails", "mails an hour about new keys", USER, seldom.PER_NAME, "further ones are not sent"),
     Bound("recovery_codes", "codes that open a login without the app of the second factor", USER,
           credentials.RECOVERY_CODES_MAX, "each counts once; another set-up makes new ones"),
     Bound("keys", "keys of programs", USER, credentials.KEYS_MAX, REFUSED, lambda services, user: len(user.keys)),
@@ -159,7 +162,13 @@ BOUNDS: Final = (
           _of_fullest(lambda account: len(account.statements))),
     Bound("account_trades", "trades in lists", ACCOUNT, tape.ACCOUNT_FILLS_MAX, OLDEST_GOES),
     # What the exchange has
-    Bound("users", "users, deleted ones included", EXCHANGE, types.USERS_MAX, REFUSED),
+    Bound("users", "users, deleted ones included", EXCHANGE, types.USERS_MAX,
+          f"refused. From half of them on an address registers {free_names.NAMES.fair} a day, from nine tenths on one "
+          "(429); the last hundredth is given by administrators"),
+    Bound("kept_request_ids", "ids of requests that are older than a minute", EXCHANGE, types.REQUESTS_OF_ALL_KEPT,
+          "the oldest of whoever keeps most are forgotten, unless their orders live"),
+    Bound("all_entry_work", "cancels in one entry of the log", EXCHANGE, work.USERS_PER_ENTRY * work.EVENTS_PER_ENTRY,
+          "further requests: 429 (`TOO_MUCH_AT_ONCE`), with a time to come back"),
     Bound("instruments", "instruments", EXCHANGE, types.INSTRUMENTS_MAX, REFUSED),
     Bound("finished_orders", "finished orders in lists", EXCHANGE, types.FINISHED_ORDERS_MAX,
           f"{MOST_GIVES_WAY}. None is within {types.FINISHED_ORDERS_STAY_NS // 10**9} s"),
@@ -183,7 +192,9 @@ BOUNDS: Final = (
     Bound("uploads", "request bodies that are coming in", NODE, front.UPLOADS_MAX,
           _when_full(front.UPLOADS_MAX)),
     Bound("handshakes", "TLS handshakes that are not finished", NODE, front.HANDSHAKES_MAX, "the oldest is closed"),
-    Bound("logins", "logins and registrations that wait", NODE, passwords.WAITING_MAX, OVERLOADED),
+    Bound("logins", "logins and registrations that wait", NODE, passwords.WAITING_MAX,
+          f"{OVERLOADED}: for a user with more than {lanes.USER_SHARE}, else for the address with most. Administrators "
+          "who show a token go first"),
     Bound("questions", "questions to the history", NODE, "history.processes",
           "503; the last place is for users without a question, and administrators have their own",
           setting="[history] queries_max"),
@@ -233,6 +244,8 @@ BOUNDS: Final = (
     Bound("diff_notifications", "DIFF: notifications that it has not asked for", SOCKET, notices.WAITING_MAX,
           "the oldest is forgotten"),
     Bound("diff_outbox_bytes", "DIFF: bytes that the client has not read", SOCKET, dialect.OUTBOX_BYTES_MAX, "closed"),
+    Bound("matches", "resting orders that one order meets", REQUEST, types.MATCHES_MAX,
+          "what is left of it is cancelled (`too_many_matches`)"),
     Bound("batch", "orders or cancels in a batch", REQUEST, schemas.BATCH_MAX, "400"),
     Bound("key_addresses", "addresses that a new key is bound to", REQUEST, credentials.KEY_ADDRESSES_MAX, REFUSED),
     Bound("head_bytes", "bytes of a head, its address included", REQUEST, front.HEAD_BYTES_MAX, "431"),

@@ -36,12 +36,13 @@ CANCELS = "cancels of all orders"
 
 # What may be in the way of whoever wants more: the names of limits.
 _REST: Final = ("requests_per_second", "requests")
+_WORK: Final = ("entry_work",)
 MET: Final = {
-    ACCOUNTS: ("accounts", *_REST),
-    ORDERS: ("live_orders", "account_live_orders", "orders_per_second", "commands", "request_ids"),
-    CONDITIONALS: ("conditional_orders", "account_conditional_orders", *_REST),
+    ACCOUNTS: ("accounts", *_WORK, *_REST),
+    ORDERS: ("live_orders", "account_live_orders", "orders_per_second", "commands", "request_ids", *_WORK),
+    CONDITIONALS: ("conditional_orders", "account_conditional_orders", *_WORK, *_REST),
     LISTS: _REST,
-    CANCELS: ("commands", "orders_per_second", *_REST),
+    CANCELS: ("commands", "orders_per_second", *_WORK, *_REST),
     QUESTIONS: ("questions", *_REST),
     SOCKETS: ("sockets", "connections", "address_connections", "replies", "outbox_bytes"),
     SUBSCRIPTIONS: ("subscriptions", "socket_requests_per_second"),

@@ -56,6 +56,8 @@ def check_work(state: State, command: Command) -> None:
     if state.rules.bounds_work and user is not None and state.work.had_all(user) and not was_answered(state, command):
         most = f"{work.EVENTS_PER_ENTRY} cancels or {work.EVENTS_PER_ENTRY // work.EVENTS_PER_TRADE} trades"
         detail = f"user_id {user.user_id} has had the work of {most} in this entry of the log"
+        if state.work.all_had_all():
+            detail = f"this entry of the log has had {work.USERS_PER_ENTRY} times the work of {most}, of all users"
         raise Refused(rejects.TOO_MUCH_AT_ONCE, detail)
 
 

@@ -16,17 +16,13 @@ The remaining prices are therefore always one run of ticks, and finding them cos
 from __future__ import annotations
 
 from bisect import bisect_left
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from node.exchange.book import Book
-from node.exchange.events import AuctionIndicated, AuctionMatched, Event
+from node.exchange.events import AuctionIndicated, Event
 from node.exchange.instruments import Instrument
-from node.exchange.types import AuctionRule, CancelReason, TimeCondition
+from node.exchange.types import AuctionRule
 
-if TYPE_CHECKING:
-    from node.exchange.state import State
-
-GFA: Final = int(TimeCondition.GFA)
 MIDDLE: Final = int(AuctionRule.MIDDLE)
 
 
@@ -122,45 +118,3 @@ def _publish(instrument: Instrument, where: tuple[int, int, int], events: list[E
     instrument.auction_volume = volume
     instrument.auction_surplus = surplus
     events.append(AuctionIndicated(instrument.instrument_id, price_ticks, volume, surplus))
-
-
-def match(state: State, instrument: Instrument, events: list[Event]) -> int:
-    """End the auction: everything that crosses trades at one price, by price then time; then its GFA orders expire.
-
-    No two orders of one user can cross here: that was prevented when the later one entered. What is left of the other
-    orders stays in the book with its time. Returns how many orders were looked at, apart from the trades.
-    """
-    book = instrument.book
-    price, volume, _ = clearing_price(book, instrument.terms.auction_rule, instrument.pre_settlement_ticks)
-    instrument.auction_price_ticks = instrument.auction_volume = instrument.auction_surplus = 0
-    events.append(AuctionMatched(instrument.instrument_id, price, volume))
-    while volume:
-        bid_level, ask_level = book.best(1), book.best(-1)
-        assert bid_level is not None and ask_level is not None
-        bid, ask = bid_level.head, ask_level.head
-        assert bid is not None and ask is not None
-        volume -= bid.left if bid.left <= ask.left else ask.left
-        taker, maker = (bid, ask) if bid.order_id > ask.order_id else (ask, bid)
-        state.matcher.trade_at(taker, maker, price, state.time_ns, events)
-    return expire(state, instrument, GFA, CancelReason.AUCTION_END, events)
-
-
-def expire(state: State, instrument: Instrument, time_condition: int, reason: int, events: list[Event]) -> int:
-    """End the resting orders of one time condition: bids, then asks, worst price first, oldest first.
-
-    Returns how many orders rested: it looks at all of them.
-    """
-    ended = []
-    count = 0
-    for side in (instrument.book.bids, instrument.book.asks):
-        for key in side.keys:
-            level = side.levels[key]
-            count += level.count
-            order = level.head
-            while order is not None:
-                if order.time_condition == time_condition:
-                    ended.append(order)
-                order = order.after
-    for order in ended:
-        state.matcher.cancel(order, reason, state.time_ns, events)
-    return count

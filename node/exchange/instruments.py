@@ -99,6 +99,7 @@ class Instrument:
         "day_open_ticks",
         "day_turnover_ticks",
         "day_volume",
+        "ending",
         "exchange",
         "holders",
         "hour_turnover_ticks",
@@ -108,6 +109,7 @@ class Instrument:
         "lower_limit_ticks",
         "margin_long",
         "margin_short",
+        "matching_ticks",
         "open_fee",
         "open_interest",
         "phase",
@@ -155,6 +157,8 @@ class Instrument:
         self.auction_price_ticks = 0  # where the running auction would match now; 0: nowhere
         self.auction_volume = 0
         self.auction_surplus = 0
+        self.matching_ticks = 0  # the price of an auction that has not made all its trades yet (`transitions`)
+        self.ending = 0  # the time condition whose orders have not all ended yet with their phase
         self.assessed_ticks = terms.pre_settlement_ticks  # last price and volume that the risk monitor has seen
         self.assessed_volume = 0
         self.band_rate = 0  # of the last price, how far from it an order may trade at once; 0: to the price limits

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from node.exchange import auction, clearing, sessions
+from node.exchange import auction, clearing, sessions, transitions
 from node.exchange.instruments import Instrument
 from node.exchange.ledger import Sums
 from node.exchange.types import (
@@ -235,6 +235,9 @@ def check_session(machine: Machine, instrument: Instrument) -> None:
     follows = calendar is not None and calendar.following
     in_phase = phase == sessions.effective_phase(machine, instrument)
     _demand(in_phase or follows, f"{name}: is in phase {Phase(phase).name}")
+    if transitions.unfinished(instrument):
+        takes_orders = phase in (Phase.AUCTION_ORDER, Phase.AUCTION_NO_CANCEL, Phase.CONTINUOUS)
+        _demand(follows and not takes_orders, f"{name}: its change to {Phase(phase).name} was left unfinished")
     shown = (instrument.auction_price_ticks, instrument.auction_volume, instrument.auction_surplus)
     matches = (0, 0, 0)
     if Phase.AUCTION_ORDER <= phase <= Phase.AUCTION_NO_CANCEL:
@@ -243,7 +246,8 @@ def check_session(machine: Machine, instrument: Instrument) -> None:
     bid, ask = book.best(1), book.best(-1)
     if bid is not None and ask is not None and bid.price_ticks >= ask.price_ticks:
         halted = phase in (Phase.CLOSED, Phase.PRE_OPEN, Phase.BREAK)  # an auction that went no further
-        _demand(halted or matches != (0, 0, 0), f"{name}: crossed {bid.price_ticks} >= {ask.price_ticks}")
+        in_auction = matches != (0, 0, 0) or instrument.matching_ticks > 0
+        _demand(halted or in_auction, f"{name}: crossed {bid.price_ticks} >= {ask.price_ticks}")
 
 
 def check_positions(machine: Machine) -> None:

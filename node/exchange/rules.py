@@ -88,7 +88,7 @@ class Rules(NamedTuple):
     marks_given_passwords: bool = False  # a password that somebody else chose is known as such
     money_pays_debts: bool = False  # what a settlement found owing is paid by money, own profits first, and by no price
     debtors_lose_orders: bool = False  # those that open: `debtors`
-    matches_max: int = ENCODABLE_MAX  # resting orders that one order may meet
+    matches_max: int = ENCODABLE_MAX  # resting orders that one order may meet; trades of an auction in one command
     bounds_work: bool = False  # of one user in one entry (`work`), and of one withdrawal
     shares_ids: bool = False  # request ids have a bound for the whole exchange: `forgetting`
     checks_askers: bool = False  # what waited for a password counts only if the login that asked still does
@@ -184,7 +184,12 @@ SIX: Final = FIVE._replace(
         "an order meets 1,000 resting ones at most, and its rest is cancelled (one order could keep every node busy)",
         "what one user's requests do in one entry of the log is bounded, further ones are to be repeated (it was not)",
         "request ids have a bound for the whole exchange, and whoever keeps most gives way (each name kept its own)",
+        "a large auction, and the end of many orders with their session, take several commands (one stopped all nodes)",
         "an address for mail counts if who gave it is still logged in then (it could land behind a new password)",
+        "a session that was ended changes no password, second factor or address (its request could land behind that)",
+        "roles, status and delays of users are changed by who is an active administrator then (who had been one could)",
+        "a password chosen by the code of a mail ends all keys, and a change of the password can (they went on)",
+        "the code of a mail is void once the address changes (it outlived the address)",
     ),
     money_pays_debts=True,
     debtors_lose_orders=True,

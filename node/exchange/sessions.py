@@ -10,13 +10,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from node.exchange import auction, rejects
+from node.exchange import auction, rejects, transitions
 from node.exchange.calendar import Calendar, bad, check, trading_day_at
 from node.exchange.commands import SetCalendar, SetSession
 from node.exchange.events import CalendarSet, Event, SessionChanged, TradingDayMoved
 from node.exchange.instruments import Instrument
 from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
+from node.exchange.transitions import ALL, GFA, GFS
 from node.exchange.types import CALENDARS_MAX, CancelReason, InstrumentStatus, Phase, TimeCondition
 
 AT_ONCE: Final = 1  # a due time that has always passed
@@ -26,8 +27,6 @@ STEPS_PER_COMMAND: Final = 500
 ORDERS_PER_STEP: Final = 64  # looking at a resting order costs that much less
 ACTIVE: Final = int(InstrumentStatus.ACTIVE)
 AUCTION: Final = int(InstrumentStatus.AUCTION)
-GFS: Final = int(TimeCondition.GFS)
-GFA: Final = int(TimeCondition.GFA)
 GTD: Final = int(TimeCondition.GTD)
 CLOSED: Final = int(Phase.CLOSED)
 AUCTION_ORDER: Final = int(Phase.AUCTION_ORDER)
@@ -53,8 +52,8 @@ def due_ns(state: State) -> int:
 def advance(state: State, events: list[Event]) -> None:
     """Walk every moment of the open trading day that has come, in the order of time. The first call opens a day.
 
-    Bounded by STEPS_PER_COMMAND, but for the auction of one instrument, which is never cut. Nothing later happens
-    before all instruments have followed their calendar.
+    Bounded by STEPS_PER_COMMAND, and for one instrument by `Rules.matches_max`. Nothing later happens before all
+    instruments have followed their calendar.
     """
     if state.trading_day == 0:
         open_next_day(state, trading_day_at(state.calendars.values(), state.time_ns), events)
@@ -100,14 +99,26 @@ def _enter(state: State, calendar: Calendar, phase: int, events: list[Event]) ->
 def _follow(state: State, calendar: Calendar, steps: int, events: list[Event]) -> int:
     """Let instruments enter the phase of their calendar, as many as there are steps for; returns the steps left."""
     for instrument in state.instruments.values():
-        if instrument.terms.calendar == calendar.calendar_id and instrument.phase != effective_phase(state, instrument):
+        while instrument.terms.calendar == calendar.calendar_id and (
+            transitions.unfinished(instrument) or instrument.phase != effective_phase(state, instrument)
+        ):
             if steps <= 0:
                 return 0
             count = len(events)
-            looked_at = refresh(state, instrument, events)
+            looked_at = _step(state, instrument, events)
             steps -= 1 + looked_at // ORDERS_PER_STEP + len(events) - count
     calendar.following = False
     return steps
+
+
+def _step(state: State, instrument: Instrument, events: list[Event]) -> int:
+    """Towards the phase of its calendar. An auction that may be cut is over before trading begins."""
+    most, phase = state.rules.matches_max, effective_phase(state, instrument)
+    if transitions.unfinished(instrument):
+        return transitions.go_on(state, instrument, most, events)
+    if most < ALL and phase == CONTINUOUS and AUCTION_ORDER <= instrument.phase <= AUCTION_NO_CANCEL:
+        phase = AUCTION_MATCH
+    return change_phase(state, instrument, phase, events, most)
 
 
 def _begin_last_hour(state: State, calendar: Calendar) -> int:
@@ -194,14 +205,19 @@ def effective_phase(state: State, instrument: Instrument) -> int:
     return state.calendars[terms.calendar].phase
 
 
-def change_phase(state: State, instrument: Instrument, phase: int, events: list[Event]) -> int:
+def change_phase(state: State, instrument: Instrument, phase: int, events: list[Event], most: int = ALL) -> int:
     """Let an instrument enter a phase, with what leaving the one and entering the other brings.
 
     Entering AUCTION_MATCH runs the auction, and so does leaving an auction for continuous trading without it: that must
     never see a crossed book, so one that a halt left behind is matched too. To end the auction of a single instrument
     (its status AUCTION becomes ACTIVE), let it enter AUCTION_MATCH and then `refresh` it. Returns how many resting
     orders had to be looked at.
+
+    Beyond `most` trades or orders the rest is left (`transitions`), where the new phase takes no orders. What an
+    earlier change has left is done first, and whole.
     """
+    while transitions.unfinished(instrument):
+        transitions.go_on(state, instrument, ALL, events)
     before = instrument.phase
     if before == phase:
         return 0
@@ -210,15 +226,16 @@ def change_phase(state: State, instrument: Instrument, phase: int, events: list[
         instrument.book.forget_owners()
     looked_at = 0
     if before == CONTINUOUS:
-        looked_at = auction.expire(state, instrument, GFS, CancelReason.SESSION_END, events)
+        halts = not AUCTION_ORDER <= phase <= AUCTION_MATCH
+        looked_at = transitions.expire(state, instrument, GFS, most if halts else ALL, events)
     in_auction = AUCTION_ORDER <= before <= AUCTION_NO_CANCEL
     if phase == AUCTION_MATCH:
-        looked_at += auction.match(state, instrument, events)
+        looked_at += transitions.match(state, instrument, most, events)
     elif phase == CONTINUOUS:
         if in_auction or auction.crossed(instrument.book):
-            looked_at += auction.match(state, instrument, events)
+            looked_at += transitions.match(state, instrument, ALL, events)
         elif before != AUCTION_MATCH:  # their auction was halted
-            looked_at += auction.expire(state, instrument, GFA, CancelReason.AUCTION_END, events)
+            looked_at += transitions.expire(state, instrument, GFA, ALL, events)
     elif AUCTION_ORDER <= phase <= AUCTION_NO_CANCEL:
         auction.review(instrument, events)
     elif in_auction:

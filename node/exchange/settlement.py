@@ -270,6 +270,7 @@ def _halt(state: State, events: list[Event]) -> None:
         if Phase.AUCTION_ORDER <= instrument.phase <= Phase.AUCTION_NO_CANCEL:
             auction.withdraw(instrument, events)
         instrument.phase = CLOSED
+        instrument.matching_ticks = instrument.ending = 0
 
 
 def due_ns(state: State) -> int:

@@ -40,6 +40,8 @@ COLUMNS_SINCE: Final[Mapping[tuple[str, str], Since]] = {  # by section and colu
     ("users", "reset_digest"): Since(5, ""),
     ("users", "reset_until_ns"): Since(5, 0),
     ("logins", "new_place"): Since(5, False),
+    ("instruments", "matching_ticks"): Since(6, 0),
+    ("instruments", "ending"): Since(6, 0),
     **{(section, "kept_ns"): Since(6, 0) for section in ("user_requests", "account_requests", "client_orders")},
 }
 

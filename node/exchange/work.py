@@ -3,6 +3,7 @@
 An entry is applied in one piece, and nobody is served meanwhile. Each command is bounded by itself, but an entry may
 have hundreds of the largest. So what a command does beyond the ordinary is counted for its user, and once that is too
 much, the user's further commands of this entry are refused: they were not carried out, and may be sent again at once.
+Names are free, so all users together have a bound, too.
 
 Work is counted in looks: one is the walk past an order or a price.
 """
@@ -19,15 +20,17 @@ EVENTS_PER_TRADE: Final = 4  # a trade costs that many others
 FREE_EVENTS: Final = 4  # of each command: an order and three trades
 FREE_LOOKS: Final = 128  # of each walk
 EVENTS_PER_ENTRY: Final = 5_000  # about 10 ms
+USERS_PER_ENTRY: Final = 4  # all together may do as much as so many
 
 
 class Work:
     """Of the entry that is being applied; empty between entries."""
 
-    __slots__ = ("looks", "over", "stalled")
+    __slots__ = ("looks", "over", "stalled", "total")
 
     def __init__(self) -> None:
         self.looks: dict[str, int] = {}  # by user id
+        self.total = 0
         self.over = False  # somebody has had all
         self.stalled = False  # no finished order was old enough to give way, and none becomes so within an entry
 
@@ -44,11 +47,16 @@ class Work:
 
     def _add(self, user: User, looks: int) -> None:
         self.looks[user.user_id] = self.looks.get(user.user_id, 0) + looks
+        self.total += looks
         self.over = self.over or self.had_all(user)
 
+    def all_had_all(self) -> bool:
+        return self.total >= USERS_PER_ENTRY * EVENTS_PER_ENTRY * LOOKS_PER_EVENT
+
     def had_all(self, user: User) -> bool:
-        return self.looks.get(user.user_id, 0) >= EVENTS_PER_ENTRY * LOOKS_PER_EVENT
+        return self.all_had_all() or self.looks.get(user.user_id, 0) >= EVENTS_PER_ENTRY * LOOKS_PER_EVENT
 
     def clear(self) -> None:
         self.looks.clear()
+        self.total = 0
         self.over = self.stalled = False

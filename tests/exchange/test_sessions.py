@@ -318,7 +318,7 @@ def test_instruments_follow_their_calendar_in_several_commands_if_their_auctions
             exchange.place(seller, SELL, 1, 7_000, instrument=each)
     first = exchange.at("2027-01-04 08:59")
     assert changes(first) == [("SHFE.night", Phase.AUCTION_MATCH)]
-    assert len(trades(first)) == 3  # an auction is never cut
+    assert len(trades(first)) == 3  # a small auction is not cut
     assert [exchange.phase(each) for each in ids] == [Phase.AUCTION_MATCH, Phase.AUCTION_ORDER, Phase.AUCTION_ORDER]
     assert sessions.due_ns(exchange.machine) < exchange.machine.time_ns  # the rest at once,
     second = exchange.do(commands.AdvanceClock(), time_ns=local("2027-01-04 09:00"))  # before what has come meanwhile

@@ -330,6 +330,16 @@ def test_the_orders_of_one_entry_trade_with_so_many(level: int, most: int) -> No
     assert sum(len(trades(events)) for events in results) == most
 
 
+def test_many_names_together_have_a_bound_too() -> None:
+    piles = Piles()
+    piles.pile(piles.stranger, 8_000)
+    names = [piles.account(10**10) for _ in range(8)]
+    results = piles.entry([order(account_id, SELL, 1_000, 7_000) for account_id in names])
+    assert [len(trades(events)) for events in results] == [1_000] * 6 + [0] * 2
+    assert late(results[-1][0]) and "of all users" in results[-1][0].detail  # type: ignore[attr-defined]
+    assert len(trades(piles.entry([order(names[-1], SELL, 1_000, 7_000)])[0])) == 1_000
+
+
 def test_a_full_entry_of_ordinary_orders_is_far_from_it() -> None:
     piles = Piles()
     piles.pile(piles.stranger, 512 * 5)

@@ -1,0 +1,101 @@
+"""What a change of phase does to a book: the trades of its auction, and the end of orders that were for that phase.
+
+Either can be as much as the book holds. So both take the `most` trades or orders that they may see to; what is left
+stands in the instrument, which takes no order meanwhile, until `go_on` has done it. All return how many resting orders
+they looked at, apart from the trades.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from node.exchange.auction import clearing_price, crossed
+from node.exchange.events import AuctionMatched, Event
+from node.exchange.instruments import Instrument
+from node.exchange.orders import Order
+from node.exchange.types import ENCODABLE_MAX, CancelReason, TimeCondition
+
+if TYPE_CHECKING:
+    from node.exchange.state import State
+
+ALL: Final = ENCODABLE_MAX
+GFS: Final = int(TimeCondition.GFS)
+GFA: Final = int(TimeCondition.GFA)
+REASONS: Final = {GFS: int(CancelReason.SESSION_END), GFA: int(CancelReason.AUCTION_END)}
+
+
+def unfinished(instrument: Instrument) -> bool:
+    return bool(instrument.matching_ticks or instrument.ending)
+
+
+def go_on(state: State, instrument: Instrument, most: int, events: list[Event]) -> int:
+    """With what is `unfinished`."""
+    if instrument.matching_ticks:
+        return _trade(state, instrument, instrument.matching_ticks, most, events)
+    return expire(state, instrument, instrument.ending, most, events)
+
+
+def match(state: State, instrument: Instrument, most: int, events: list[Event]) -> int:
+    """End the auction: everything that crosses trades at one price, by price then time; then its GFA orders expire.
+
+    No two orders of one user can cross here: that was prevented when the later one entered. What is left of the other
+    orders stays in the book with its time.
+    """
+    price, _, _ = clearing_price(instrument.book, instrument.terms.auction_rule, instrument.pre_settlement_ticks)
+    instrument.auction_price_ticks = instrument.auction_volume = instrument.auction_surplus = 0
+    return _trade(state, instrument, price, most, events)
+
+
+def _trade(state: State, instrument: Instrument, price: int, most: int, events: list[Event]) -> int:
+    """Each piece of an auction begins with an AuctionMatched of its own volume."""
+    place, volume = len(events), 0
+    pair = _next_pair(instrument, price)
+    while pair is not None and most:
+        bid, ask = pair
+        volume += bid.left if bid.left <= ask.left else ask.left
+        taker, maker = (bid, ask) if bid.order_id > ask.order_id else (ask, bid)
+        state.matcher.trade_at(taker, maker, price, state.time_ns, events)
+        most -= 1
+        pair = _next_pair(instrument, price)
+    events.insert(place, AuctionMatched(instrument.instrument_id, price, volume))
+    instrument.matching_ticks = 0 if pair is None else price
+    if pair is not None:
+        return 0
+    if crossed(instrument.book):  # orders that made the price were taken out between two pieces
+        return match(state, instrument, most, events)
+    return expire(state, instrument, GFA, most, events)
+
+
+def _next_pair(instrument: Instrument, price: int) -> tuple[Order, Order] | None:
+    """The first bid and the first ask, if both trade at this price."""
+    bids, asks = instrument.book.best(1), instrument.book.best(-1)
+    if bids is None or asks is None or not asks.price_ticks <= price <= bids.price_ticks:
+        return None
+    assert bids.head is not None and asks.head is not None
+    return bids.head, asks.head
+
+
+def expire(state: State, instrument: Instrument, time_condition: int, most: int, events: list[Event]) -> int:
+    """End the resting orders that are GFS, or GFA: bids, then asks, worst price first, oldest first."""
+    ended, count = _resting(instrument, time_condition, most)
+    instrument.ending = time_condition if len(ended) > most else 0
+    for order in ended[:most]:
+        state.matcher.cancel(order, REASONS[time_condition], state.time_ns, events)
+    return count
+
+
+def _resting(instrument: Instrument, time_condition: int, most: int) -> tuple[list[Order], int]:
+    """Those of a time condition, up to one more than `most`; and how many orders were looked at."""
+    found: list[Order] = []
+    count = 0
+    for side in (instrument.book.bids, instrument.book.asks):
+        for key in side.keys:
+            order = side.levels[key].head
+            while order is not None:
+                count += 1
+                if order.time_condition == time_condition:
+                    found.append(order)
+                    if len(found) > most:
+                        return found, count
+                order = order.after
+    return found, count

@@ -1,0 +1,153 @@
+"""A change of phase is cut where a book holds much, and comes to the same as one that is not."""
+
+from __future__ import annotations
+
+import random
+from typing import Any
+
+import pytest
+
+from node.exchange import commands, invariants, rejects, sessions, transitions
+from node.exchange.codec import encode_command
+from node.exchange.events import AuctionMatched, Event, OrderCancelled, TradeExecuted
+from node.exchange.machine import Machine
+from node.exchange.types import MATCHES_MAX, InstrumentStatus, Phase
+from tests.exchange.driver import BUY, OPEN, SELL, code, copper, of, trades
+from tests.exchange.test_calendar import local
+from tests.exchange.test_sessions import CU, GFA, GFS, Exchange
+
+MANY = 2 * MATCHES_MAX + 100
+
+
+class Large(Exchange):
+    def __init__(self, begin: str, level: int = 6) -> None:
+        super().__init__(f"2027-01-04 {begin}", copper(calendar="SHFE.night"), level=level)
+        self.buyer, self.seller = self.account(10**9), self.account(10**9)
+
+    def pile(self, account_id: str, direction: int, count: int, price: int, time_condition: int = 0) -> None:
+        order = encode_command(commands.PlaceOrder(account_id, CU, direction, OPEN, 1, 0, price, time_condition))
+        self.machine.apply(self.machine.index + 1, self.machine.time_ns + 1, [order] * count)
+
+    def pieces(self, first: list[Event]) -> list[list[Event]]:
+        """What began with `first`, to its end."""
+        pieces = [first]
+        while sessions.due_ns(self.machine) == sessions.AT_ONCE:
+            pieces.append(self.do(commands.AdvanceClock()))
+        return pieces
+
+
+def auction(level: int = 6) -> Large:
+    """Its first sellers would take less; what is left of the buyers ends with it."""
+    large = Large("08:56", level)
+    large.pile(large.buyer, BUY, 2 * MANY, 7_002, GFA)
+    large.pile(large.seller, SELL, MATCHES_MAX, 6_990)
+    large.pile(large.seller, SELL, MANY - MATCHES_MAX, 7_001)
+    return large
+
+
+def effects(pieces: list[list[Event]]) -> list[list[Event]]:
+    return [[event for event in piece if isinstance(event, TradeExecuted | OrderCancelled)] for piece in pieces]
+
+
+def same_in_pieces(whole: list[list[Event]], cut: list[list[Event]], count: int) -> None:
+    (all_of_it,) = [piece for piece in effects(whole) if piece]
+    assert len(all_of_it) == count
+    assert max(map(len, effects(cut))) == MATCHES_MAX
+    assert [event for piece in effects(cut) for event in piece] == all_of_it
+
+
+@pytest.mark.parametrize("forced", [False, True])
+def test_a_large_auction_has_the_same_trades_in_several_commands(forced: bool) -> None:
+    whole, cut = (
+        one.pieces(one.force("SHFE", Phase.CONTINUOUS) if forced else one.at("2027-01-04 08:59"))
+        for one in (auction(5), auction(6))
+    )
+    same_in_pieces(whole, cut, 2 * MANY)
+    told = [event for piece in cut for event in piece if isinstance(event, AuctionMatched)]
+    assert [(one.price_ticks, one.volume) for one in told] == [(7_002, 1_000), (7_002, 1_000), (7_002, 100)]
+
+
+def test_many_orders_end_with_their_session_in_several_commands() -> None:
+    def ended(level: int) -> list[list[Event]]:
+        large = Large("10:00", level)
+        large.pile(large.buyer, BUY, 3, 6_900)
+        large.pile(large.buyer, BUY, MANY, 7_000, GFS)
+        pieces = large.pieces(large.at("2027-01-04 10:15"))
+        assert len(large.machine.accounts[large.buyer].live) == 3
+        return pieces
+
+    same_in_pieces(ended(5), ended(6), MANY)
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_any_book_comes_to_the_same_through_any_phases_however_small_the_pieces_are(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def story() -> tuple[list[Event], int]:
+        rng, large, happened, commands_taken = random.Random(seed), Large("08:56"), [], 0
+        for _ in range(30):
+            for _ in range(rng.randrange(12)):
+                account_id, direction = rng.choice(((large.buyer, BUY), (large.seller, SELL)))
+                terms = rng.randint(1, 4), 0, 7_000 + rng.randint(-4, 4), rng.choice((0, GFS, GFA))
+                happened += large.do(commands.PlaceOrder(account_id, CU, direction, OPEN, *terms))
+            pieces = large.pieces(large.force("SHFE", rng.choice((*Phase, Phase.AUCTION_ORDER, Phase.CONTINUOUS))))
+            happened += [event for piece in pieces for event in piece]
+            commands_taken += len(pieces)
+        return effects([happened])[0], commands_taken
+
+    whole, few = story()
+    match, expire = transitions._trade, transitions.expire
+
+    def one_at_a_time(real: Any) -> Any:
+        return lambda *given: real(*given[:3], given[3] if given[3] > MATCHES_MAX else min(1, given[3]), given[4])
+
+    monkeypatch.setattr(transitions, "_trade", one_at_a_time(match))
+    monkeypatch.setattr(transitions, "expire", one_at_a_time(expire))
+    monkeypatch.setattr(sessions, "STEPS_PER_COMMAND", 1)
+    cut, many = story()
+    assert cut == whole and many > few
+
+
+def test_nobody_trades_before_an_auction_is_over_and_a_restored_node_goes_on_with_it() -> None:
+    large = auction()
+    large.do(commands.AdvanceClock(), time_ns=local("2027-01-04 09:05"))
+    assert large.phase(CU) == Phase.AUCTION_MATCH
+    assert code(large.place(large.seller, SELL, 1, 7_000)) == rejects.SESSION_CLOSED.code
+    machine, restored = large.machine, Machine.restore([b"".join(large.machine.snapshot())])
+    while large.phase(CU) != Phase.CONTINUOUS:
+        large.do(commands.AdvanceClock())
+        restored.apply(machine.index, machine.time_ns, [encode_command(commands.AdvanceClock())])
+    assert restored.digest() == machine.digest()
+    assert machine.instruments[CU].day_volume == MANY and not machine.accounts[large.buyer].live
+
+
+def test_an_administrator_who_halts_an_instrument_has_its_auction_finished_first() -> None:
+    large = auction()
+    first = large.at("2027-01-04 08:59")
+    halted = large.do(commands.SetInstrumentStatus(CU, int(InstrumentStatus.SUSPENDED)))
+    assert len(trades(first)) + len(trades(halted)) == MANY
+    assert large.phase(CU) == Phase.CLOSED and not large.machine.accounts[large.buyer].live
+
+
+def test_what_still_crosses_when_orders_were_taken_out_between_two_pieces_trades_at_a_price_of_its_own() -> None:
+    large = Large("08:56")
+    third = large.account()
+    large.pile(large.buyer, BUY, MANY, 7_002)
+    large.pile(third, BUY, 5, 6_995)
+    large.pile(large.seller, SELL, MANY, 6_990)
+    assert of(AuctionMatched, large.at("2027-01-04 08:59")) == [AuctionMatched(CU, 7_000, MATCHES_MAX)]
+    for order in [*large.machine.accounts[large.buyer].live.values()]:  # as a freeze or a liquidation does
+        large.machine.matcher.cancel(order, 1, large.machine.time_ns, [])
+    assert of(AuctionMatched, large.do(commands.AdvanceClock()))[-1] == AuctionMatched(CU, 6_990, 5)
+
+
+def test_a_day_that_is_ended_in_the_middle_of_an_auction_is_settled() -> None:
+    large = auction()
+    large.pile(large.seller, SELL, MANY, 7_001)
+    large.at("2027-01-04 08:59")
+    for exchange in ("SHFE", "CFFEX"):
+        large.force(exchange, Phase.CLOSED)
+    assert large.machine.instruments[CU].matching_ticks
+    large.settle()
+    invariants.check(large.machine)
+    assert large.machine.trading_day == 20270105 and not large.machine.matcher.live_count
