@@ -50,6 +50,7 @@ BENCHMARKS: Final = {
         _of("failover", "--strikes 1", 2_400),
         _of("overload", "--seconds 6"),
         _of("overload", "--seconds 6", name="overload-front", arguments="--workers 1"),
+        _of("greedy", "--seconds 15"),
         _of("pages", "--loads 1 --seconds 2"),
         _of("front_door", "--seconds 1", 900),
         _of("nearby", "--seconds 1"),

@@ -5,35 +5,29 @@
 Three node processes on loopback, fifty sockets that send prebuilt frames and do not wait when they are told to, and a
 few traders and the judges of `chaos` beside them all the time (`qaexchange chaos run S26`). What the cluster can do is
 measured in the same run, in the same way and for as long, half right before and half right after: a few orders
-unanswered on every socket, and no kill. The gate of 50 ms for a refusal is for the median: a refusal behind an order
-that was taken waits for its commit, as replies keep their order.
+unanswered on every socket, and no kill. The gate of 50 ms for a refusal is for the median: the slowest are those of
+the first moment of the crowd, of the new leader, and of a socket whose shift has ended, as replies keep their order.
 A run that breaks a promise ends with an error and no figures.
 """
 
 from __future__ import annotations
 
 import argparse
-import tempfile
 import time
 from decimal import Decimal
-from pathlib import Path
 
-import trio
 from websockets.protocol import OPEN
 from websockets.server import ServerProtocol
 
 from api.inlet import Inlet
 from api.ws.codec import JSON
 from api.ws.turned_away import refuse
+from benchmarks.judged import figures_of
 from benchmarks.report import Figure, show
-from benchmarks.surroundings import surroundings
 from chaos import flood
-from chaos.run import perform
 from chaos.scenarios.crowds import CROWD_S, crowd_of, lowest_bid
-from chaos.verdict import judge
 from consensus.errors import Overloaded
 
-CROWD = "crowd: "
 FRAMES = 80  # that one read brings
 ROUNDS = 200
 
@@ -54,25 +48,10 @@ def cost_of_refusing_us() -> float:
 
 def measure(seconds: float, workers: int) -> list[Figure]:
     """Raises SystemExit where the run broke a promise, or proves nothing."""
-    with tempfile.TemporaryDirectory(prefix="qaexchange-overload-") as parent:
-        figures = surroundings(Path(parent))
-        place = Path(parent) / "run"
-        run = trio.run(perform, crowd_of(seconds, workers), 1, place)
-        if run.broken or run.stuck:
-            raise SystemExit(run.stuck or run.broken)
-        verdict = judge(place)
-        if not verdict.passed:
-            raise SystemExit(
-                "; ".join([*verdict.notes, *(f"{one.judge}: {one.message}" for one in verdict.violations)])
-            )
+    figures = figures_of(crowd_of(seconds, workers), "crowd: ")
     refusing_us = cost_of_refusing_us()
     note = f"{1e6 / refusing_us:,.0f}/s would take a whole core"
-    figures.append(Figure("CPU of one refusal, without the kernel", refusing_us, "µs", note=note))
-    return figures + [
-        Figure(name.removeprefix(CROWD), one.value, one.unit, one.gate, less_is_better=one.gate is not None)
-        for name, one in verdict.figures.items()
-        if name.startswith(CROWD)
-    ]
+    return [*figures, Figure("CPU of one refusal, without the kernel", refusing_us, "µs", note=note)]
 
 
 def main() -> None:

@@ -18,6 +18,8 @@ from api.http.tls import ClientStream, TlsStream
 OUTBOX_BYTES_MAX: Final = 1_048_576
 WRITE_MAX: Final = 262_144  # bytes joined into one system call
 
+Data = bytes | memoryview  # what is left of a message is no copy: hundreds of sockets may be sent the same megabytes
+
 
 class Outbox:
     """`run` must run in a task while the socket is open. `on_overflow` is called once, from inside `write`."""
@@ -28,7 +30,7 @@ class Outbox:
         self._tls = stream if isinstance(stream, TlsStream) else None
         self._limit = limit
         self._on_overflow = on_overflow
-        self._queue: deque[bytes] = deque()
+        self._queue: deque[Data] = deque()
         self._wake = trio.Event()
         self._drained: trio.Event | None = None
         self.queued_bytes = 0
@@ -36,7 +38,7 @@ class Outbox:
         self.overflowed = False
         self._begun = False  # the first of the queue was sent in part, or encrypted
 
-    def write(self, data: bytes) -> None:
+    def write(self, data: Data) -> None:
         """Send `data` after everything before it. Does nothing once the socket is closed or given up."""
         if self.closed or self.overflowed:
             return
@@ -44,7 +46,7 @@ class Outbox:
             sent = self._send(data)
             if sent == len(data) or self.closed:
                 return
-            data = data[sent:]
+            data = memoryview(data)[sent:]
             self._begun = sent > 0 or self._tls is not None
             self._wake.set()
         self._queue.append(data)
@@ -58,7 +60,7 @@ class Outbox:
         self.overflowed = True
         rest = self._queue.popleft() if self._begun and self._queue else b""
         self._queue.clear()
-        self._queue.append(rest + last)
+        self._queue += (rest, last)
         self.queued_bytes = len(rest) + len(last)
         self._wake.set()
 
@@ -109,7 +111,7 @@ class Outbox:
             self.queued_bytes -= sent
             if sent < len(chunk):
                 self._begun = self._begun or sent > 0 or self._tls is not None
-                queue.appendleft(chunk[sent:])
+                queue.appendleft(memoryview(chunk)[sent:])
                 return
             self._begun = False
         self._notice_drained()
@@ -119,7 +121,7 @@ class Outbox:
             self._drained.set()
             self._drained = None
 
-    def _send(self, data: bytes) -> int:
+    def _send(self, data: Data) -> int:
         """How many bytes the kernel took. A broken connection counts as closed: the reader sees its end, too."""
         try:
             return os.write(self._fd, data) if self._tls is None else self._tls.send_now(data)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -35,7 +37,7 @@ class Unserved(Exception):
     """Somebody did not get what they asked for; it stands in the history."""
 
 
-async def a_greedy_user(stage: Stage) -> None:
+async def a_greedy_user(stage: Stage, seconds: float = GREED_S) -> None:
     """As long without them as it takes to compare, then with them; a newcomer and an administrator in the middle."""
     token, _, message = await enter(stage.rig.urls())
     order = msgspec.json.decode(message)
@@ -45,12 +47,12 @@ async def a_greedy_user(stage: Stage) -> None:
         await office.login(ADMIN_USERNAME, password)
         if stage.smoke:
             await office.set_risk_parameters(orders_alive_max=LIVE_ORDERS)
-        await _beside(stage, token, order, office)
+        await _beside(stage, token, order, office, seconds)
 
 
-async def _beside(stage: Stage, token: str, order: Mapping[str, Any], office: TrioClient) -> None:
+async def _beside(stage: Stage, token: str, order: Mapping[str, Any], office: TrioClient, seconds: float) -> None:
     """First without the greedy user, to compare."""
-    without_s, seconds = (3.0, 20.0) if stage.smoke else (WITHOUT_S, GREED_S)
+    without_s, seconds = (3.0, 20.0) if stage.smoke else (WITHOUT_S, seconds)
     await stage.settle()
     before = await leader(stage)
     _mark(stage, "without")
@@ -144,6 +146,11 @@ def _served(stage: Stage, what: str) -> Iterator[None]:
 
 def _mark(stage: Stage, phase: GreedPhase) -> None:
     stage.traffic.history.write(Greed(stage.traffic.history.now(), phase))
+
+
+def greed_of(seconds: float) -> Scenario:
+    """For so long, as a measurement."""
+    return replace(SCENARIOS[0], script=partial(a_greedy_user, seconds=seconds))
 
 
 SCENARIOS = (

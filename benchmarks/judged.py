@@ -1,0 +1,33 @@
+"""A scenario of `chaos` as a measurement: its figures count only where its judges find no promise broken."""
+
+from __future__ import annotations
+
+import tempfile
+from pathlib import Path
+
+import trio
+
+from benchmarks.report import Figure
+from benchmarks.surroundings import surroundings
+from chaos.run import perform
+from chaos.scenarios import Scenario
+from chaos.verdict import judge
+
+
+def figures_of(scenario: Scenario, prefix: str) -> list[Figure]:
+    """Those of the disk, and those of the verdict whose names begin so. Raises SystemExit where the run broke a
+    promise, or proves nothing."""
+    with tempfile.TemporaryDirectory(prefix="qaexchange-bench-") as parent:
+        figures = surroundings(Path(parent))
+        place = Path(parent) / "run"
+        run = trio.run(perform, scenario, 1, place)
+        if run.broken or run.stuck:
+            raise SystemExit(run.stuck or run.broken)
+        verdict = judge(place)
+    if not verdict.passed:
+        raise SystemExit("; ".join([*verdict.notes, *(f"{one.judge}: {one.message}" for one in verdict.violations)]))
+    return figures + [
+        Figure(name.removeprefix(prefix), one.value, one.unit, one.gate, less_is_better=one.gate is not None)
+        for name, one in verdict.figures.items()
+        if name.startswith(prefix)
+    ]
