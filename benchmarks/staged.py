@@ -85,7 +85,7 @@ class Stages:
         self._looks = 0  # how often the thread has looked at its clock: no part of its work
         self._collects = 0
         self.commands = self.entries = 0
-        self.crowd = SimpleNamespace(refused=0)  # until there is a real one
+        self.crowd = SimpleNamespace(refused=0, refused_elsewhere=0)  # until there is a real one
 
     def timed(self, stage: str, function: Callable[..., Any]) -> Callable[..., Any]:
         spent, clock = self._spent, time.thread_time_ns

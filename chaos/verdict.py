@@ -77,9 +77,12 @@ def judge(directory: Path) -> Verdict:
     of_log = (witness, Ledger(), Book(), Market(), Mirrors(), Streams(), Copies(), Replicas(), Durability(), crowds)
     judges: Sequence[Judge] = (*of_log, *of_history)
     following = list(judges)
+    line = 0
     for line, record in evidence.records():
         validity.record(record)
         _tell(following, "record", line, record)
+    if not line:
+        return Verdict(False, False, [], {}, ["nobody began to trade: there is nothing to judge"])
     notes += validity.problems()
     if not availability.acknowledged:
         notes.append("nothing was acknowledged: there is nothing to judge")

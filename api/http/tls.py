@@ -94,7 +94,7 @@ class TlsStream(trio.abc.AsyncResource):
         except OSError as error:
             raise self._failure(error) from error
 
-    def send_now(self, data: bytes) -> int:
+    def send_now(self, data: bytes | memoryview) -> int:
         """Send what the kernel takes at once; returns how many bytes. Raises OSError.
 
         The next call must begin with the rest, unchanged: its first record may be encrypted already.

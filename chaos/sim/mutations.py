@@ -342,7 +342,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     Mutation(
         "skipped-request-record",
         "the exchange does not remember its requests",
-        _replaced(requests.Requests, "remember", lambda self, request_id, request: None),
+        _replaced(requests.Requests, "remember", lambda self, state, request_id, request: None),
         quick=True,
     ),
     Mutation(

@@ -92,12 +92,12 @@ def crossed_levels(book: Book) -> int:
 
 def indicate(instrument: Instrument, events: list[Event]) -> None:
     """Publish where the auction would match now: after every order, cancel and modification of it."""
-    _publish(instrument, _matches_at(instrument), events)
+    _publish(instrument, matches_at(instrument), events)
 
 
 def review(instrument: Instrument, events: list[Event]) -> None:
     """Publish where the auction would match, if something else than an order changed that."""
-    where = _matches_at(instrument)
+    where = matches_at(instrument)
     if where != (instrument.auction_price_ticks, instrument.auction_volume, instrument.auction_surplus):
         _publish(instrument, where, events)
 
@@ -108,7 +108,8 @@ def withdraw(instrument: Instrument, events: list[Event]) -> None:
         _publish(instrument, (0, 0, 0), events)
 
 
-def _matches_at(instrument: Instrument) -> tuple[int, int, int]:
+def matches_at(instrument: Instrument) -> tuple[int, int, int]:
+    """`clearing_price` by the terms of an instrument."""
     return clearing_price(instrument.book, instrument.terms.auction_rule, instrument.pre_settlement_ticks)
 
 

@@ -130,7 +130,7 @@ ACCOUNT: Final = Layout(
 )
 FUND: Final = Layout(Fund, stored="units covered", linked="debtors", derived="debts unpaid withheld")
 SUMS: Final = Layout(Sums, derived="open pre_balance deposit withdraw close_profit commission margin frozen")
-WORK: Final = Layout(Work, derived="looks over stalled")
+WORK: Final = Layout(Work, derived="looks over stalled total")
 PRODUCT_MARGIN: Final = Layout(ProductMargin, stored="rule long short counted")
 POSITION: Final = Layout(Position, linked="instrument product long short")
 POSITION_SIDE: Final = Layout(

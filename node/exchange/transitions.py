@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from node.exchange.auction import clearing_price, crossed
+from node.exchange import auction
 from node.exchange.events import AuctionMatched, Event
 from node.exchange.instruments import Instrument
 from node.exchange.orders import Order
@@ -41,7 +41,7 @@ def match(state: State, instrument: Instrument, most: int, events: list[Event]) 
     No two orders of one user can cross here: that was prevented when the later one entered. What is left of the other
     orders stays in the book with its time.
     """
-    price, _, _ = clearing_price(instrument.book, instrument.terms.auction_rule, instrument.pre_settlement_ticks)
+    price, _, _ = auction.matches_at(instrument)
     instrument.auction_price_ticks = instrument.auction_volume = instrument.auction_surplus = 0
     return _trade(state, instrument, price, most, events)
 
@@ -61,7 +61,7 @@ def _trade(state: State, instrument: Instrument, price: int, most: int, events: 
     instrument.matching_ticks = 0 if pair is None else price
     if pair is not None:
         return 0
-    if crossed(instrument.book):  # orders that made the price were taken out between two pieces
+    if auction.crossed(instrument.book):  # orders that made the price were taken out between two pieces
         return match(state, instrument, most, events)
     return expire(state, instrument, GFA, most, events)
 

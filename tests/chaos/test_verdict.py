@@ -102,6 +102,11 @@ def test_a_run_without_an_acknowledgement_proves_nothing(run: Path, tmp_path: Pa
     assert (verdict.violations, verdict.valid, verdict.passed) == ([], False, False)
 
 
+def test_a_run_that_never_began_proves_nothing(run: Path, tmp_path: Path) -> None:
+    verdict = judge(doctored(run, tmp_path, list.clear))
+    assert not verdict.valid and "nothing to judge" in verdict.notes[0]
+
+
 def test_the_run_has_what_the_judges_look_at(run: Path) -> None:
     """A judge that sees nothing accepts everything."""
     lines = [msgspec.json.decode(line) for line in (run / "history.jsonl").read_bytes().splitlines()]
