@@ -162,6 +162,10 @@ class Lsm:
             or len(self._state.levels[0]) >= self._options.level0_tables_max
         )
 
+    def has_room(self) -> bool:
+        """Whether merges can wait: level 0 is far from a `backlog`, which flushes must not reach while one runs."""
+        return len(self._state.levels[0]) < self._options.level0_tables_max // 4
+
     # Reading: any thread.
 
     @property

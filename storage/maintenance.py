@@ -3,6 +3,10 @@
 It shares the interpreter with the thread that trades. Whoever computes without a pause keeps the interpreter's lock
 for 5 ms at a time, so this thread sleeps after every block, for as long as its rate demands and `_BREATH_S` at least. A
 flush goes before everything else, and takes place also in the middle of a compaction.
+
+Still the thread that trades gives up the lock with each call to the kernel, and on full cores waits long to have it
+back: a merge halves what a busy node does, and a slower one costs as much for longer. So while rows come fast no merge
+begins as long as level 0 has room. That is less work, too: each writes nearly all of level 1 anew, whatever it brings.
 """
 
 from __future__ import annotations
@@ -19,6 +23,7 @@ from storage.scrub import Scrubber
 log = logging.getLogger(__name__)
 
 BYTES_PER_SECOND = 32 * 1024 * 1024
+BUSY_S = 30.0  # rows come fast where a memtable was full within so long: some thousand orders a second
 SCRUB_BYTES_PER_SECOND = 1024 * 1024  # costs 2 % of a core, and 10 GB take three hours
 SCRUB_PAUSE_S = 60.0  # between two rounds
 _BREATH_S = 0.00005  # what it takes to hand the interpreter to whoever waits for it
@@ -83,6 +88,7 @@ class Maintenance:
         self._scrub_from = 0.0  # time.monotonic at which the next round begins
         self._event = threading.Event()
         self._flush_all = False
+        self._busy_until = 0.0
         self._failures = 0  # in a row, for want of room
         self._thread = threading.Thread(target=self._run, name="history", daemon=True)
         lsm.on_frozen = self._event.set
@@ -143,6 +149,9 @@ class Maintenance:
     def _step(self) -> bool:
         """The most urgent thing; False if a pause is due."""
         self._flush()
+        if time.monotonic() < self._busy_until and self._lsm.has_room():
+            self._lsm.sweep()
+            return False
         if self._lsm.compact_once(pace=self._pace_compaction):
             return True
         self._lsm.sweep()
@@ -164,6 +173,7 @@ class Maintenance:
                 self._flush_all = True
                 raise
         elif self._lsm.needs_flush():
+            self._busy_until = time.monotonic() + BUSY_S
             self._lsm.flush(rotate=False, pace=self._pace_flush)
 
     def _pace_flush(self, size: int) -> None:

@@ -7,6 +7,7 @@ import os
 import threading
 import time
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from unittest import mock
 
@@ -346,6 +347,28 @@ def test_the_maintenance_thread_flushes_compacts_and_scrubs_while_others_read(tm
     maintenance.stop()
     assert not errors, errors
     assert lsm.stats().counters.compactions > 0
+    lsm.close()
+
+
+def test_no_merge_begins_while_rows_come_fast_and_level_0_has_room(tmp_path: Path) -> None:
+    lsm = Lsm.open(tmp_path, replace(SMALL, level0_tables=2, level0_tables_max=24))
+    maintenance, index = Maintenance(lsm, lambda error: pytest.fail(str(error)), scrub_pause_s=1e9), 0
+
+    def flushed() -> int:
+        """Tables of level 0, once one more memtable was full and the thread has nothing more to do."""
+        nonlocal index
+        while not lsm.needs_flush():
+            index += 1
+            lsm.apply(index, [(key(index), b"x" * 100)])
+        while maintenance._step():
+            pass
+        return lsm.stats().tables[0]
+
+    assert [flushed() for _ in range(9)] == [1, 2, 3, 4, 5, 0, 1, 2, 3]
+    maintenance._busy_until = 0.0  # a lull
+    while maintenance._step():
+        pass
+    assert lsm.stats().tables[0] == 0 and len(everything(lsm)) == index
     lsm.close()
 
 
