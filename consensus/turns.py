@@ -18,7 +18,7 @@ from typing import Any, Final
 
 import trio
 
-BUDGET_S: Final = 0.0125  # for clients, between two turns of consensus
+BUDGET_S: Final = 0.025  # for clients, between two turns of consensus
 REST_S: Final = 0.01  # at least, for those who are to let others come first
 _ADMITTED_LEAST: Final = 64  # to be sent back costs little; a busy machine can make any turn a long one
 _since_of: Final = itemgetter(1)
