@@ -172,7 +172,7 @@ class Desk:
             raise LinkLost(f"{len(responses)} replies to a frame of {len(ticket.todo)} messages")
         again: list[int] = []
         pause_s: float | None = 0.0
-        crowded = False
+        crowded = too_much = False
         sent_at, ticket.sent_at = ticket.sent_at, None
         for index, response in zip(ticket.todo, responses, strict=True):
             if not isinstance(response, wire.Response):
@@ -187,6 +187,7 @@ class Desk:
             if body.transient:
                 again.append(index)
                 crowded = crowded or body.code == errors.OVERLOADED
+                too_much = too_much or body.code == errors.TOO_MUCH_AT_ONCE
                 wait_s = self._heed(ticket, index, body)
                 pause_s = None if pause_s is None or wait_s is None else max(pause_s, wait_s)
                 continue
@@ -198,6 +199,8 @@ class Desk:
         if ticket.paced:
             self._pace.answered(len(responses), len(responses) - len(again), trio.current_time())
         ticket.todo = again
+        if too_much:  # cancels as well: a cancel_all that came late would take what was sent after it
+            crowded = ticket.paced = True
         if not ticket.open:
             self._finish(ticket)
         elif again and pause_s is not None:

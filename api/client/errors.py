@@ -29,6 +29,7 @@ import msgspec
 NOT_LEADER: Final = 7001
 NO_QUORUM: Final = 7002
 OUTCOME_UNKNOWN: Final = 7003
+TOO_MUCH_AT_ONCE: Final = 3010
 OVERLOADED: Final = 7004
 
 # The client reacts to these business codes when it has to find out what an unanswered attempt did.

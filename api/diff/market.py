@@ -81,7 +81,7 @@ class Market:
         return cost.QUOTE * len(set(names) - self._quotes.keys()) + len(names) // cost.LOOKS_PER_ROW
 
     async def _subscribe_later(self) -> None:
-        await self._shared.cleared(self.payer)
+        await self._shared.cleared(self.payer, trio.current_time())
         wanted, self._wanted = self._wanted, None
         if wanted is not None:
             self._subscribe(*wanted)
@@ -157,8 +157,9 @@ class Market:
 
     async def _open_chart(self, chart: Chart) -> None:
         """One after the other: what was read of the past waits in memory until the client takes it."""
+        asked_at = trio.current_time()
         async with self._opening:
-            await self._shared.cleared(self.payer)
+            await self._shared.cleared(self.payer, asked_at)
             if chart.closed:
                 return
             try:
@@ -202,9 +203,10 @@ class Market:
         self._client.run(self._answer, pack)
 
     async def _answer(self, pack: rq.InsQuery) -> None:
+        asked_at = trio.current_time()
         try:
             async with self._asking:  # one after the other, or all would begin before the first is paid for
-                await self._shared.cleared(self.payer)
+                await self._shared.cleared(self.payer, asked_at)
                 with self._shared.meter(self.payer):
                     answer = await self._shared.contracts.ask(pack.query, pack.variables)
         finally:

@@ -39,9 +39,9 @@ class Shared:
         `cleared` instead."""
         return cost.Meter(self.services.rates.rows, payer, cost.ORDINARY_SOCKET_ROWS, refuses=False)
 
-    async def cleared(self, payer: str) -> None:
+    async def cleared(self, payer: str, asked_at: float) -> None:
         """Wait until the dear requests of a user or an address are paid for, or TqSdk would soon give up."""
-        with trio.move_on_after(PATIENCE_S):
+        with trio.move_on_at(asked_at + PATIENCE_S):
             await self.services.rates.rows.cleared(payer)
 
     def in_debt(self, payer: str) -> bool:

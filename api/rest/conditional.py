@@ -63,5 +63,5 @@ ROUTES: Final[tuple[Route, ...]] = (
     read("/api/order/conditional/list", VIEW, listed, query=schemas.ConditionalQuery),
     read("/api/order/conditional/statistics", VIEW, statistics),
     write("PUT", "/api/order/conditional/<conditional_order_id>", USE, modify, schemas.ModifyConditional),
-    write("DELETE", "/api/order/conditional/<conditional_order_id>", USE, cancel),
+    write("DELETE", "/api/order/conditional/<conditional_order_id>", USE, cancel, relief=True),
 )

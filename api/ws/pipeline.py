@@ -198,7 +198,7 @@ class Pipeline:
             self._refused, self._shift_ends = True, 0.0
             frame.slots[slot] = refused(self._codec, request.id, crowded)
             return
-        if insists or not (self._in_flight or self._orders):
+        if kind not in RELIEF and (insists or not (self._in_flight or self._orders)):
             self._shift_ends = self._connection.heard_at + SHIFT_S
         self._orders.append(request)
         self._pending.append((frame, slot))

@@ -51,13 +51,18 @@ def count(state: State, command: Command, events: list[Event]) -> None:
 
 
 def check_work(state: State, command: Command) -> None:
-    """Raises Refused if the user has had all that one may have of this entry. The refusal is not remembered."""
-    user = asker(state, command)
-    if state.rules.bounds_work and user is not None and state.work.had_all(user) and not was_answered(state, command):
-        most = f"{work.EVENTS_PER_ENTRY} cancels or {work.EVENTS_PER_ENTRY // work.EVENTS_PER_TRADE} trades"
+    """Raises Refused if the user, or everybody, has had all that may be had of this entry. The refusal is not
+    remembered. What others have done keeps out no cancel of one order by its number."""
+    user, done = asker(state, command), state.work
+    if not state.rules.bounds_work or user is None or was_answered(state, command):
+        return
+    most = f"{work.EVENTS_PER_ENTRY} cancels or {work.EVENTS_PER_ENTRY // work.EVENTS_PER_TRADE} trades"
+    if done.all_had_all() and not (isinstance(command, CancelOrder) and command.order_id and not done.had_all(user)):
+        done.shut_out(user)
+        detail = f"this entry of the log has had {work.USERS_PER_ENTRY} times the work of {most}, of all users"
+        raise Refused(rejects.TOO_MUCH_AT_ONCE, detail)
+    if done.had_all(user):
         detail = f"user_id {user.user_id} has had the work of {most} in this entry of the log"
-        if state.work.all_had_all():
-            detail = f"this entry of the log has had {work.USERS_PER_ENTRY} times the work of {most}, of all users"
         raise Refused(rejects.TOO_MUCH_AT_ONCE, detail)
 
 

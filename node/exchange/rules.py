@@ -184,7 +184,7 @@ SIX: Final = FIVE._replace(
         "an order meets 1,000 resting ones at most, and its rest is cancelled (one order could keep every node busy)",
         "what one user's requests do in one entry of the log is bounded, further ones are to be repeated (it was not)",
         "request ids have a bound for the whole exchange, and whoever keeps most gives way (each name kept its own)",
-        "a large auction, and the end of many orders with their session, take several commands (one stopped all nodes)",
+        "a large opening auction, or the end of many session orders, takes several commands (one stopped all nodes)",
         "an address for mail counts if who gave it is still logged in then (it could land behind a new password)",
         "a session that was ended changes no password, second factor or address (its request could land behind that)",
         "roles, status and delays of users are changed by who is an active administrator then (who had been one could)",

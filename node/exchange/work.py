@@ -19,8 +19,8 @@ LOOKS_PER_EVENT: Final = 16
 EVENTS_PER_TRADE: Final = 4  # a trade costs that many others
 FREE_EVENTS: Final = 4  # of each command: an order and three trades
 FREE_LOOKS: Final = 128  # of each walk
-EVENTS_PER_ENTRY: Final = 5_000  # about 10 ms
-USERS_PER_ENTRY: Final = 4  # all together may do as much as so many
+EVENTS_PER_ENTRY: Final = 10_240  # about 20 ms; more than the cancel of all orders that an account may have
+USERS_PER_ENTRY: Final = 2  # all together may do as much as so many
 
 
 class Work:
@@ -48,13 +48,17 @@ class Work:
     def _add(self, user: User, looks: int) -> None:
         self.looks[user.user_id] = self.looks.get(user.user_id, 0) + looks
         self.total += looks
-        self.over = self.over or self.had_all(user)
+        self.over = self.over or self.had_all(user) or self.all_had_all()
 
     def all_had_all(self) -> bool:
         return self.total >= USERS_PER_ENTRY * EVENTS_PER_ENTRY * LOOKS_PER_EVENT
 
     def had_all(self, user: User) -> bool:
-        return self.all_had_all() or self.looks.get(user.user_id, 0) >= EVENTS_PER_ENTRY * LOOKS_PER_EVENT
+        return self.looks.get(user.user_id, 0) >= EVENTS_PER_ENTRY * LOOKS_PER_EVENT
+
+    def shut_out(self, user: User) -> None:
+        """A command of this user was refused: those behind it must not overtake it."""
+        self.looks[user.user_id] = EVENTS_PER_ENTRY * LOOKS_PER_EVENT
 
     def clear(self) -> None:
         self.looks.clear()
