@@ -19,7 +19,7 @@ LOOKS_PER_EVENT: Final = 16
 EVENTS_PER_TRADE: Final = 4  # a trade costs that many others
 FREE_EVENTS: Final = 4  # of each command: an order and three trades
 FREE_LOOKS: Final = 128  # of each walk
-EVENTS_PER_ENTRY: Final = 10_240  # about 20 ms; more than the cancel of all orders that an account may have
+EVENTS_PER_ENTRY: Final = 12_000  # about 25 ms; more than the cancel of all orders that an account may have
 USERS_PER_ENTRY: Final = 2  # all together may do as much as so many
 
 

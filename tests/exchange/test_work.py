@@ -180,7 +180,7 @@ def order_in_a_wide_auction(piles: Piles, count: int) -> Command:
 def test_long_walks_count_for_an_entry(prepare: Callable[[Piles, int], Command]) -> None:
     piles = Piles()
     answers = [events[0] for events in piles.entry([prepare(piles, 2_000)] * 512)]
-    assert [late(answer) for answer in answers] == [False] * 164 + [True] * 348
+    assert [late(answer) for answer in answers] == [False] * 192 + [True] * 320
 
 
 @counts_lines
@@ -294,9 +294,9 @@ def test_own_orders_do_not_hold_up_a_liquidation() -> None:
 
 def test_a_cancel_all_is_whole_or_to_be_sent_again_and_others_go_on() -> None:
     piles = Piles()
-    (third,) = piles.accounts(1)
+    third = piles.account(10**10, user=piles.user)
     piles.pile(piles.one, 10_000)
-    piles.pile(third, 250, price=1_000)
+    piles.pile(third, 2_000, price=1_000)
     piles.pile(piles.two, 10)
     known = order(piles.two, BUY, 1, 6_000, client_order_id="known")
     piles.entry([known])
@@ -304,7 +304,7 @@ def test_a_cancel_all_is_whole_or_to_be_sent_again_and_others_go_on() -> None:
     behind = second, known, order(piles.stranger, BUY, 1, 7_000)
     whole, *results = piles.entry([CancelAll(piles.one), CancelAll(third), *behind])
     assert (whole[0], piles.machine.accounts[piles.one].live) == (AllCancelled(piles.one, 10_000), {})
-    assert results[0][0] == AllCancelled(third, 250), "all that one account may have does not reach the bound"
+    assert results[0][0] == AllCancelled(third, 2_000), "all that one account may have does not reach the bound"
     assert code(results[1]) == rejects.TOO_MUCH_AT_ONCE.code
     assert [type(events[0]) for events in results[2:]] == [RequestRepeated, OrderAccepted]
     invariants.check(piles.machine)
@@ -326,7 +326,7 @@ def test_clients_are_told_to_send_it_again() -> None:
     assert (body.outcome, body.retry, body.details) == ("not_executed", "after_ms", {"retry_after_ms": 20})
 
 
-@pytest.mark.parametrize(("level", "most"), [(5, 5_120), (6, 3_660)])
+@pytest.mark.parametrize(("level", "most"), [(5, 5_120), (6, 4_290)])
 def test_the_orders_of_one_entry_trade_with_so_many(level: int, most: int) -> None:
     piles = Piles(level)
     piles.pile(piles.stranger, 5_120)
@@ -340,7 +340,7 @@ def test_many_names_together_have_a_bound_too() -> None:
     names = [piles.account(10**10) for _ in range(8)]
     cancels = [CancelOrder(one, piles.order_id(piles.do(order(one, SELL, 1, 8_000)))) for one in (piles.one, names[7])]
     results = piles.entry([*(order(account_id, SELL, 1_000, 7_000) for account_id in names), *cancels])
-    assert [len(trades(events)) for events in results[:8]] == [1_000] * 6 + [0] * 2
+    assert [len(trades(events)) for events in results[:8]] == [1_000] * 7 + [0]
     assert late(results[7][0]) and "of all users" in results[7][0].detail  # type: ignore[attr-defined]
     assert [late(events[0]) for events in results[8:]] == [False, True], "but behind a refusal of its own user"
     assert len(trades(piles.entry([order(names[-1], SELL, 1_000, 7_000)])[0])) == 1_000
