@@ -84,6 +84,6 @@ def payer() -> str:
 
 
 def sift(rates: Rates, user_id: str, live: int) -> None:
-    """A cancel of one instrument's orders is about to look at all `live` ones of an account, and may do so again and
-    again without finding any. It counts as more cancels, on credit: the first is never refused for it. Raises 429."""
+    """A cancel of one instrument's orders may look at all `live` ones of an account, again and again, to find a
+    single one. It counts as more cancels, on credit: the first is never refused for it. Raises 429."""
     rates.cancels.take(user_id, 0).owe(live // ORDERS_PER_CANCEL)

@@ -28,12 +28,6 @@ PIECE: Final = 250  # accounts or users in one turn of the loop: a millisecond o
 NEAR_NAMED: Final = 100  # accounts near their limits that a census names
 
 
-def pieces(items: list[T]) -> Iterator[list[T]]:
-    """Of what is in a list already, for `Everybody.look`."""
-    for first in range(0, len(items), PIECE):
-        yield items[first : first + PIECE]
-
-
 class Everybody:
     """The accounts and users of one node, for whoever wants to look at all of them."""
 

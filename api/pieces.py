@@ -15,10 +15,10 @@ R = TypeVar("R")
 PIECE: Final = 50  # objects that are rendered in one turn of the loop: a millisecond or two
 
 
-def pieces(items: Iterable[T]) -> Iterator[list[T]]:
-    """Each is taken from `items` when it is asked for."""
+def pieces(items: Iterable[T], size: int | None = None) -> Iterator[list[T]]:
+    """Each is taken from `items` when it is asked for. `size`: other than `PIECE`, for what is only looked at."""
     rest = iter(items)
-    while piece := list(islice(rest, PIECE)):
+    while piece := list(islice(rest, size or PIECE)):
         yield piece
 
 

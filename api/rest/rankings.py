@@ -8,9 +8,10 @@ from typing import Annotated, Any, Final, Literal
 from msgspec import Meta
 
 from api import render
-from api.everybody import pieces
+from api.everybody import PIECE
 from api.history_pages import Row, by_account, gaps
 from api.identity.permissions import P, any_of
+from api.pieces import pieces
 from api.rest.route import Call, Result, Route, read
 from api.rest.statistics import TimesQuery, within
 from node.exchange.ledger import Account
@@ -104,7 +105,7 @@ async def rankings(call: Call) -> Result:
         ranked.sort(key=lambda one: (one[query.rank_by] is None, -(one[query.rank_by] or 0), one["account_id"]))
         del ranked[query.limit :]
 
-    await call.services.everybody.look(pieces([*traded | settled]), rank)
+    await call.services.everybody.look(pieces(traded | settled, PIECE), rank)
     best = [{"rank": place, **one} for place, one in enumerate(ranked, 1)]
     if not call.principal.may(P.VIEW_STATISTICS):
         for one in best:
