@@ -21,6 +21,7 @@ from tests.api.exchange import COPPER, Node, exchange, order
 CAREFUL = "TE: trailers\r\n"  # a header that leaves the request to Hypercorn and Quart, and means nothing to them
 
 OF_THE_MOMENT = ("/metrics", "/api/cluster", "/api/time", "/admin/monitoring")  # no two answers are the same
+OF_THE_SECOND = "/get-grant/tq"  # it says when a login would end that began now
 
 
 class Raw:
@@ -86,8 +87,12 @@ def ask_both(node: Node, account: str, authorization: str) -> int:
     quick_way, careful_way = Raw(node.port), Raw(node.port)
     compared = 0
     for method, target, sent in questions(node, account):
-        plain = quick_way.ask(method, target, sent, authorization)
-        careful = careful_way.ask(method, target, sent, authorization + CAREFUL)
+        while True:
+            second = node.context.clock.wall_ns() // 10**9
+            plain = quick_way.ask(method, target, sent, authorization)
+            careful = careful_way.ask(method, target, sent, authorization + CAREFUL)
+            if not target.endswith(OF_THE_SECOND) or second == node.context.clock.wall_ns() // 10**9:
+                break
         for _, headers, body in (plain, careful):
             assert headers.pop("date")
             if (
