@@ -200,25 +200,35 @@ async def test_a_front_process_refuses_orders_while_its_own_wait_and_the_node_co
         alice, ours = await node.add_trader("alice")
         held: list[Any] = []
         propose, submit = node.replica.propose, {"type": "submit_order", **order(ours)}
+
+        async def reply_unless_taken() -> Any:
+            """A single order is still taken for a while after the first refusals, and then gets no reply here."""
+            before = len(held)
+            async with Trader.connect(node, alice) as trader:
+                await trader.send(submit)
+                while len(held) == before:
+                    with trio.move_on_after(0.01):
+                        return await trader.reply()
+            return None
+
         with trio.fail_after(100):
-            async with Trader.connect(node, alice) as slow, Trader.connect(node, alice) as trader:
+            async with Trader.connect(node, alice) as slow:
                 with monkeypatch.context() as holding:
                     holding.setattr(node.replica, "propose", lambda *given: held.append(partial(propose, *given)))
                     await slow.send([submit | {"id": number} for number in range(3 * FEW)])
                     while not held:  # noqa: ASYNC110 (no event tells it)
                         await trio.sleep(0.01)
-                    while not node.replica.status().crowded_out:
-                        await trio.sleep(0.1)
-                        async with Trader.connect(node, alice) as scout:
-                            await scout.send([submit | {"id": 1}, submit | {"id": 2}])
-                    before = len(held)
-                    error = (await trader.ask(**submit))["error"]
+                    while (reply := await reply_unless_taken()) is None:  # noqa: ASYNC110 (no event tells it)
+                        await trio.sleep(0.05)
+                    error = reply["error"]
                     assert (error["name"], error["outcome"]) == ("OVERLOADED", "not_executed")
-                    assert error["details"]["retry_after_ms"] > 0 and len(held) == before
+                    assert error["details"]["retry_after_ms"] > 0
+                    while not node.replica.status().crowded_out:  # noqa: ASYNC110 (no event tells it)
+                        await trio.sleep(0.01)
                 for proposal in held:
                     proposal()
                 assert len(await slow.reply()) == 3 * FEW
-                while not (await trader.ask(**submit))["success"]:  # noqa: ASYNC110 (no event tells it)
+                while not (await slow.ask(**submit))["success"]:  # noqa: ASYNC110 (no event tells it)
                     await trio.sleep(0.01)
 
 
