@@ -99,6 +99,7 @@ class Connection(Generic[Spoken]):
         self._left: Sequence[Payload] = ()  # that it has not taken
         self._failure: Exception | None = None  # of it
         self._waiting: trio.CancelScope | None = None  # of that task, where it waits for something else
+        self._draining = False  # it waits for the client to read
         self.codec = encodings[None]
         self.outbox = Outbox(stream, limit=outbox_bytes_max, on_overflow=self._overflow)
         self.heard_at = trio.current_time()
@@ -155,6 +156,11 @@ class Connection(Generic[Spoken]):
     @property
     def congested(self) -> bool:
         return self.outbox.queued_bytes > CONGESTED_BYTES
+
+    @property
+    def waits_for_client(self) -> bool:
+        """Else the task that reads waits for this node, and what the client says meanwhile is not heard."""
+        return self._draining or (self._place is not None and self._place.waits)
 
     @property
     def between_messages(self) -> bool:
@@ -289,8 +295,10 @@ class Connection(Generic[Spoken]):
     async def drained(self) -> None:
         """For the task that reads: wait until the client has taken what is queued, or the socket is closing."""
         if not self.closing:
+            self._draining = True
             with trio.CancelScope() as self._waiting:
                 await self.outbox.drained()
+            self._draining = False
             self.heard_at = trio.current_time()  # a client that takes what it is sent is there
 
     async def hold(self, until: trio.Event) -> None:

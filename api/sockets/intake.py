@@ -42,6 +42,10 @@ class Place:
         self._task = trio.lowlevel.current_task()
         await trio.lowlevel.wait_task_rescheduled(self._abort)
 
+    @property
+    def waits(self) -> bool:
+        return self._task is not None
+
     def more(self) -> None:
         """There may be more to read than was read."""
         self._ready = True

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
+from math import inf
 from typing import Any, Final
 
 import trio
@@ -55,6 +56,7 @@ from api.ws.throttle import charge
 log = logging.getLogger(__name__)
 
 AUTH_TIMEOUT_S: Final = 5.0
+UNANSWERED_PINGS_MAX: Final = 2
 RESUME_CHUNK: Final = 500  # events sent again at a time
 RESET_ORDERS_MAX: Final = 500  # live orders in a reset; the rest is asked for with query_orders
 OVERSTEPS: Final = "session: your key may not cancel orders, nor take over a session of others; leave its name out"
@@ -140,8 +142,11 @@ class Session:
             self._refuse(None, Unauthenticated(f"no auth message within {AUTH_TIMEOUT_S:.0f} s"))
             connection.close(closing.NOT_AUTHENTICATED)
             return
+        # Pings are counted, not seconds: where this node stands still or does not read, the client is not to blame.
+        pinged_at, unanswered = -inf, 0
         while True:
-            if trio.current_time() - connection.heard_at > 2 * heartbeat_s:
+            unanswered = unanswered + 1 if connection.waits_for_client and connection.heard_at < pinged_at else 0
+            if unanswered == UNANSWERED_PINGS_MAX:
                 connection.close(closing.SILENT)
                 return
             left_s = self._caller.expires_s - self._context.clock.wall_ns() / 1e9
@@ -150,6 +155,7 @@ class Session:
                 connection.close(closing.NOT_AUTHENTICATED)
                 return
             self._floor.ask(InUse(self._caller))
+            pinged_at = trio.current_time()
             connection.ping()
             await trio.sleep(min(heartbeat_s, left_s))
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import socket
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ from websockets.frames import Close, Frame, Opcode
 from websockets.trio.client import connect
 
 from api.floor import handlers
+from api.leader import Leadership
 from api.sockets import connection
 from api.ws import pipeline, session
 from api.ws import requests as rq
@@ -159,6 +161,34 @@ async def test_a_silent_client_is_closed_and_one_that_answers_pings_is_not(tmp_p
                     data += part
             assert (4410).to_bytes(2, "big") in data
             assert (await trader.ask(type="ping"))["type"] == "pong"
+
+
+@pytest.mark.parametrize("waits_for", ["an order", "a fresh token"])
+async def test_a_client_is_not_silent_while_the_node_does_not_read_its_pongs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, waits_for: str
+) -> None:
+    monkeypatch.setattr(pipeline, "STALE_S", 0.0)
+    async with exchange(tmp_path, heartbeat_seconds=0.5) as cluster:
+        node = await cluster.leader()
+        alice, account = await node.add_trader("alice")
+        held: list[Any] = []
+        propose, known, go_on = node.replica.propose, Leadership.known, trio.Event()
+
+        async def known_late(leadership: Leadership) -> None:
+            await go_on.wait()
+            await known(leadership)
+
+        async with Trader.connect(node, alice) as trader:
+            with monkeypatch.context() as holding:
+                holding.setattr(node.replica, "propose", lambda *given: held.append(partial(propose, *given)))
+                holding.setattr(Leadership, "known", known_late)
+                submit, auth = {"type": "submit_order", **order(account)}, {"type": "auth", "token": node.token(alice)}
+                await trader.send(submit if waits_for == "an order" else auth)
+                await trio.sleep(4 * 0.5)
+            go_on.set()
+            for proposal in held:
+                proposal()
+            assert (await trader.next("order_response", "auth_response"))["success"]
 
 
 async def test_a_socket_ends_with_its_token(tmp_path: Path) -> None:
