@@ -14,6 +14,7 @@ from typing import Final
 
 from api.identity.permissions import Permission
 from api.limits import Buckets, Rates
+from node.exchange.ledger import Account
 
 OVERSEES: Final = Permission.VIEW_AUDIT_LOGS  # administrators and risk managers: they always get through
 ORDINARY_ROWS: Final = 250  # of a REST request: the largest page, and finding it
@@ -83,7 +84,9 @@ def payer() -> str:
     return meter.payer if meter is not None else ""
 
 
-def sift(rates: Rates, user_id: str, live: int) -> None:
-    """A cancel of one instrument's orders may look at all `live` ones of an account, again and again, to find a
-    single one. It counts as more cancels, on credit: the first is never refused for it. Raises 429."""
-    rates.cancels.take(user_id, 0).owe(live // ORDERS_PER_CANCEL)
+def sift(rates: Rates, account: Account, instrument_id: str) -> None:
+    """A cancel of one instrument's orders, if there are any, looks at all live ones of the account to find them. It
+    counts as more cancels, on credit: the first is never refused for it. Raises 429."""
+    position = account.positions.get(instrument_id)
+    if position is not None and position.ordered:
+        rates.cancels.take(account.user.user_id, 0).owe(len(account.live) // ORDERS_PER_CANCEL)

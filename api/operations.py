@@ -198,7 +198,7 @@ def _own_order(orders: dict[int, Any], order_id: str | int) -> int:
     return number
 
 
-def cancel_all(machine: Machine, principal: Principal, account_id: str, instrument_id: str) -> Command:
+def cancel_all(machine: Machine, principal: Principal, account_id: str, instrument_id: str) -> commands.CancelAll:
     """Raises Refused if the account is not the caller's or the instrument is not listed."""
     account = principal.own_account(account_id)
     if not instrument_id:

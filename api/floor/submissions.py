@@ -12,7 +12,7 @@ from api.errors import ApiError
 from api.floor import handlers
 from api.floor.port import Done
 from api.floor.replies import OrderResponse
-from api.floor.requests import CancelAll, MessageId, Order
+from api.floor.requests import MessageId, Order
 from api.identity.principal import Principal
 from api.leader import Leadership
 from api.limits import Rates
@@ -21,7 +21,7 @@ from api.ports import Outcome
 from consensus.errors import ConsensusError
 from consensus.ports import Receipt
 from node.exchange.codec import encode_command
-from node.exchange.commands import Command
+from node.exchange.commands import CancelAll, Command
 
 log = logging.getLogger(__name__)
 
@@ -53,8 +53,8 @@ class Submissions:
                     principal.require(handlers.ALLOWED[kind])  # raises
                 command = handlers.TO_COMMAND[kind](machine, principal, order)
                 require_room(self._context, command)
-                if kind is CancelAll and order.instrument_id:  # type: ignore[union-attr]
-                    cost.sift(self._rates, principal.user_id, len(principal.own_account(order.account_id).live))
+                if type(command) is CancelAll:
+                    cost.sift(self._rates, principal.own_account(command.account_id), command.instrument_id)
             except ApiError as error:
                 refusals[place] = refused(order.id, error)
                 continue

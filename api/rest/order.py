@@ -56,9 +56,7 @@ async def cancel_all(call: Call) -> Result:
     body: schemas.CancelAll = call.body
     call.count_cancels(1)
     command = operations.cancel_all(call.context.machine, call.principal, body.account_id, body.instrument_id)
-    if body.instrument_id:
-        live = call.principal.own_account(body.account_id).live
-        cost.sift(call.services.rates, call.principal.user_id, len(live))
+    cost.sift(call.services.rates, call.principal.own_account(body.account_id), command.instrument_id)
     return await call.submit(command)
 
 

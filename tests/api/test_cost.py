@@ -246,8 +246,14 @@ async def test_a_cancel_that_looks_at_many_orders_counts_as_many(
                     return bool((await trader.ask(type="cancel_all", account_id=hers, **which))["success"])
                 return (await http.post("/api/order/cancel-all", json={"account_id": hers, **which})).is_success
 
-            assert [await cancel(**SIFTING) for _ in range(3)] == [True, True, False]
-            now_s[0] += 1.2
+            other = INDEX_FUTURE.instrument_id
+            assert all([await cancel(instrument_id=other) for _ in range(5)]), "none is there, so none is looked at"
+            done = []
+            for _ in range(3):
+                await node.apply(PlaceOrder(hers, other, BUY, 0, 1, 0, node.machine.instruments[other].lower_limit_ticks))
+                done.append(await cancel(instrument_id=other))
+            assert done == [True, True, False]
+            now_s[0] += 1.5
             assert await cancel(instrument_id=COPPER)
-            assert not node.machine.accounts[hers].live
+            assert len(node.machine.accounts[hers].live) == 1
             await trader.ask(type="ping")  # a client with unread events does not close
