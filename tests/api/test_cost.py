@@ -164,6 +164,22 @@ async def test_no_number_of_reads_keeps_a_cancel_out(tmp_path: Path, monkeypatch
             assert [answer.status_code for answer in cancels] == [200, 200, 429]
 
 
+async def test_nor_the_cancel_of_a_conditional_order(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    stop_rates(monkeypatch)
+    async with exchange(tmp_path, requests_per_second=1) as cluster:
+        node = await cluster.leader()
+        alice, hers = await node.add_trader("alice")
+        terms = {"account_id": hers, "instrument_id": COPPER, "direction": "BUY", "offset": "OPEN", "volume": 1}
+        trigger = {"condition_type": "PRICE_TOUCH", "trigger_condition": "LE", "trigger_price": 69_000}
+        terms["limit_price"] = 69_000
+        async with client(node, alice) as http:
+            answer = await http.post("/api/order/conditional", json=terms | trigger)
+            assert answer.is_success, answer.text
+            assert [(await http.get(f"/api/account/{hers}")).status_code for _ in range(2)] == [200, 429]
+            path = f"/api/order/conditional/{answer.json()['data']['conditional_order_id']}"
+            assert (await http.delete(path)).status_code == 200
+
+
 @pytest.mark.parametrize("workers", [0, 1])
 async def test_sockets_take_from_the_same_share(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, workers: int) -> None:
     stop_rates(monkeypatch)
@@ -250,7 +266,9 @@ async def test_a_cancel_that_looks_at_many_orders_counts_as_many(
             assert all([await cancel(instrument_id=other) for _ in range(5)]), "none is there, so none is looked at"
             done = []
             for _ in range(3):
-                await node.apply(PlaceOrder(hers, other, BUY, 0, 1, 0, node.machine.instruments[other].lower_limit_ticks))
+                await node.apply(
+                    PlaceOrder(hers, other, BUY, 0, 1, 0, node.machine.instruments[other].lower_limit_ticks)
+                )
                 done.append(await cancel(instrument_id=other))
             assert done == [True, True, False]
             now_s[0] += 1.5

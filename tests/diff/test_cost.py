@@ -10,7 +10,8 @@ import pytest
 import trio
 
 from api import render
-from api.diff import charts, graphql, portfolio, symbols, ticks
+from api.diff import charts, graphql, portfolio, shared, symbols, ticks
+from api.limits import Buckets
 from api.ports import Asker
 from node.exchange.commands import CancelAll, PlaceOrder
 from tests.api.exchange import COPPER, Node, client
@@ -92,6 +93,29 @@ async def test_dear_requests_about_the_market_wait_until_the_last_are_paid_for(
             await alice.until(lambda: alice.at("quotes", INDEX) or alice.at("symbols", "q") or alice.at("charts", "c"))
             now_s[0] += 10
             await alice.until(lambda: alice.at("quotes", INDEX))
+
+
+async def test_the_wait_of_a_chart_counts_from_when_it_was_asked_for(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """And not from when the one before it was done: TqSdk would have given up on the third."""
+    deadlines: list[float] = []
+    paid = trio.Event()
+
+    async def cleared(_rows: Buckets, _payer: str) -> None:
+        deadlines.append(trio.current_effective_deadline())
+        await paid.wait()
+
+    await node.add_trader("alice")
+    async with Client.trader(node, "alice") as alice:
+        monkeypatch.setattr(Buckets, "cleared", cleared)
+        for name in "abc":
+            await alice.send("set_chart", chart_id=name, ins_list=COPPER, duration=60 * SECOND, view_width=10)
+        await nothing_of(alice, lambda: alice.at("charts"))
+        latest = trio.current_time() + shared.PATIENCE_S
+        paid.set()
+        await alice.until(lambda: all(alice.at("charts", name) for name in "abc"))
+    assert [deadline < latest for deadline in deadlines] == [True] * 3
 
 
 async def test_many_conditional_orders_count_and_one_is_cancelled_without_the_others(

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import httpx
 import pytest
 
 from api import risk_warnings
 from node.config import load_config
 from node.errors import ConfigError
 from node.exchange.types import Role
+from node.local import LocalCluster
+from node.secrets import ADMIN_USERNAME
 from tests.api.conftest import node  # noqa: F401 (a fixture)
 from tests.api.exchange import COPPER, INDEX_FUTURE, Node, client
 from tests.node.test_config import CLUSTER, NODE
@@ -57,6 +60,17 @@ async def test_thin_margins_are_neither_listed_nor_set_where_they_are_refused(no
             refused = await office.put(f"/admin/instrument/{SILVER}", json=change)
             assert refused.status_code == 400 and "margins_cover_a_day" in refused.text
         assert node.machine.instruments[SILVER].terms == terms
+
+
+async def test_a_node_refuses_them_because_its_file_says_so(tmp_path: Path) -> None:
+    async with LocalCluster.temporary(tmp_path, 1, instruments=[], market={"margins_cover_a_day": True}) as cluster:
+        await cluster.wait_until_ready()
+        async with httpx.AsyncClient(base_url=cluster.config.nodes[0].api_url, trust_env=False, timeout=100) as office:
+            login = {"username": ADMIN_USERNAME, "password": cluster.administrator_password}
+            token = (await office.post("/api/auth/login", json=login)).json()["data"]["token"]
+            office.headers["Authorization"] = f"Bearer {token}"
+            refused = await office.post(CREATE, json={"instrument_id": SILVER, "margin_rate": 0.1, **TERMS})
+    assert refused.status_code == 400 and THIN in refused.text
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,33 @@
+"""What the kernel does not take at once waits in the outbox of a socket."""
+
+from __future__ import annotations
+
+import random
+import tracemalloc
+
+import trio
+
+from api.sockets.outbox import Outbox
+
+MESSAGE = random.Random(1).randbytes(4_000_000)  # more than the kernel takes
+
+
+async def test_the_rest_of_a_large_message_is_not_copied_and_arrives_whole() -> None:
+    """Hundreds of sockets may be sent the same one."""
+    ours, theirs = map(trio.SocketStream, trio.socket.socketpair())
+    outbox, arrived = Outbox(ours, limit=len(MESSAGE), on_overflow=lambda: None), 0
+    async with ours, theirs, trio.open_nursery() as nursery:
+        nursery.start_soon(outbox.run)
+        tracemalloc.start()
+        try:
+            outbox.write(MESSAGE)
+            assert outbox.queued_bytes > len(MESSAGE) / 2
+            while arrived < len(MESSAGE):
+                part = await theirs.receive_some()
+                assert MESSAGE.startswith(part, arrived)
+                arrived += len(part)
+            _, most = tracemalloc.get_traced_memory()
+        finally:
+            tracemalloc.stop()
+            outbox.close()
+    assert most < len(MESSAGE) / 2
