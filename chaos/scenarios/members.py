@@ -15,6 +15,7 @@ from typing import Final
 import httpx
 import trio
 
+from api.client import ClientError
 from chaos.faults import NotInjected
 from chaos.faults.network import Partition
 from chaos.faults.process import Kill
@@ -143,10 +144,18 @@ async def change_members(stage: Stage) -> None:
     async with stage.fault(LostDisk(stage, follower)):
         await operate(stage, "node", "recover", follower)
     await stage.settle()
-    if stage.smoke:
-        return
+    if not stage.smoke:
+        await remove_the_leader(stage)
+
+
+async def remove_the_leader(stage: Stage) -> None:
+    """It comes back as a new node. Raises Stuck."""
     leader = await stage.rig.leader()
-    await operate(stage, "node", "remove", leader)
+    try:
+        async with stage.traffic.workload.losing_tokens():
+            await operate(stage, "node", "remove", leader)
+    except ClientError as error:
+        raise Stuck(f"the traders cannot log in: {error}") from error
     await stage.trade()
     async with stage.fault(LostDisk(stage, leader)):
         await operate(stage, "node", "add", leader)

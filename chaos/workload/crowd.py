@@ -13,8 +13,8 @@ from __future__ import annotations
 
 import random
 import ssl
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from decimal import Decimal
 from itertools import islice
@@ -83,6 +83,16 @@ class _Client:
     orders: dict[int, str] = field(default_factory=dict)  # number → order_id
 
 
+@dataclass
+class _Login:
+    """Of one user, and who has its token."""
+
+    name: str
+    password: str
+    ours: list[TrioClient] = field(default_factory=list)
+    plain: list[PlainHttp | PlainSocket | DiffSocket | OneNode] = field(default_factory=list)
+
+
 class Workload:
     """Traders that ask through the public API only, and write down what they ask and what they are told."""
 
@@ -106,6 +116,7 @@ class Workload:
         self._open = AsyncExitStack()
         self._clients: list[_Client] = []
         self._accounts: dict[str, TrioClient] = {}  # account_id → a client of its user
+        self._logins: dict[TrioClient, _Login] = {}  # by user
         self._done: dict[TrioClient, int] = {}  # user → the index of their newest command
         self._progress = trio.Event()
         self.acknowledged = 0  # requests that changed something
@@ -148,6 +159,19 @@ class Workload:
         """Wait until a request that began after `at_s` (of the history) is acknowledged; the caller bounds the time."""
         while self._newest_s <= at_s:
             await self._progress.wait()
+
+    @asynccontextmanager
+    async def losing_tokens(self) -> AsyncIterator[None]:
+        """Around what may void all tokens, as the removal of the node that signed them does. The Python client is left
+        to log in again by itself; the others are given a new token afterwards. Raises ClientError."""
+        for login in self._logins.values():
+            for own in login.ours:
+                await own.login(login.name, login.password)
+        yield
+        for user, login in self._logins.items():
+            token = (await user.login(login.name, login.password)).token
+            for door in login.plain:
+                door.use_token(token)
 
     async def collect(self) -> None:
         """Ask for everything that the cluster holds of the traders. To be called when it has come to rest."""
@@ -201,6 +225,7 @@ class Workload:
         password = entropy.random_password()
         await made.register(name, password)
         await made.login(name, password)
+        self._logins[made] = _Login(name, password)
         return made
 
     async def _account(self, user: TrioClient, name: str, funds: Decimal) -> str:
@@ -242,6 +267,9 @@ class Workload:
             door = (
                 OurRest(own) if way == "our rest" else OurSocket(own, self._history, name, events=self._size.batch == 1)
             )
+            self._logins[user].ours.append(own)
+        if isinstance(door, PlainHttp | PlainSocket | DiffSocket):
+            self._logins[user].plain.append(door)
         self._clients.append(_Client(name, account_id, door, intents))
 
     # ------------------------------------------------------------ what they do
@@ -278,6 +306,7 @@ class Workload:
         token = user.session.token
         assert token is not None
         async with OneNode(url, token, self._timeout_s) as door:
+            self._logins[user].plain.append(door)
             while True:
                 intent = Intent("read_account", level="linearizable")
                 await self._ask(f"doubter of {url}", door, "read_account", {"account_id": account_id}, intent)

@@ -71,6 +71,10 @@ class DiffSocket(KeptSocket):
 
     # ------------------------------------------------------------ the connection
 
+    def use_token(self, token: str) -> None:
+        """From the next connection on."""
+        self._token = token
+
     async def _enter(self, connection: trio_websocket.WebSocketConnection) -> str | None:
         self._copy = {}
         self._push({"type": "diff_login", "node": self._url, "account_id": self._account_id})

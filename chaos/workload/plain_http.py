@@ -68,6 +68,9 @@ class PlainHttp:
     async def __aexit__(self, *_: object) -> None:
         await self._http.aclose()
 
+    def use_token(self, token: str) -> None:
+        self._http.headers["Authorization"] = f"Bearer {token}"
+
     async def reconnect(self) -> None:
         """Nothing of a client lives in an HTTP connection."""
 
@@ -151,6 +154,9 @@ class OneNode:
 
     async def __aexit__(self, *_: object) -> None:
         await self._http.aclose()
+
+    def use_token(self, token: str) -> None:
+        self._http.headers["Authorization"] = f"Bearer {token}"
 
     async def reconnect(self) -> None:
         """Nothing of a client lives in an HTTP connection."""

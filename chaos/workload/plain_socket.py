@@ -72,6 +72,10 @@ class PlainSocket(KeptSocket):
 
     # ------------------------------------------------------------ the connection
 
+    def use_token(self, token: str) -> None:
+        """From the next connection on."""
+        self._token = token
+
     async def _enter(self, connection: trio_websocket.WebSocketConnection) -> str | None:
         """Say who we are. Returns the url of the leader if it is another node, or "" if nobody knows it."""
         resumed = {} if self._seq is None else {"resume_from": self._seq}
