@@ -233,6 +233,8 @@ def removed(why: str, members: dict[str, str]) -> Unavailable:
     return Unavailable(
         REMOVED,
         f"{why}; the cluster is {there}",
+        retry="after_ms",  # at another node; told "no", a client would give up a request that the cluster would serve
+        retry_after_ms=LEADER_RETRY_MS,
         details={"members": [{"id": name, "url": url} for name, url in members.items()]},
     )
 

@@ -46,6 +46,7 @@ async def test_a_removed_node_answers_nobody_who_has_to_log_in_and_says_where_th
             def refused(reply: httpx.Response) -> None:
                 error = reply.json()["error"]
                 assert (reply.status_code, error["name"], error["outcome"]) == (503, "REMOVED", "not_executed")
+                assert error["retry"] == "after_ms", "whoever obeys it asks again, and another node after a 503"
                 assert "removed from the cluster" in error["message"]
                 there = {member["id"]: member["url"] for member in error["details"]["members"]}
                 assert there == {leader.name: leader.url, left.name: left.url}

@@ -8,6 +8,8 @@ from typing import Any
 
 from playwright.sync_api import expect
 
+from api.encoding import encode
+from api.errors import removed
 from tests.web.conftest import COPPER, Market, Open, sent
 
 
@@ -32,6 +34,27 @@ def test_an_order_whose_answer_is_lost_is_looked_up_and_never_sent_twice(look: O
     assert len(lost) == 1 and lost[0].status == 200
     placed = sent(trader, "GET", f"/api/order/account/{account}")
     assert (placed["total"], placed["orders"][0]["price"]) == (1, 69_900)
+
+
+def test_an_order_that_a_removed_node_refuses_goes_to_another(look: Open, market: Market) -> None:
+    _, trader, _ = market.trader()
+    page = look(f"trade/{COPPER}", trader)
+    expect(page.locator("#link")).to_have_text("connected")
+    refusal, asked = removed("this node was removed from the cluster", {}), []
+
+    def refuse_once(route: Any) -> None:
+        asked.append(route.request.url)
+        if len(asked) == 1:
+            body = encode({"success": False, "data": None, "error": refusal.body})
+            route.fulfill(status=refusal.status, body=body, content_type="application/json")
+        else:
+            route.continue_()
+
+    page.route("**/api/order/submit", refuse_once)
+    page.get_by_label("Price", exact=True).fill("69700")
+    page.get_by_label("Price", exact=True).press("b")
+    expect(page.locator("#said")).to_contain_text("working 0/1")
+    assert asked[0] != asked[1]
 
 
 def test_a_login_that_was_ended_elsewhere_says_so(look: Open, market: Market) -> None:

@@ -65,7 +65,7 @@ export async function call<T>(method: string, path: string, body?: object, as = 
       if (late || !again || wait > PATIENCE_MS) throw new Refused(answer.error)
       const hint = (details as { leader?: { url?: string } | null }).leader?.url
       if (hint) leader.value = hint
-      else if (name === 'NOT_LEADER') next()
+      else if (name === 'NOT_LEADER' || name === 'REMOVED') next()
       if (wait > AGAIN_MS) await pause(wait - AGAIN_MS)
     }
   }
