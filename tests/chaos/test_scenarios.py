@@ -6,6 +6,8 @@ Here each scenario does as little as still shows it, several on one cluster. `--
 
 from __future__ import annotations
 
+import os
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -15,6 +17,7 @@ from chaos.directory import LOG
 from chaos.means import detect
 from chaos.run import Manner, attend, perform
 from chaos.scenarios import CATALOGUE, Scenario
+from chaos.scenarios.members import remove_the_leader
 from chaos.scenarios.scenario import together
 from chaos.scenarios.strikes import strikes
 from chaos.verdict import Verdict, judge
@@ -22,6 +25,7 @@ from node.local import LocalCluster
 from tests.chaos.recorded import calm
 
 SMOKE = Manner(smoke=True)
+NO_ELECTION = ("S26", "S27")
 TOGETHER = {**CATALOGUE, "transfer": strikes("transfer", 3, load_s=0.5)}  # the leader hands over again and again
 
 
@@ -51,6 +55,13 @@ def test_no_promise_is_broken(ids: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.timeout(300)
+def test_clients_trade_on_when_the_node_that_signed_their_tokens_is_removed(tmp_path: Path) -> None:
+    verdict = verdict_of(replace(CATALOGUE["S18"], script=remove_the_leader), tmp_path / "run")
+    assert verdict.violations == []
+    assert verdict.passed, verdict.notes
+
+
+@pytest.mark.timeout(300)
 async def test_a_cluster_that_was_there_is_traded_on_and_judged(tmp_path: Path) -> None:
     async with LocalCluster.temporary(tmp_path / "cluster") as cluster:
         await cluster.wait_until_ready(60)
@@ -64,6 +75,8 @@ async def test_a_cluster_that_was_there_is_traded_on_and_judged(tmp_path: Path) 
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("name", CATALOGUE)
 def test_no_promise_is_broken_by_the_whole_of(name: str, tmp_path: Path) -> None:
+    if name in NO_ELECTION and "PYTEST_XDIST_WORKER" in os.environ:
+        pytest.skip(f"{name} allows no election, and needs all cores: pytest --slow -k 'whole_of and {name}'")
     verdict = verdict_of(CATALOGUE[name], tmp_path / "run", Manner())
     assert verdict.violations == []
     assert verdict.passed, verdict.notes
