@@ -12,7 +12,7 @@ const LOST_MS = 10_000
 
 main(async () => {
   tqsdk.subscribeQuote([SYMBOL])
-  await until(() => tqsdk.isLogined(account) && tqsdk.getQuote(SYMBOL).upper_limit)
+  await until(() => tqsdk.isLogined(account) && tqsdk.getQuote(SYMBOL).ask_price1 > 0) // '-' until it has come
   const price = tqsdk.getQuote(SYMBOL).ask_price1
   const lots = {}
   for (let more = 0; more < MORE;) {

@@ -10,7 +10,7 @@ const MINUTE = 60e9
 main(async () => {
   tqsdk.subscribeQuote([SYMBOL])
   const chart = tqsdk.setChart({ symbol: SYMBOL, duration: MINUTE, view_width: 20 })
-  await until(() => tqsdk.isLogined(account) && tqsdk.getQuote(SYMBOL).last_price && chart.right_id >= 0)
+  await until(() => tqsdk.isLogined(account) && tqsdk.getQuote(SYMBOL).last_price > 0 && chart.right_id >= 0)
   const quote = tqsdk.getQuote(SYMBOL)
   const bars = tqsdk.getKlines(SYMBOL, MINUTE)
   const seen = { class: quote.class, last_price: quote.last_price, close: bars.data[bars.last_id].close } // they move on
