@@ -40,21 +40,22 @@ def test_an_order_that_a_removed_node_refuses_goes_to_another(look: Open, market
     _, trader, _ = market.trader()
     page = look(f"trade/{COPPER}", trader)
     expect(page.locator("#link")).to_have_text("connected")
-    refusal, asked = removed("this node was removed from the cluster", {}), []
+    refusal, asked = removed("this node was removed from the cluster", {}), set()
 
-    def refuse_once(route: Any) -> None:
-        asked.append(route.request.url)
+    def refuse_until_another_is_asked(route: Any) -> None:
+        """By the order or by its dry run. The node still leads here, so the other one sends both back to it."""
+        asked.add(route.request.url.partition("?")[0])
         if len(asked) == 1:
             body = encode({"success": False, "data": None, "error": refusal.body})
             route.fulfill(status=refusal.status, body=body, content_type="application/json")
         else:
             route.continue_()
 
-    page.route("**/api/order/submit", refuse_once)
+    page.route(re.compile("/api/order/submit"), refuse_until_another_is_asked)
     page.get_by_label("Price", exact=True).fill("69700")
     page.get_by_label("Price", exact=True).press("b")
     expect(page.locator("#said")).to_contain_text("working 0/1")
-    assert asked[0] != asked[1]
+    assert len(asked) > 1
 
 
 def test_a_login_that_was_ended_elsewhere_says_so(look: Open, market: Market) -> None:
