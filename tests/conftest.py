@@ -42,6 +42,8 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> int | None:
     and debugger are at hand. `-n0` and `-n4` overrule it, and so does PYTEST_XDIST_AUTO_NUM_WORKERS."""
     if "PYTEST_XDIST_AUTO_NUM_WORKERS" in os.environ:
         return None
+    if config.getoption("--slow"):  # whole scenarios fill all cores, and some allow no election meanwhile
+        return 0
     if config.option.keyword or config.option.capture == "no" or not any(Path(one).is_dir() for one in config.args):
         return 0
     return len(os.sched_getaffinity(0)) + 2  # tests wait for timers and disks, too; with more, nodes miss heartbeats

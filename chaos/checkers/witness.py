@@ -63,7 +63,7 @@ class Witness(Judge):
         sought = isinstance(done.result, dict) and ("repeated" in done.result or "placeless" in done.result)
         if invoke.action.startswith("read_"):
             index = done.applied_index
-            if index and invoke.level != "stale" and index < floor and said_by_exchange(done):
+            if index and invoke.level != "stale" and index < floor:
                 self.object(f"a read was answered at {index}, and {floor} was known before it began", told, *lines)
         else:
             if index and index <= floor and not sought:

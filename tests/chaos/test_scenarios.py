@@ -6,7 +6,6 @@ Here each scenario does as little as still shows it, several on one cluster. `--
 
 from __future__ import annotations
 
-import os
 from dataclasses import replace
 from pathlib import Path
 
@@ -25,7 +24,6 @@ from node.local import LocalCluster
 from tests.chaos.recorded import calm
 
 SMOKE = Manner(smoke=True)
-NO_ELECTION = ("S26", "S27")
 TOGETHER = {**CATALOGUE, "transfer": strikes("transfer", 3, load_s=0.5)}  # the leader hands over again and again
 
 
@@ -75,8 +73,6 @@ async def test_a_cluster_that_was_there_is_traded_on_and_judged(tmp_path: Path) 
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("name", CATALOGUE)
 def test_no_promise_is_broken_by_the_whole_of(name: str, tmp_path: Path) -> None:
-    if name in NO_ELECTION and "PYTEST_XDIST_WORKER" in os.environ:
-        pytest.skip(f"{name} allows no election, and needs all cores: pytest --slow -k 'whole_of and {name}'")
     verdict = verdict_of(CATALOGUE[name], tmp_path / "run", Manner())
     assert verdict.violations == []
     assert verdict.passed, verdict.notes

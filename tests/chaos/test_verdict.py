@@ -610,19 +610,6 @@ def test_a_doctored_history_is_rejected(
     assert all(violation.lines for violation in found if words in violation.message)
 
 
-@pytest.mark.parametrize(("code", "stale"), [(3001, True), (7011, False)], ids=["no such order", "removed"])
-def test_a_refusal_from_the_past_is_a_stale_read_only_if_it_tells_of_the_exchange(
-    run: Path, tmp_path: Path, code: int, stale: bool
-) -> None:
-    def refused(lines: list[Line]) -> None:
-        read_from_the_past(lines)
-        *_, (_, done) = asked(lines, "read_account", outcome="ok", applied_index=20)
-        done.update(outcome="fail", code=code, result=None)
-
-    found = objections(Witness(), doctored(run, tmp_path, refused))
-    assert any("was known before it began" in violation.message for violation in found) == stale
-
-
 # ------------------------------------------------------------ lies in what the log did
 
 
