@@ -10,11 +10,12 @@ import random
 import ssl
 import sys
 import time
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import httpx
 import trio
@@ -205,6 +206,16 @@ class Node:
         if cash:
             await self.apply(Deposit(account_id, cash * YUAN))
         return user_id, account_id
+
+    @contextmanager
+    def holding(self) -> Iterator[list[Callable[[], None]]]:
+        """What sockets propose within the block is proposed at its end; the list has what waits."""
+        held: list[Callable[[], None]] = []
+        propose = self.replica.propose
+        with mock.patch.object(self.replica, "propose", lambda *given: held.append(partial(propose, *given))):
+            yield held
+        for proposal in held:
+            proposal()
 
 
 class Unhurried(Crowd):

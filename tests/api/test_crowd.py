@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Any
 
 import pytest
@@ -90,8 +89,7 @@ async def test_a_socket_is_served_for_a_shift_and_then_insists_like_those_that_w
     """There is room, but none for those who insist, and no order is committed meanwhile."""
     alice, account = await node.add_trader("alice")
     asked: list[bool] = []
-    held: list[Any] = []
-    propose, room_for_all = node.replica.propose, False
+    room_for_all = False
 
     def crowded(count: int = 1, *, relief: bool = False, insists: bool = False) -> Overloaded | None:
         asked.extend([insists] * count)
@@ -106,18 +104,16 @@ async def test_a_socket_is_served_for_a_shift_and_then_insists_like_those_that_w
     async with Trader.connect(node, alice) as trader:
         monkeypatch.setattr(pipeline, "STALE_S", 100.0)
         monkeypatch.setattr(node.replica, "crowded", crowded)
-        monkeypatch.setattr(node.replica, "propose", lambda *given: held.append(partial(propose, *given)))
-        monkeypatch.setattr(pipeline, "SHIFT_S", 0.0)
-        assert not await insisted(0)
-        assert await insisted(1), "its shift is over"
-        assert await insisted(2)
-        monkeypatch.setattr(pipeline, "SHIFT_S", 100.0)
-        room_for_all = True
-        assert await insisted(3)
-        room_for_all = False
-        assert not await insisted(4), "it has another one"
-        for proposal in held:
-            proposal()
+        with node.holding():
+            monkeypatch.setattr(pipeline, "SHIFT_S", 0.0)
+            assert not await insisted(0)
+            assert await insisted(1), "its shift is over"
+            assert await insisted(2)
+            monkeypatch.setattr(pipeline, "SHIFT_S", 100.0)
+            room_for_all = True
+            assert await insisted(3)
+            room_for_all = False
+            assert not await insisted(4), "it has another one"
         assert [(await trader.reply())["success"] for _ in range(5)] == [True, False, False, True, True]
 
 
@@ -175,8 +171,7 @@ async def test_nothing_is_read_from_a_socket_whose_requests_wait(node: Node, mon
     monkeypatch.setattr(pipeline, "STALE_S", 0.0)
     alice, account = await node.add_trader("alice")
     read: list[Any] = []
-    held: list[Any] = []
-    read_one, propose = session.read, node.replica.propose
+    read_one = session.read
 
     def watched(codec: Any, payload: Any) -> Any:
         read.append(read_one(codec, payload))
@@ -184,17 +179,16 @@ async def test_nothing_is_read_from_a_socket_whose_requests_wait(node: Node, mon
 
     async with Trader.connect(node, alice) as trader, Trader.connect(node, alice) as other:
         monkeypatch.setattr(session, "read", watched)
-        monkeypatch.setattr(node.replica, "propose", lambda *given: held.append(partial(propose, *given)))
-        await trader.send({"type": "submit_order", "id": 1, **order(account)})
-        while not held:  # noqa: ASYNC110 (no event tells it)
-            await trio.sleep(0.01)
-        await trader.send({"type": "ping", "id": 2})
-        assert (await other.ask(type="ping"))["type"] == "pong"  # others are served
-        pong = await trader.connection.ping()
-        with trio.move_on_after(0.3) as patience:
-            await pong.wait()
-        assert patience.cancelled_caught  # it waits as well
-        assert [message.id for message in read if message.id == 2] == []
-        held[0]()
+        with node.holding() as held:
+            await trader.send({"type": "submit_order", "id": 1, **order(account)})
+            while not held:  # noqa: ASYNC110 (no event tells it)
+                await trio.sleep(0.01)
+            await trader.send({"type": "ping", "id": 2})
+            assert (await other.ask(type="ping"))["type"] == "pong"  # others are served
+            pong = await trader.connection.ping()
+            with trio.move_on_after(0.3) as patience:
+                await pong.wait()
+            assert patience.cancelled_caught  # it waits as well
+            assert [message.id for message in read if message.id == 2] == []
         assert (await trader.reply())["id"] == 1
         assert (await trader.reply())["id"] == 2

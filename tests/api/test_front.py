@@ -198,8 +198,7 @@ async def test_a_front_process_refuses_orders_while_its_own_wait_and_the_node_co
     async with exchange(tmp_path, workers=1) as cluster:
         node = await cluster.leader()
         alice, ours = await node.add_trader("alice")
-        held: list[Any] = []
-        propose, submit = node.replica.propose, {"type": "submit_order", **order(ours)}
+        submit = {"type": "submit_order", **order(ours)}
 
         async def reply_unless_taken() -> Any:
             """A single order is still taken for a while after the first refusals, and then gets no reply here."""
@@ -213,8 +212,7 @@ async def test_a_front_process_refuses_orders_while_its_own_wait_and_the_node_co
 
         with trio.fail_after(100):
             async with Trader.connect(node, alice) as slow:
-                with monkeypatch.context() as holding:
-                    holding.setattr(node.replica, "propose", lambda *given: held.append(partial(propose, *given)))
+                with node.holding() as held:
                     await slow.send([submit | {"id": number} for number in range(3 * FEW)])
                     while not held:  # noqa: ASYNC110 (no event tells it)
                         await trio.sleep(0.01)
@@ -225,8 +223,6 @@ async def test_a_front_process_refuses_orders_while_its_own_wait_and_the_node_co
                     assert error["details"]["retry_after_ms"] > 0
                     while not node.replica.status().crowded_out:  # noqa: ASYNC110 (no event tells it)
                         await trio.sleep(0.01)
-                for proposal in held:
-                    proposal()
                 assert len(await slow.reply()) == 3 * FEW
                 while not (await slow.ask(**submit))["success"]:  # noqa: ASYNC110 (no event tells it)
                     await trio.sleep(0.01)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import socket
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +17,7 @@ from websockets.trio.client import connect
 from api.floor import handlers
 from api.leader import Leadership
 from api.sockets import connection
+from api.sockets.outbox import Outbox
 from api.ws import pipeline, session
 from api.ws import requests as rq
 from node.exchange.commands import RevokeTokens
@@ -171,24 +171,27 @@ async def test_a_client_is_not_silent_while_the_node_does_not_read_its_pongs(
     async with exchange(tmp_path, heartbeat_seconds=0.5) as cluster:
         node = await cluster.leader()
         alice, account = await node.add_trader("alice")
-        held: list[Any] = []
-        propose, known, go_on = node.replica.propose, Leadership.known, trio.Event()
-
-        async def known_late(leadership: Leadership) -> None:
-            await go_on.wait()
-            await known(leadership)
-
+        submit, auth = {"type": "submit_order", **order(account)}, {"type": "auth", "token": node.token(alice)}
+        go_on = trio.Event()
         async with Trader.connect(node, alice) as trader:
-            with monkeypatch.context() as holding:
-                holding.setattr(node.replica, "propose", lambda *given: held.append(partial(propose, *given)))
-                holding.setattr(Leadership, "known", known_late)
-                submit, auth = {"type": "submit_order", **order(account)}, {"type": "auth", "token": node.token(alice)}
+            monkeypatch.setattr(Leadership, "known", lambda _: go_on.wait())
+            with node.holding():
                 await trader.send(submit if waits_for == "an order" else auth)
                 await trio.sleep(4 * 0.5)
             go_on.set()
-            for proposal in held:
-                proposal()
             assert (await trader.next("order_response", "auth_response"))["success"]
+
+
+async def test_a_client_is_silent_while_it_does_not_take_what_it_missed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Outbox, "drained", lambda _: trio.Event().wait())
+    async with exchange(tmp_path, heartbeat_seconds=0.5) as cluster:
+        node = await cluster.leader()
+        alice, _ = await node.add_trader("alice")
+        with trio.fail_after(30):
+            async with Trader.connect(node, alice, resume_from=0) as trader:
+                assert await trader.closed() == 4410
 
 
 async def test_a_socket_ends_with_its_token(tmp_path: Path) -> None:
