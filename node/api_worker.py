@@ -43,7 +43,9 @@ def count(config: ClusterConfig, name: str, available: int | None = None) -> int
 
 
 def command(config: ClusterConfig, name: str) -> list[str]:
-    """Return the command that starts a worker. The caller appends the two file descriptors."""
+    """Return the command line that starts an API worker process. The caller appends the file descriptors of the two
+    sockets that connect the worker to its node.
+    """
     return [sys.executable, "-m", "node.api_worker", name, config.log_level, config.log_format]
 
 

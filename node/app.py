@@ -105,9 +105,9 @@ EXIT_FATAL: Final = 70  # EX_SOFTWARE: continuing could lose or fork acknowledge
 
 
 class ExchangeStateMachine:
-    """The adapter through which Raft applies entries to the exchange and its derived data, such as market data.
+    """The adapter through which Raft applies log entries to the exchange and to derived data, such as market data.
 
-    Observers run inside `apply` and must not block.
+    The components that build the derived data run inside `apply` and must not block.
     """
 
     def __init__(
@@ -183,7 +183,7 @@ class ExchangeStateMachine:
         self.replay_s -= held_s
 
     def restore(self, index: int, chunks: Iterable[bytes]) -> None:
-        """Load a snapshot into the existing machine and views, which must still be empty."""
+        """Load a snapshot into the existing state machine and the data derived from it, which must still be empty."""
         views = snapshots_views.restore(self._hub, self._tape, self._candles, self._quotes, chunks)
         snapshot.restore(self._machine, views)
         self._history.begin()
@@ -345,7 +345,7 @@ class Node:
             scheduled_backups=lambda: self._backup_scheduler.now,
             workers=api_worker.count(config, name),
             worker_command=api_worker.command(config, name),
-            begun=self._begun,
+            begun=self._is_bootstrapped,
             supervisor=self._supervisor,
             tracer=tracer,
             player=self._player,
@@ -357,18 +357,20 @@ class Node:
             self.replica,
             self.machine,
             log_clock,
-            self._begun,
+            self._is_bootstrapped,
             lambda: candles.due_ns,
             lambda: quotes.due_ns,
             self.replica.pulse,
         )
-        self._rollover = Rollover(self.replica, self.machine, log_clock, self._begun, config.contracts, config.holidays)
+        self._rollover = Rollover(
+            self.replica, self.machine, log_clock, self._is_bootstrapped, config.contracts, config.holidays
+        )
         self._settlement = DailySettlement(self.replica, self.machine, log_clock, config.market.settle_at)
         self._generator = MarketGenerator(
             self.replica,
             self.machine,
             log_clock,
-            lambda: self._begun() and not self._disk.now.refusal,
+            lambda: self._is_bootstrapped() and not self._disk.now.refusal,
             demo_settings(config.demo, classroom=bool(config.classroom)),
             partial(demo_lock.current_run, config.data_dir),
         )
@@ -449,7 +451,9 @@ class Node:
             nursery.cancel_scope.cancel()
 
     def _background_tasks(self) -> dict[str, Callable[[], Awaitable[None]]]:
-        """Return the tasks that restart after a failure, keyed by their label in `qaexchange_task_failures_total`."""
+        """Return the background tasks that are restarted after a failure, keyed by their label in the metric
+        `qaexchange_task_failures_total`.
+        """
         return {
             "garbage_collection": self._collect,
             "bootstrap": self._bootstrap,
@@ -523,7 +527,7 @@ class Node:
             everything.cancel()
 
     async def _start_replica(self, nursery: trio.Nursery) -> None:
-        """Start the replica and return once it listens. Meanwhile, tell API clients that the node is starting."""
+        """Start the Raft replica and return once it listens. Meanwhile, tell API clients that the node is starting."""
         async with trio.open_nursery() as closed:
             reason = f"{self._node.name} is starting: loading its latest snapshot and its log"
             address, tls = self._node.api_bind, self.context.tls
@@ -587,14 +591,16 @@ class Node:
         await self.replica.wait_ready()
         await self._checkpoints.run()
 
-    def _begun(self) -> bool:
+    def _is_bootstrapped(self) -> bool:
         """Return True once the initial market and administrator have been set up, even if some setup commands were
         rejected.
         """
         return self._bootstrap_committed or not bootstrap.missing(self.machine, self._market, self._administrator)
 
     async def _bootstrap(self) -> None:
-        """Propose any missing bootstrap commands each time this node becomes the leader."""
+        """Each time this node becomes the leader, propose any setup commands that a new cluster still needs, such as
+        creating the administrator.
+        """
         while True:
             self._role_changed = trio.Event()
             while self.replica.status().role == "leader":

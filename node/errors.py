@@ -14,7 +14,7 @@ from typing import ClassVar
 
 
 class OperatorError(Exception):
-    """Base class. The message states the fault, the value and the remedy."""
+    """Base class of the errors that an operator can fix. The message states the fault, the value and the remedy."""
 
     exit_status: ClassVar[int] = 1
 
@@ -38,7 +38,7 @@ class IdentityError(OperatorError):
 
 
 class LifelineError(OperatorError):
-    """Standard input is not a pipe from the parent process."""
+    """`serve --lifeline` watches a pipe from its parent process, but standard input is not a pipe."""
 
     exit_status = 2
 
