@@ -126,7 +126,7 @@ def _funded_account(machine: Machine | None, principal: Principal, body: schemas
 
 
 def create_instrument(principal: Principal, body: schemas.CreateInstrument) -> commands.Terms:
-    """Build the command that lists an instrument. Raises Malformed, naming the invalid term."""
+    """Build the command that lists a new instrument. Raises Malformed, naming the invalid contract term."""
     instrument_id = body.instrument_id
     if "." not in instrument_id and body.exchange:
         instrument_id = f"{body.exchange}.{instrument_id}"
@@ -160,12 +160,14 @@ def modify_instrument(principal: Principal, instrument: Instrument, body: schema
 
 
 def check_supported(machine: Machine, terms: commands.Terms) -> None:
-    """Raise Refused if the instrument's contract terms need a higher rules level than the cluster is at."""
+    """Raise Refused if an instrument's contract terms need a newer version of the trading rules than the cluster
+    runs.
+    """
     check_rules(partial(listing.check_trade_price, terms), machine)
 
 
 def _given_terms(body: schemas.InstrumentTerms) -> dict[str, Any]:
-    """Return the terms in a request body under their `InstrumentConfig` names, with aliases resolved."""
+    """Return the contract terms in a request body, keyed by their `InstrumentConfig` field names."""
     given: dict[str, Any] = {}
     for name in schemas.InstrumentTerms.__struct_fields__:
         value = getattr(body, name)
@@ -214,7 +216,7 @@ def _decode_exact(kind: type, value: Any) -> Any:
 
 
 def current_terms(instrument: Instrument) -> dict[str, Any]:
-    """Return an instrument's current terms in configuration format."""
+    """Return an instrument's current contract terms in the format of the configuration file."""
     terms = instrument.terms
     written: dict[str, Any] = {
         "instrument_id": terms.instrument_id,
@@ -262,7 +264,7 @@ def set_price_band(
 
 
 def check_margin(context: ApiContext, terms: commands.Terms, pre_settlement_ticks: int = 0) -> str:
-    """Return a warning if one day's price move can exceed the margin, or "".
+    """Return a warning if an instrument's margin does not cover the largest price move allowed in one day, or "".
 
     Raises Malformed instead if `market.margins_cover_a_day` is set.
     """
@@ -299,7 +301,7 @@ def set_calendar(principal: Principal, body: schemas.SetCalendar) -> Command:
 
 
 def add_holidays(machine: Machine, principal: Principal, body: schemas.AddHolidays) -> list[commands.SetCalendar]:
-    """Build a command for each session calendar that lacks one of the requested holidays.
+    """Build the commands that add the requested holidays, one for each trading calendar that lacks any of them.
 
     Raises Malformed for an invalid date.
     """

@@ -49,7 +49,7 @@ from node.exchange.events import (
 
 
 def _contest_id(events: list[Event]) -> str:
-    """Render a contest command's result as just the contest id. The routes read the rest from the state."""
+    """Return only the contest id as the result of a contest command. The REST handler reads the rest from the state."""
     event = events[0]
     assert isinstance(event, ContestChanged | ContestDeleted | EntrantAdded | EntrantRemoved)
     return public_id(event.contest_id)

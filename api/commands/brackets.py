@@ -24,7 +24,7 @@ SIDE: Final = {"LONG": DIRECTION["BUY"], "SHORT": DIRECTION["SELL"]}
 def bracket_order(
     machine: Machine, principal: Principal, body: bracket_schemas.BracketOrder
 ) -> commands.PlaceBracketOrder:
-    """Validate an order with a bracket and build its command. Raises ApiError."""
+    """Validate an order with an attached stop loss or take profit, and build its command. Raises ApiError."""
     account = principal.own_account(body.account_id)
 
     def make(instrument: Instrument) -> commands.PlaceBracketOrder:
@@ -39,7 +39,7 @@ def bracket_order(
 
 
 def attach(machine: Machine, principal: Principal, body: bracket_schemas.AttachBracket) -> commands.AttachBracket:
-    """Validate a bracket for an order or a position and build its command. Raises ApiError."""
+    """Build the command that attaches a stop loss or take profit to an order or a position. Raises ApiError."""
     account = principal.own_account(body.account_id)
     if body.order_id is not None and (body.instrument_id, body.side, body.volume) == (None, None, None):
         order = account.orders.get(order_number(body.order_id))

@@ -55,7 +55,8 @@ def command_for(
 
 
 def first_attempt(first: Request, contracts: Sequence[Instrument], make: Callable[[Instrument], C]) -> C | None:
-    """Rebuild the original command of a retried request by trying each contract against the stored result `first`.
+    """Rebuild the original command of a retried order that names only a product, by finding the contract that matches
+    the stored result of the `first` attempt.
 
     Return None if no contract matches.
     """

@@ -19,7 +19,7 @@ _fill: Final[Any] = Fill
 
 
 def accepted(machine: Any, events: list[Any]) -> Outcome:
-    """Render the result of placing an order.
+    """Build the API response for an accepted order.
 
     An API worker passes a stand-in for `machine` that has only `instruments`.
     """
@@ -44,7 +44,9 @@ def accepted_values(machine: Any, events: list[Any]) -> Any:
 
 
 def cancelled(machine: State, events: list[Any]) -> Outcome:
-    """Render a cancelled order. Its fills are unknown in the rare case that it has already left memory."""
+    """Build the API response for a cancelled order. Its fills are unknown if it was already evicted from memory
+    (rare).
+    """
     return _outcome(*cancelled_values(machine, events))
 
 
@@ -63,7 +65,10 @@ def cancelled_values(machine: State, events: list[Any]) -> Any:
 
 
 def modified(machine: State, events: list[Any]) -> Outcome:
-    """Render a modified order. `average_price` is null in the rare case that later entries have changed it."""
+    """Build the API response for a modified order.
+
+    `average_price` is null in the rare case that later log entries have changed the order.
+    """
     event = events[0]
     number: int = event.order_id
     instrument = machine.instruments[event.instrument_id]

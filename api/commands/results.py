@@ -55,7 +55,9 @@ from node.messages.render import chinese, english
 
 
 class CommandResult(msgspec.Struct, gc=False):
-    """The result of a command: `data` with its receipt, or `error`."""
+    """The result of a command: the response `data` or an `error`, and a `receipt` that identifies its Raft log
+    entry.
+    """
 
     data: Any = None
     receipt: ReceiptBody | None = None
@@ -63,7 +65,7 @@ class CommandResult(msgspec.Struct, gc=False):
 
 
 class ResultBuilder:
-    """Builder of command results from receipts. Each API server has one."""
+    """Builds API responses from the events of applied commands. Each API server has one."""
 
     def __init__(self, context: ApiContext) -> None:
         self._context = context
@@ -112,14 +114,17 @@ class ResultBuilder:
         return self._context.machine
 
     def receipt_of(self, receipt: Receipt) -> ReceiptBody:
-        """Render a receipt. The last one is cached, because all commands of a log entry share it."""
+        """Build the receipt of a response: the index, time and state hash of the command's Raft log entry.
+
+        The last receipt is cached, because all commands of a log entry share it.
+        """
         if receipt.digest is not self._digest:
             self._digest = receipt.digest
             self._receipt = render.receipt_body(receipt)
         return self._receipt
 
     def _conditional(self, events: list[Event]) -> dict[str, Any]:
-        """Render the conditional order as it is now, or only its id if it has been evicted from the state."""
+        """Return a conditional order's current state for a response, or only its id if it was evicted from memory."""
         event = events[0]
         assert isinstance(event, ConditionalPlaced | ConditionalEnded | ConditionalModified)
         data = self._conditional_of(event.conditional_id, event.account_id)
@@ -137,7 +142,10 @@ class ResultBuilder:
         return triggers.predicted_rejection(machine, conditional)
 
     def _bracket(self, number: int, account_id: str) -> dict[str, Any]:
-        """Render a bracket's legs as they are now. They have consecutive ids, starting with that of the bracket."""
+        """Return the current state of a bracket's stop loss and take profit orders, for a response.
+
+        Their ids are consecutive, starting with the bracket's id.
+        """
         found = map(self._context.machine.triggers.conditionals.get, (number, number + 1))
         legs = [render.conditional_body(leg) for leg in found if leg is not None and leg.bracket_id == number]
         return {"bracket_id": render.numbered("B", number), "account_id": account_id, "legs": legs}
@@ -149,7 +157,7 @@ class ResultBuilder:
         return render.conditional_body(conditional)
 
     def _repeated(self, command: Command, first: RequestRepeated) -> CommandResult:
-        """Return the original result of a retried request, with the receipt of the original log entry."""
+        """Return the result of the first attempt of a retried request, with that attempt's log index and time."""
         digest = self._context.hub.digest_at(first.first_index)
         receipt = ReceiptBody(first.first_index, first.first_time_ns, digest.hex() if digest is not None else None)
         if first.code:

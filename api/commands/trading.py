@@ -96,7 +96,7 @@ def require_disk_space_for_orders(context: ApiContext) -> None:
 
 
 class NamesAccount(Protocol):
-    """A request that names its account directly or through its owner."""
+    """A request that identifies an account, either by account id or by its owner's user id."""
 
     @property
     def account_id(self) -> str | None: ...
@@ -151,7 +151,7 @@ def _for_contract(
 
 
 def order_command(account: Account, terms: trading_schemas.OrderTerms, instrument: Instrument) -> commands.PlaceOrder:
-    """Build the command for an order in a known contract. Raises ApiError."""
+    """Build the command that places an order, once its instrument has been looked up. Raises ApiError."""
     price_type = terms.price_type or terms.order_type or "LIMIT"
     if terms.price_type is not None and terms.order_type is not None and terms.price_type != terms.order_type:
         raise Malformed(
@@ -285,7 +285,10 @@ def item_request_id(request_id: str, index: int) -> str:
 
 
 def register(body: trading_schemas.Register, password_hash: str) -> commands.RegisterUser:
-    """Build the command that registers a Trader. The exchange rejects a name, phone or email that is taken."""
+    """Build the command that registers a user with the Trader role.
+
+    The exchange rejects a name, phone number or email address that is already in use.
+    """
     return commands.RegisterUser(
         body.username,
         password_hash,
@@ -356,7 +359,7 @@ def bank_transfer(context: ApiContext, principal: Principal, body: trading_schem
 
 
 def dry_run(machine: Machine, command: commands.PlaceOrder) -> dict[str, Any]:
-    """Run the pre-trade checks on an order without logging it. Raises Refused as the exchange would."""
+    """Run the pre-trade checks on an order without placing it. Raises Refused if the exchange would reject it."""
     account = machine.accounts[command.account_id]
     instrument = machine.instruments[command.instrument_id]
     max_volume = _max_volume(machine, command)
@@ -453,7 +456,7 @@ def _conditional_order(account: Account, body: trading_schemas.PlaceConditional,
 
 
 def check_rules(known: Callable[[Machine], None], machine: Machine) -> None:
-    """Call `known`, which checks that the cluster's rules level supports a command. Raises Refused if it does not."""
+    """Raise Refused if the cluster's version of the trading rules is too old for a command. `known` does the check."""
     try:
         known(machine)
     except rejects.Refused as refused:

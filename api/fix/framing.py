@@ -42,7 +42,10 @@ class Framer:
         return len(self._buffer)
 
     def feed(self, data: bytes) -> list[str]:
-        """Return the bodies of the messages that `data` completes, from tag 35 to before the last field separator."""
+        """Add received bytes to the buffer, and return the bodies of all FIX messages that are now complete.
+
+        A body starts at tag 35 and ends before the last field separator.
+        """
         data, start, bodies = self._buffer + data, 0, []
         while start < len(data) and self.failure is None:
             head = _HEAD.match(data, start)
@@ -73,7 +76,7 @@ class Framer:
         return bodies
 
     def _skip(self, data: bytes, start: int) -> int:
-        """Return the next position after `start` at which a message may begin."""
+        """Return the next position in the input buffer, after `start`, at which a FIX message may begin."""
         self.garbled += 1
         found = data.find(_START, start + 1)
         if found >= 0:
@@ -83,12 +86,17 @@ class Framer:
 
 
 def _checksum(data: bytes) -> int:
-    """Return the sum of the bytes modulo 256. Adler-32 computes it much faster, as long as it stays below 65,521."""
+    """Return the FIX checksum: the sum of the bytes modulo 256.
+
+    Adler-32 computes the sum much faster, as long as it stays below 65,521.
+    """
     return (adler32(data, 0) if len(data) <= _ADLER_BYTES_MAX and data.isascii() else sum(data)) & 255
 
 
 def frame(body: str) -> bytes:
-    """Return a complete message. `body` starts with tag 35 and ends with a field separator.
+    """Add the FIX version, length and checksum to a message body.
+
+    `body` starts with tag 35 and ends with a field separator.
 
     >>> frame("35=0\\x01").replace(b"\\x01", b"|")
     b'8=FIX.4.4|9=5|35=0|10=163|'

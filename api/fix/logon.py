@@ -1,4 +1,4 @@
-"""Reads a Logon message, and defines the CompIDs that choose the kind of session."""
+"""Parses FIX Logon messages, and defines the TargetCompID values that select a trading or drop copy session."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def check_sending_time(message: Message, now_ns: int) -> None:
 
 
 def read_logon(message: Message, now_ns: int) -> Logon:
-    """Check a Logon message. Raises InvalidMessage."""
+    """Validate a FIX Logon message and return its contents. Raises InvalidMessage."""
     if message.problem is not None:
         raise message.problem
     check_sending_time(message, now_ns)

@@ -42,7 +42,9 @@ TRADING_STATUS: Final = {  # SecurityTradingStatus (326)
 
 @dataclass(eq=False, slots=True)
 class Subscription:
-    """A FIX market data subscription to one instrument. With no `entry_types`, it covers the trading status."""
+    """A FIX market data subscription to one instrument. If `entry_types` is empty, it is for the trading status
+    only.
+    """
 
     send: Callable[[str], None]
     request_id: str
@@ -106,7 +108,7 @@ def _trades(update: BookUpdate) -> list[str]:
 
 
 def _changes(market: MarketSnapshot, kind: str, before: Sequence[Level], after: Sequence[Level]) -> list[str]:
-    """Return the entries that turn one side of a book into its new state: deletions first, then by price."""
+    """Return the FIX incremental updates for one side of an order book: deletions first, then the rest by price."""
     if before == after:
         return []
     old, new = {level[0]: level for level in before}, {level[0]: level for level in after}
@@ -119,7 +121,7 @@ def _changes(market: MarketSnapshot, kind: str, before: Sequence[Level], after: 
 
 
 def snapshot(subscription: Subscription, market: MarketSnapshot) -> str:
-    """Return a MarketDataSnapshotFullRefresh (W)."""
+    """Build a FIX order book snapshot message (MarketDataSnapshotFullRefresh, type W)."""
     wanted, tick_units = subscription.entry_types, market.terms.tick_units
     entries = [
         f"269={kind}\x01270={decimal(ticks * tick_units)}\x01271={lots}\x01346={orders}\x01"
@@ -148,7 +150,7 @@ def snapshot(subscription: Subscription, market: MarketSnapshot) -> str:
 
 
 def trading_status(gateway: FixGateway, market: MarketSnapshot) -> str:
-    """Return the fields of a SecurityStatus (f) that describe the instrument."""
+    """Return an instrument's fields for a FIX trading status message (SecurityStatus, type f)."""
     phase, status, tick_units = (
         Phase(gateway.phase(market.instrument_id)),
         InstrumentStatus(market.status),
@@ -194,7 +196,7 @@ class RequestRejected(Exception):
 
 
 class MarketData:
-    """The market data requests of one connection. The methods raise InvalidMessage or ApiError."""
+    """Handles the market data requests of one FIX connection. The methods raise InvalidMessage or ApiError."""
 
     def __init__(self, feeds: Feeds, caller: Caller, send: Callable[[str], None]) -> None:
         self._feeds = feeds

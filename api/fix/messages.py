@@ -25,7 +25,7 @@ SHAPE_TAGS_MAX: Final = 64
 
 
 class Reason(IntEnum):
-    """The values of SessionRejectReason (373)."""
+    """The reason codes of a FIX session-level Reject (SessionRejectReason, tag 373)."""
 
     INVALID_TAG = 0
     TAG_MISSING = 1
@@ -103,7 +103,7 @@ _shapes: set[tuple[str, ...]] = set()  # a message type and its tags, known to b
 
 
 class Message(dict[str, str]):
-    """The fields of a message by tag. The methods that read a value raise InvalidMessage."""
+    """A parsed FIX message: its field values by tag. The methods that read a value raise InvalidMessage."""
 
     groups: Mapping[str, list[dict[str, str]]] = {}
     problem: InvalidMessage | None = None  # the first violation found while parsing
@@ -128,7 +128,7 @@ class Message(dict[str, str]):
         return int(value)
 
     def units(self, tag: str) -> int:
-        """Read a decimal FIX field as an integer count of 0.0001 units."""
+        """Read a decimal FIX field as a fixed-point integer (the value times 10,000)."""
         value = self.required(tag)
         if value.isascii() and value.isdecimal() and len(value) <= 11:
             return int(value) * MONEY_SCALE
@@ -170,7 +170,7 @@ class Message(dict[str, str]):
 
 
 def parse(body: str) -> Message:
-    """Parse a body from `Framer.feed`. Never raises: a violation is stored in the message's `problem`."""
+    """Parse the body of a FIX message. Never raises: a protocol violation is stored in the result's `problem`."""
     fields = body.split(SOH)
     try:
         message = Message([field.split("=", 1) for field in fields])  # type: ignore[misc]
@@ -212,7 +212,7 @@ def _parse_strictly(body: str) -> Message:
 
 
 def _fields(body: str, problems: list[InvalidMessage]) -> list[tuple[str, str]]:
-    """Return the well-formed fields of a body in order, and add what is wrong with the others to `problems`."""
+    """Return the well-formed fields of a FIX message in order. Append an error to `problems` for each malformed one."""
     fields: list[tuple[str, str]] = []
     start, data_tag, data_length = 0, "", 0
     while start <= len(body):
@@ -228,7 +228,7 @@ def _fields(body: str, problems: list[InvalidMessage]) -> list[tuple[str, str]]:
                 end = first + data_length
                 value = body[first:end]
             else:
-                problems.append(InvalidMessage(Reason.WRONG_VALUE, tag, f"tag {tag} does not have its stated length"))
+                problems.append(InvalidMessage(Reason.WRONG_VALUE, tag, f"tag {tag} does not match its length field"))
         start, data_tag = end + 1, ""
         if not (equals and _TAG(tag)):
             problems.append(InvalidMessage(Reason.INVALID_TAG, "", f"'{tag[:ID_MAX]}' is not a tag followed by ="))
@@ -246,7 +246,7 @@ def _fields(body: str, problems: list[InvalidMessage]) -> list[tuple[str, str]]:
 def _group(
     count_tag: str, count: str, fields: list[tuple[str, str]], place: int, problems: list[InvalidMessage]
 ) -> tuple[list[dict[str, str]], int]:
-    """Read the repeating group that starts at `place`. Return its entries and the position after it."""
+    """Parse the FIX repeating group that starts at index `place`. Return its entries and the index after it."""
     first, members = GROUPS[count_tag]
     entries: list[dict[str, str]] = []
     while place < len(fields) and fields[place][0] in members:
@@ -301,7 +301,7 @@ def plain(text: str) -> str:
 
 @lru_cache(maxsize=4_096)
 def decimal(units: int) -> str:
-    """Format an integer count of 0.0001 units as a decimal number.
+    """Format a fixed-point integer (the value times 10,000) as a decimal number.
 
     >>> decimal(700_000_000), decimal(-2_500)
     ('70000', '-0.25')
@@ -325,7 +325,7 @@ def _whole_seconds(seconds: int) -> str:
 
 
 def session_reject(message: Message, problem: InvalidMessage) -> str:
-    """Return the Reject (3) of a message that has a valid MsgSeqNum."""
+    """Build the FIX session-level Reject (type 3) for an invalid message whose sequence number is valid."""
     kind = message["35"] if len(message["35"]) <= 2 else ""
     return compose(
         "3", (45, int(message["34"])), (371, problem.tag), (372, kind), (373, int(problem.reason)), (58, problem)
@@ -333,6 +333,9 @@ def session_reject(message: Message, problem: InvalidMessage) -> str:
 
 
 def business_reject(message: Message, reason: int, text: str) -> str:
-    """Return the BusinessMessageReject (j) of a valid message. `reason` is a BusinessRejectReason (380)."""
+    """Build the FIX BusinessMessageReject (type j) for a well-formed message that cannot be executed.
+
+    `reason` is a BusinessRejectReason (tag 380).
+    """
     reference = next((message[tag][:ID_MAX] for tag in ("11", "584", "710", "320", "324") if tag in message), "")
     return compose("j", (45, int(message["34"])), (372, message["35"]), (379, reference), (380, reason), (58, text))

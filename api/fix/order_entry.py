@@ -68,7 +68,7 @@ class OrderEntry:
         self._proposed: deque[Batch] = deque()
         self._in_flight = 0  # commands
         self._shed = False  # an order of this read was rejected to reduce the load
-        self._insists = False  # the same for the previous read
+        self._ignores_overload = False  # an order of the previous read was rejected to reduce the load
         self._id_prefix = f"R{services.context.random_bytes(6).hex()}-"
         self.unlogged = False  # a request was handled, and may not be covered by a logged sequence number
 
@@ -84,7 +84,7 @@ class OrderEntry:
         return kind == "q" or self._find(message) is None
 
     def take(self, message: Message) -> None:
-        """Add an order message to the batch. Raises InvalidMessage."""
+        """Add a FIX order message to the batch for the next Raft proposal. Raises InvalidMessage."""
         try:
             commands = self._commands(message)
         except ApiError as error:
@@ -97,7 +97,7 @@ class OrderEntry:
             batch.commands += commands
 
     def take_plain(self, body: str, next_in: int, now_s: int) -> bool:
-        """Add an unparsed message to the batch if it is a plain limit order. Return False if it needs parsing.
+        """Queue a FIX message on the fast path if it is a simple limit order. Return False if it needs full parsing.
 
         The caller must have checked `FixGateway.may_place`.
         """
@@ -145,21 +145,27 @@ class OrderEntry:
         return [gateway.command_for(caller, request)]
 
     def _admit(self, buckets: Any, *, cancels: bool, count: int = 1) -> None:
-        """Apply the rate limit and admission control of `/ws`. Raises ApiError."""
+        """Check a FIX order against the user's rate limit and the node's overload control, as on `/ws`. Raises
+        ApiError.
+        """
         buckets.take(self._caller.user_id, count)
-        idle = not (self._in_flight or self._batch.commands or self._insists)
-        overloaded = self._context.replica.check_admission(count, relief=cancels or idle, insists=self._insists)
+        idle = not (self._in_flight or self._batch.commands or self._ignores_overload)
+        overloaded = self._context.replica.check_admission(
+            count, relief=cancels or idle, insists=self._ignores_overload
+        )
         if overloaded is not None:
             raise from_consensus(overloaded, None)
 
     def _find(self, message: Message) -> Execution | None:
-        """Return the order that a message is about. Raises InvalidMessage."""
+        """Look up the order that a FIX message refers to. Raises InvalidMessage."""
         account_id, is_new = message.identifier("1"), message["35"] == "D"
         client_order_id, order_id = message.identifier("11" if is_new else "41"), message.identifier("37")
         return self._gateway.find(self._caller, self._stream, account_id, client_order_id, "" if is_new else order_id)
 
     def _was_answered(self, message: Message) -> bool:
-        """Return True for a resent message that was executed before, so that its report is already in the log."""
+        """Return True if a resent FIX message was already executed, so its execution report is already in the Raft
+        log.
+        """
         return (
             message.get("43") == "Y"
             and message["35"] != "q"
@@ -227,7 +233,7 @@ class OrderEntry:
         return order_messages.mass_cancel_report(message, self._id_prefix + message["34"], count, error)
 
     def _duplicate(self, message: Message, order_id: int) -> str:
-        """Return the reply to a request that repeats a successful one: the status of its order."""
+        """Return an order status report in reply to a duplicate of a FIX request that already succeeded."""
         found = self._gateway.status(self._caller, "", order_id)
         if found is None:
             return self._rejection(message, Refused(rejects.REQUEST_ID_REUSED, f"ClOrdID {message['11']}"))
@@ -241,7 +247,7 @@ class OrderEntry:
         if kind != "D":
             return order_messages.cancel_reject(message, error, self._find(message))
         if error.body.code == rejects.REQUEST_ID_REUSED.code and (found := self._find(message)) is not None:
-            # The specification wants the state of the existing order, so that the client does not take it for dead.
+            # The specification wants the state of the existing order, so that the client does not assume it has ended.
             found = replace(found, kind="8", order=replace(found.order, client_order_id=message["11"]))
             return execution_report(found, exec_id=exec_id, text=order_messages.text_of(error)) + "103=6\x01"
         return order_messages.order_reject(message, error, exec_id, timestamp(self._context.clock.wall_ns()))
@@ -258,8 +264,8 @@ class OrderEntry:
 
     async def backpressure(self) -> None:
         """Wait until more of the client's messages may be read."""
-        self._insists, self._shed = self._shed, False
-        if self._insists:
+        self._ignores_overload, self._shed = self._shed, False
+        if self._ignores_overload:
             await trio.sleep(SHED_PAUSE_S)
         while self._sender.is_behind or (
             self._proposed

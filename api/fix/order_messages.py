@@ -1,4 +1,4 @@
-"""Translates FIX order messages into the requests of the backend, and builds their rejections."""
+"""Converts FIX order messages to the exchange's order requests, and builds the FIX messages that reject them."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def _supported(message: Message, tag: str, name: str, choices: dict[str, Any], d
 
 
 def new_order(message: Message) -> requests.SubmitOrder:
-    """Translate a NewOrderSingle. Raises InvalidMessage or ApiError."""
+    """Convert a FIX NewOrderSingle message to an order request. Raises InvalidMessage or ApiError."""
     message.seconds("60")
     terms: dict[str, Any] = {
         "client_order_id": message.identifier("11"),
@@ -125,7 +125,7 @@ def _add_conditions(message: Message, terms: dict[str, Any]) -> None:
 
 
 def change(message: Message, found: Execution | None) -> requests.CancelOrder | requests.ModifyOrder:
-    """Translate a cancel or replace request for the order `found`. Raises InvalidMessage or ApiError."""
+    """Convert a FIX cancel or replace message to a request for the order `found`. Raises InvalidMessage or ApiError."""
     message.seconds("60")
     request_id, symbol, side = message.identifier("11"), message.identifier("55"), message.choice("54", SIDES)
     if found is None:
@@ -197,7 +197,10 @@ def order_reject(message: Message, error: ApiError, exec_id: str, now: str, kind
 
 
 def cancel_reject(message: Message, error: ApiError, found: Execution | None) -> str:
-    """Return an OrderCancelReject (9). `found` is the current state of the order."""
+    """Build the FIX message that rejects a cancel or replace request (OrderCancelReject, type 9).
+
+    `found` is the current state of the order.
+    """
     status = "8" if found is None else ORDER_STATUS[found.state]
     return compose(
         "9",
@@ -211,7 +214,10 @@ def cancel_reject(message: Message, error: ApiError, found: Execution | None) ->
 
 
 def mass_cancel_report(message: Message, report_id: str, count: int, error: ApiError | None) -> str:
-    """Return an OrderMassCancelReport (r). With an `error`, some accounts' orders may still have been cancelled."""
+    """Build the FIX reply to a mass cancel request (OrderMassCancelReport, type r).
+
+    Even if there is an `error`, the orders of some accounts may have been cancelled.
+    """
     reason = None
     if error is not None:
         reason = {rejects.INSTRUMENT_NOT_FOUND.code: 1, rejects.BAD_ORDER_PARAMETERS.code: 0}.get(

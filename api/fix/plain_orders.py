@@ -39,7 +39,7 @@ _GROUPS: Final = ("number", "sent", "made", "name", "account", "symbol", "side",
 
 
 class PlainOrders:
-    """Reads the plain limit orders of one connection."""
+    """A fast parser for the simple limit orders of one FIX connection."""
 
     def __init__(self) -> None:
         self._layouts: dict[tuple[str, ...], tuple[Any, Any]] = {}  # by tags: the matcher, and the order of its groups
@@ -57,8 +57,8 @@ class PlainOrders:
             self._layouts[tags] = pattern.fullmatch, itemgetter(*(pattern.groupindex[name] - 1 for name in _GROUPS))
 
     def read(self, body: str, next_in: int, now_s: int) -> OrderRow | None:
-        """Parse a FIX message on the fast path. Return None unless it is a valid plain limit order and next in
-        sequence.
+        """Parse a FIX message on the fast path. Return None unless it is a valid, simple limit order with the expected
+        sequence number.
 
         The order's account may be empty.
         """

@@ -22,7 +22,7 @@ PARTIALLY_FILLED: Final = int(OrderState.PARTIALLY_FILLED)
 
 
 def encode(report: Report) -> str:
-    """Encode an execution report, a logged reply or an overflow notice as an outgoing FIX message."""
+    """Encode an execution report, a reply stored in the Raft log, or a notice of lost reports as a FIX message."""
     if type(report) is Execution:
         return execution_report(report)
     if isinstance(report, Reply):
@@ -31,13 +31,13 @@ def encode(report: Report) -> str:
 
 
 def reports_lost(which: str) -> str:
-    """Return the News (B) message that tells a client that some of its reports were evicted."""
+    """Build the FIX News message (type B) that tells a client that some of its execution reports are no longer kept."""
     text = f"{which} are no longer kept; send OrderMassStatusRequest and RequestForPositions, or read /api/trades"
     return compose("B", (148, "Execution reports were lost"), (33, 1), (58, text))
 
 
 def execution_report(report: Execution, *, exec_id: str = "", text: str = "") -> str:
-    """Return an ExecutionReport (8). `exec_id` and `text` replace the usual ExecID and Text."""
+    """Build a FIX ExecutionReport (type 8). `exec_id` and `text` override the default ExecID and Text fields."""
     order, kind, filled = report.order, report.kind, report.filled
     number, name, volume = order.order_id, order.client_order_id, order.volume
     terms, exchange, side = _terms(astuple(order)[2:])
@@ -75,7 +75,11 @@ _trade_id: Final = lru_cache(maxsize=CACHED_MAX)(trade_id)  # both sides and the
 
 @lru_cache(maxsize=CACHED_MAX)
 def _terms(values: tuple[Any, ...]) -> tuple[str, str, str]:
-    """Encode `OrderTerms` without its two ids. Also return the order's exchange and Side."""
+    """Encode an order's account, symbol, side, quantity, type and price as FIX fields. Also return its exchange and
+    side.
+
+    `values` are the fields of `OrderTerms` without its two ids.
+    """
     order = OrderTerms(0, "", *values)
     side = "1" if order.direction > 0 else "2"
     lasts = "4" if order.volume_condition == ALL else TIMES_IN_FORCE[order.time_condition]

@@ -76,7 +76,10 @@ class Sender:
     # Messages
 
     def send(self, message: str) -> None:
-        """Send a FIX message that is not stored in the Raft log, such as a heartbeat. A resend gap-fills it."""
+        """Send a FIX message that is not stored in the Raft log, such as a heartbeat.
+
+        If the client requests it again, a gap fill is sent instead.
+        """
         self._deferred.append(message)
         self._deferred_bytes += len(message)
         self._unreserved += 1
@@ -107,7 +110,9 @@ class Sender:
             self._work.set()
 
     def _write(self) -> None:
-        """Write the pending FIX messages whose sequence numbers are settled, unless the client's queue is full."""
+        """Write the pending FIX messages whose sequence numbers are final, unless the connection's send queue is
+        full.
+        """
         stream, deferred, number = self._stream, self._deferred, self._next_out
         if self._closed or self._resending:
             return
@@ -156,9 +161,9 @@ class Sender:
         self._outbox.write(b"".join(frames))
 
     async def resend(self, first: int, last: int, alive: Callable[[], None]) -> None:
-        """Resend the reports numbered `first` to `last` (0: all), with gap fills between them.
+        """Resend the FIX reports with sequence numbers `first` to `last` (0: no end), with gap fills between them.
 
-        `alive` is called whenever the client has read a part.
+        `alive` is called whenever the client has read some of them.
         """
         stream, number, lost_to = self._stream, first, 0
         end = min(last + 1, self._next_out) if last else self._next_out
@@ -207,7 +212,7 @@ class Sender:
         )
 
     def advance(self, commands: Sequence[Command] = (), done: Callable[[list[Receipt]], None] | None = None) -> None:
-        """Propose the session's FIX sequence numbers and then `commands` to the Raft log.
+        """Propose a Raft log entry that saves the FIX session's sequence numbers and then executes `commands`.
 
         `done` gets the commands' receipts. A failure ends the connection.
         """
@@ -217,20 +222,23 @@ class Sender:
         try:
             self._gateway.propose(command, commands, partial(self._committed, done))
         except ConsensusError as error:
-            self._fail(f"cannot write to the log: {error}")
+            self._fail(f"cannot write to the Raft log: {error}")
             return
         self._unreserved = 0
         self._in_flight += 1
         self._logged_at = trio.current_time()
 
     def _committed(self, done: Callable[[list[Receipt]], None] | None, outcome: Outcome) -> None:
-        """Handle a commit. Must not raise: an exception in a commit callback stops the node."""
+        """Handle the outcome of a FIX session's Raft proposal.
+
+        Must not raise: an exception in a commit callback stops the node.
+        """
         self._in_flight -= 1
         if self._closed:
             return
         try:
             if isinstance(outcome, ConsensusError):
-                self._fail(f"cannot write to the log: {outcome}")
+                self._fail(f"cannot write to the Raft log: {outcome}")
             elif not self._stream.is_open:
                 self._fail("the session was deleted")
             else:
@@ -245,7 +253,7 @@ class Sender:
             self._fail("internal error")
 
     def checkpoint(self, *, urgent: bool) -> None:
-        """Save the session's FIX sequence numbers in the Raft log if they have not been saved for `RENEW_S`.
+        """Save the FIX session's sequence numbers in the Raft log if the last save was over `RENEW_S` seconds ago.
 
         With `urgent`, also save them if the client's sequence number has advanced.
         """
@@ -281,11 +289,15 @@ class Sender:
 
     @property
     def is_behind(self) -> bool:
-        """True if so many replies await the Raft log that reading from the FIX client must pause."""
+        """True if so many replies are waiting to be written to the Raft log that reading from the FIX client must
+        pause.
+        """
         return self._replies > REPLIES_PER_COMMAND
 
     async def catch_up(self) -> None:
-        """Propose FIX sequence numbers for all pending replies and reports, so that the next message follows them."""
+        """Assign FIX sequence numbers to all pending replies and reports, so that they are sent before the next
+        message.
+        """
         while self._replies and not self._closed:
             self.advance()
         if self._stream.waiting:

@@ -43,7 +43,7 @@ MAY_COPY: Final = {
 
 
 class FixServer:
-    """The FIX acceptor of one node."""
+    """The server that accepts FIX connections on one node."""
 
     def __init__(self, services: Services) -> None:
         self.services = services
@@ -91,14 +91,17 @@ class Connection:
             with self._scope:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._outbox.run)
-                    await self._converse()
+                    await self._serve_client()
                     await self._finish()
                     nursery.cancel_scope.cancel()
         finally:
             self._outbox.close()
 
     async def _receive(self) -> list[str]:
-        """Return the messages of the next read. Raises EOFError, UnreadableStream or trio.BrokenResourceError."""
+        """Read from the socket once, and return the complete FIX messages received.
+
+        Raises EOFError, UnreadableStream or trio.BrokenResourceError.
+        """
         framer, garbled = self._framer, self._framer.garbled
         bodies: list[str] = []
         if framer.failure is None:
@@ -113,7 +116,10 @@ class Connection:
         return bodies
 
     async def _finish(self) -> None:
-        """Flush the queue, then read until the client closes. Closing with unread input would reset the connection."""
+        """Send all queued output, then discard input until the client closes the connection.
+
+        Closing with unread input would reset the connection.
+        """
         with trio.move_on_after(CLOSE_GRACE_S):
             try:
                 await self._outbox.drained()
@@ -123,7 +129,7 @@ class Connection:
             except (trio.BrokenResourceError, trio.ClosedResourceError):
                 pass
 
-    async def _converse(self) -> None:
+    async def _serve_client(self) -> None:
         bodies: list[str] = []
         try:
             with trio.fail_after(LOGON_TIMEOUT_S):
@@ -183,7 +189,7 @@ class Connection:
         return Session(self._services, server.gateway, server.feeds, self._outbox, logon, caller, stream)
 
     def _refuse(self, logon: Message, text: str) -> None:
-        """Answer a Logon with a Logout that says what to correct."""
+        """Reject a FIX Logon by sending a Logout message that says what to correct."""
         refusals, client = self._server.refusals, _client(logon)
         refusals[client] = min(refusals.get(client, 0) + 1, UNLOGGED_MAX // 2)
         if len(refusals) > REFUSALS_KEPT:

@@ -46,11 +46,11 @@ BUSINESS_REASONS: Final = {rejects.INSTRUMENT_NOT_FOUND.code: UNKNOWN_SECURITY, 
 
 
 class LogOut(Exception):
-    """The session must end with a Logout message. The text says why, and is empty if the client asked for it."""
+    """Raised to end a FIX session with a Logout message. Its text is the reason, or empty if the client logged out."""
 
 
 class Session:
-    """The session of one connection, from the reply to its Logon until it ends."""
+    """One connection's FIX session, from the reply to its Logon until it ends."""
 
     sockets: Final = 0  # it is not a WebSocket
 
@@ -90,7 +90,7 @@ class Session:
     # Lifecycle
 
     async def run(self, bodies: list[str], receive: Callable[[], Awaitable[list[str]]], refusals: int) -> None:
-        """Serve until either side ends the session.
+        """Serve the FIX session until the client or the server ends it.
 
         `bodies` are the messages that came with the Logon, and `receive` returns further ones. `refusals` is the
         number of Logouts with which this node has refused the client since its last session.
@@ -206,7 +206,7 @@ class Session:
         orders.flush(self._next_in)
 
     async def _handle(self, message: Message, now_ns: int) -> bool:
-        """Handle one message. Return True if it used the next sequence number. Raises LogOut."""
+        """Handle one FIX message. Return True if it consumed the expected sequence number. Raises LogOut."""
         orders = self._orders
         if not await self._is_next(message, now_ns):
             return False
@@ -226,7 +226,10 @@ class Session:
         return True
 
     async def _is_next(self, message: Message, now_ns: int) -> bool:
-        """Check the header. Return True if the message is the next in sequence, or else handle it. Raises LogOut."""
+        """Validate a FIX message's header, and return True if it has the expected sequence number.
+
+        Otherwise deal with the gap, duplicate or sequence reset here, and return False. Raises LogOut.
+        """
         try:
             number = message.number("34")
         except InvalidMessage as problem:
@@ -291,7 +294,7 @@ class Session:
         await requests.cleared(self._caller.user_id)
 
     async def _dispatch(self, message: Message) -> None:
-        """Handle the next message in sequence, unless it is an order. Raises InvalidMessage or LogOut."""
+        """Handle an in-sequence FIX message other than an order. Raises InvalidMessage or LogOut."""
         kind = message["35"]
         if kind in ("0", "3", "j"):
             return

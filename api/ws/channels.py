@@ -41,7 +41,7 @@ class BookFeed(Feed):
         self._bids, self._asks = book.priced(snapshot, snapshot.bids), book.priced(snapshot, snapshot.asks)
 
     def state(self) -> Broadcast:
-        """Return a snapshot of the book as of the last message."""
+        """Return a snapshot of the order book as of the last update sent to subscribers."""
         now = self.backend.ask(MarketSnapshotOf(self.instrument_id, 0))
         return Broadcast(BookSnapshot(**book.body_fields(now, self._bids, self._asks, self.seq, now.log_index)))
 
@@ -74,7 +74,7 @@ class BookFeed(Feed):
 
 
 class TradesFeed(Feed):
-    """A feed of every trade."""
+    """The market data feed that publishes every trade of one instrument."""
 
     def state(self) -> None:
         return None
@@ -148,7 +148,7 @@ def _tick(now: MarketSnapshot) -> Broadcast:
 
 
 class BarFeed(KlineFeed):
-    """A feed of the open bar while it changes, and of each bar when it closes."""
+    """The market data feed of K-line bars. It sends the current bar when it changes, and once more when it closes."""
 
     def to_broadcast(self, bar: Bar, *, closed: bool) -> Broadcast:
         return Broadcast(

@@ -27,7 +27,10 @@ Payload = bytes | bytearray | memoryview
 
 
 class Codec(Encoding):
-    """A wire format. `read_one` and `read_many` raise Malformed, naming the field and the value."""
+    """The encoder and decoders for one WebSocket message format (JSON or MessagePack).
+
+    `read_one` and `read_many` raise Malformed, naming the field and the value.
+    """
 
     def __init__(
         self,
@@ -62,7 +65,10 @@ _read_cached_number: Final = lru_cache(NUMBERS_CACHED, typed=True)(read_number)
 
 
 def _json_reader(kind: Any) -> Callable[[Payload], Any]:
-    """Return a `BodyReader` that first tries a decoder with cached prices, which cannot explain every error."""
+    """Return a JSON request parser that first tries a fast decoder with cached prices.
+
+    The fast decoder cannot explain every error, so the general one is the fallback.
+    """
     decode = msgspec.json.Decoder(kind, dec_hook=_read_cached_number, float_hook=read_decimal).decode
     read_with_errors = BodyReader(kind)
 

@@ -24,7 +24,7 @@ async def serve_public(
 
 
 def protocols(services: Services) -> dict[str, SocketProtocol[Codec]]:
-    """Return the protocols of this package, by path."""
+    """Return the WebSocket protocols `/ws` and `/ws/public`, keyed by URL path."""
     return {
         "/ws": SocketProtocol(
             SUBPROTOCOLS, serve_session, proxied=services.context.settings.forward_to_leader, runs_in_workers=True

@@ -36,7 +36,8 @@ class _Refusal(dict[int, bytes]):
 
 
 def refuse(codec: Codec, payloads: Iterable[Payload], refusal: Overloaded) -> tuple[int, bytes]:
-    """Reject messages from the start of `payloads` for as long as each is a single order.
+    """Reject the leading messages in `payloads` with an overload error, stopping at the first that is not a single
+    order.
 
     Return the number rejected and their encoded reply frames.
     """
@@ -54,11 +55,11 @@ def refuse(codec: Codec, payloads: Iterable[Payload], refusal: Overloaded) -> tu
 
 def refused(codec: Codec, message_id: MessageId, refusal: Overloaded) -> ms.OrderResponse:
     """Build the reply that rejects one order request because the node is overloaded."""
-    return ms.OrderResponse(id=message_id, success=False, error=_written(codec, refusal))  # type: ignore[arg-type]
+    return ms.OrderResponse(id=message_id, success=False, error=_encoded_error(codec, refusal))  # type: ignore[arg-type]
 
 
 @lru_cache(maxsize=8)
-def _written(codec: Codec, refusal: Overloaded) -> msgspec.Raw:
+def _encoded_error(codec: Codec, refusal: Overloaded) -> msgspec.Raw:
     """Encode the overload error. The result is cached, because all clients get the same error until the next consensus
     step.
     """

@@ -38,7 +38,8 @@ from api.ws.requests import MessageId
 
 
 class AuthResponse(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_field="type", tag="auth_response"):
-    """On failure only `error` is set, and the socket is closed unless a token renewal was merely rate-limited.
+    """The reply to `auth`. On failure only `error` is set, and the socket is closed unless a token renewal was merely
+    rate-limited.
 
     `event_seq` is the newest private event. `cancel_on_disconnect_ms` is 0 if the feature is off. `traces` means that
     this node reads `traceparent` in orders, which releases before 0.5.0 reject. `request_ids` means that it reads
@@ -61,7 +62,9 @@ class AuthResponse(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_fiel
 
 
 class Subscribed(msgspec.Struct, frozen=True, gc=False):
-    """The result of a subscription. `instruments` has the full ids, and `event_seq` is the newest private event."""
+    """The result of a subscription. `instruments` has the full instrument ids, and `event_seq` is the sequence number
+    of the user's newest private event.
+    """
 
     channels: Sequence[str]
     instruments: list[str]
@@ -69,7 +72,9 @@ class Subscribed(msgspec.Struct, frozen=True, gc=False):
 
 
 class SubscribeResponse(Reply, frozen=True, kw_only=True, gc=False, tag="subscribe_response"):
-    """The reply to `subscribe` and `unsubscribe`. The initial state of each channel follows it."""
+    """The reply to `subscribe` and `unsubscribe`. After subscribing, the client then receives each channel's current
+    state.
+    """
 
     data: Subscribed | None = None
 
@@ -85,7 +90,8 @@ class Pong(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_field="type"
 
 
 class Reset(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_field="type", tag="reset"):
-    """The user's full state as of `event_seq`, sent when the events after `resume_from` are no longer available.
+    """A snapshot of the user's accounts and orders as of `event_seq`, sent when the events that a reconnecting client
+    missed are no longer available.
 
     `orders` has the newest 500 of `orders_total` live orders.
     """
@@ -119,7 +125,7 @@ class Trades(trades.EntryTrades, tag_field="type", tag="trades"):
 
 
 class Announcement(announcements.Announcement, kw_only=True, tag_field="type", tag="announcement"):
-    """An announcement was published or withdrawn. A withdrawn one is no longer active."""
+    """A notification that an announcement was published or withdrawn. A withdrawn one is marked as not active."""
 
     log_index: int
 

@@ -23,9 +23,10 @@ _astuple: Final[Any] = astuple
 
 
 def packed_replies(first: int, replies: list[Any]) -> list[Any]:
-    """Return the reply to a `packed_orders` message whose id is `first`. `replies` has a `Reply` or `RowReply` per row.
+    """Build the reply to a `packed_orders` message, which holds many order requests as rows of values.
 
-    Each run of successes from one log entry becomes a `PackedResults`. Errors and repeated results stay as they are.
+    `first` is the message's id, and `replies` has a `Reply` or `RowReply` per request. Consecutive successes from one
+    log entry become one `PackedResults`. Errors and repeated results stay as they are.
     """
     messages: list[Any] = []
     rows: list[Any] = []
@@ -48,7 +49,7 @@ def packed_replies(first: int, replies: list[Any]) -> list[Any]:
 
 
 def packed_events(first: int, events: Any) -> tuple[Any, int]:
-    """Pack the trades and order changes with which one log entry's private events begin.
+    """Combine the trades and order updates at the start of a user's list of events into one compact message.
 
     `first` is the sequence number of the first event. Return the `PackedEvents` message and the number of events in it.
     """

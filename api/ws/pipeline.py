@@ -79,7 +79,10 @@ class EncodedReplies(NamedTuple):
 
 
 class Pipeline:
-    """The request pipeline of one socket. Pass messages to `take`, and call `advance` after each batch."""
+    """Executes the requests of one WebSocket and sends the replies in order.
+
+    Pass messages to `take`, and call `advance` after each batch.
+    """
 
     def __init__(
         self,
@@ -125,10 +128,8 @@ class Pipeline:
         return not (self._in_flight or self._orders or self._connection.pressing)
 
     @property
-    def _insists(self) -> bool:
-        """True if the client ignores overload rejections and keeps sending orders, or has used up its share of
-        high-priority admission.
-        """
+    def _ignores_overload(self) -> bool:
+        """True if the client keeps sending orders despite overload errors, or its time at high priority has run out."""
         connection = self._connection
         return connection.heard_at >= self._priority_ends if self._in_flight or self._orders else connection.pressing
 
@@ -136,7 +137,7 @@ class Pipeline:
         """If the node is overloaded, reject the single orders in the messages from position `first` on, without fully
         parsing them. Return the count.
         """
-        refusal = self._replica.check_admission(0, relief=self._idle, insists=self._insists)
+        refusal = self._replica.check_admission(0, relief=self._idle, insists=self._ignores_overload)
         if refusal is None:
             return 0
         count, replies = refuse(self._codec, islice(payloads, first, None), refusal)
@@ -148,7 +149,7 @@ class Pipeline:
         return count
 
     def take(self, message: Any) -> None:
-        """Accept one frame, as parsed by `read`."""
+        """Queue the requests of one parsed WebSocket frame for execution."""
         packed_id: int | None = None
         if type(message) is rq.PackedOrders or type(message) is Packed:
             self.uses_packing, packed_id, message = True, message.id, message.rows
@@ -162,7 +163,7 @@ class Pipeline:
             together = frame.only_orders and not refusals and len(message) > 1
             for first in range(0, len(message), ADMITTED_TOGETHER):
                 requests = message[first : first + ADMITTED_TOGETHER]
-                if not (together and self._take_together(requests, frame, first)):
+                if not (together and self._take_batch(requests, frame, first)):
                     for slot, request in enumerate(requests, first):
                         self._take(_expanded(request), frame, slot, refusals)
         else:
@@ -179,7 +180,7 @@ class Pipeline:
             self._connection.close(closing.OVERLOADED)
 
     def advance(self) -> None:
-        """Propose the collected orders, and send the replies that are ready."""
+        """Propose the queued orders to the Raft log, and send the replies that are ready."""
         self.propose()
         self._flush()
 
@@ -208,12 +209,12 @@ class Pipeline:
             self._answered = trio.Event()
             await self._connection.hold(self._answered)
 
-    def _take_together(self, orders: list[Order], frame: Frame, first: int) -> bool:
+    def _take_batch(self, orders: list[Order], frame: Frame, first: int) -> bool:
         """Queue a frame's orders, from position `first` on, for the next Raft proposal.
 
         If the node is overloaded, queue none and return False, because each order must then be admitted separately.
         """
-        insists, count = self._insists, len(orders)
+        insists, count = self._ignores_overload, len(orders)
         if self._replica.check_admission(0, insists=insists) or self._replica.check_admission(count, insists=insists):
             return False
         if (insists or not (self._in_flight or self._orders)) and not _CANCELS_AND_ROWS.issuperset(map(type, orders)):
@@ -224,7 +225,7 @@ class Pipeline:
         return True
 
     def _take(self, request: Any, frame: Frame, slot: int, refusals: dict[type, ApiError]) -> None:
-        """Queue an order for the next Raft proposal. Store any other request in its frame, to be run in order later."""
+        """Queue an order for the next Raft proposal, or keep any other request to run after the earlier ones."""
         kind = type(request)
         if kind in refusals:
             frame.slots[slot] = failed(_REPLY_TO.get(kind, ms.QueryResponse), request.id, refusals[kind])
@@ -239,7 +240,7 @@ class Pipeline:
                     )
                     frame.slots[slot] = failed(ms.QueryResponse, request.id, error)
             return
-        insists = self._insists
+        insists = self._ignores_overload
         overloaded = self._replica.check_admission(relief=kind in CANCELS or self._idle, insists=insists)
         if overloaded is not None:
             self._refused, self._priority_ends = True, 0.0
@@ -254,7 +255,7 @@ class Pipeline:
     # Commands
 
     def propose(self) -> None:
-        """Submit the collected orders as one submission."""
+        """Propose the queued orders to the Raft log as one batch."""
         if not self._orders:
             return
         orders, pending = self._orders, self._pending
@@ -272,7 +273,7 @@ class Pipeline:
         self._in_flight += len(orders) - len(refusals)
 
     def _committed(self, pending: list[Slots], replies: Sequence[ms.OrderResponse] | None) -> None:
-        """Handle the replies to a submission. Must not raise: an exception in a commit callback stops the node."""
+        """Handle the results of a batch of orders. Must not raise: an exception in a commit callback stops the node."""
         self._in_flight -= sum([count for _, _, count in pending])
         try:
             if replies is None:
@@ -287,7 +288,7 @@ class Pipeline:
     # Replies
 
     def _flush(self, *, refusal: ApiError | None = None) -> None:
-        """Send the replies of all complete frames, up to the first incomplete one.
+        """Send replies in request order, stopping at the first WebSocket frame whose orders are not yet committed.
 
         Queries run at once while this node holds the lease. Otherwise they wait for `_confirm`, which may pass a
         `refusal`. Queries beyond the first `QUERIES_MAX` also wait for it, which lets other tasks run.
@@ -336,14 +337,15 @@ class Pipeline:
                 self._answered.set()
 
     async def _confirm(self) -> None:
-        """Confirm leadership once for all waiting queries, through the lease or a quorum round.
+        """Confirm that this node is still the Raft leader, by its lease or by asking a majority, once for all waiting
+        queries.
 
         Queries that arrive in the meantime are not covered, because another node may have committed entries by then.
         """
         waiting = tuple(frame for frame in self._frames if isinstance(frame, Frame))
         refusal: ApiError | None = None
         try:
-            await self._backend.do(ReadNow(), *self._asked_next(waiting))
+            await self._backend.do(ReadNow(), *self._ready_queries(waiting))
         except ApiError as error:
             refusal = error
         else:
@@ -352,7 +354,7 @@ class Pipeline:
         self._confirming = False
         self._flush(refusal=refusal)
 
-    def _asked_next(self, frames: Iterable[Frame]) -> list[ClientQuery]:
+    def _ready_queries(self, frames: Iterable[Frame]) -> list[ClientQuery]:
         """Return the waiting queries that can be answered as soon as this node has confirmed that it is still the
         leader.
         """
@@ -395,14 +397,15 @@ _REPLY_TO: Final[dict[type, type[ms.Reply]]] = {
 
 
 def _expanded(request: Any) -> Any:
-    """Convert a packed request (values without field names) to an ordinary one without an id. Leave others
-    unchanged.
+    """Convert a packed request (values without field names) to an ordinary request without an id.
+
+    Any other request is returned unchanged.
     """
     return request_of(request) if type(request) in ROW_REQUESTS else request
 
 
 def _fill(places: Iterable[Slots], replies: Sequence[ms.Reply]) -> None:
-    """Store each reply at its request's position in the request's frame."""
+    """Store each reply in place of its request, in the WebSocket frame that the request came from."""
     taken = 0
     for frame, first, count in places:
         frame.slots[first : first + count] = replies[taken : taken + count]

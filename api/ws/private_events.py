@@ -1,4 +1,4 @@
-"""Renders private events as `/ws` messages."""
+"""Converts a user's private events (trades, order updates and account updates) to `/ws` messages."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ def to_broadcast(update: PrivateEvents) -> Broadcast:
 
 
 def to_packed_broadcast(update: PrivateEvents) -> Broadcast:
-    """Render the events of one log entry, with its trades and order changes in one packed message."""
+    """Convert a user's events from one log entry to `/ws` messages, combining trades and order updates into one."""
     packed, count = packing.packed_events(update.first, update.events)
     rest = [message(event, seq) for seq, event in enumerate(update.events[count:], update.first + count)]
     return Broadcast(packed, *rest) if count else Broadcast(*rest)
 
 
 def message(event: PrivateEvent | SavedOrder, seq: int) -> TradeEvent | OrderEvent | AccountEvent:
-    """Return the message for one private event."""
+    """Return the `/ws` message for one of a user's trade, order or account events."""
     if type(event) is TradeSide:
         fields = own_trade_fields(event.trade, event.direction, event.contract, event.time_ns, event.log_index)
         return TradeEvent(*fields, event_seq=seq, prev_seq=seq - 1)

@@ -18,7 +18,7 @@ from api.ws import requests as rq
 from api.ws.codec import Codec
 from api.ws.pipeline import failed
 from api.ws.reading import Unreadable, id_of, read_single
-from api.ws.subscriptions import Subscriptions, Visitor
+from api.ws.subscriptions import AnonymousClient, Subscriptions
 from api.ws.throttle import charge
 
 MARKET_CHANNELS: Final = ("kline", "last_price", "orderbook", "tick", "trades")
@@ -33,10 +33,10 @@ class PublicSession:
     def __init__(self, services: Services, connection: BaseConnection[Codec]) -> None:
         self._services = services
         self._connection = connection
-        self._visitor = Visitor(connection.address)
+        self._anonymous = AnonymousClient(connection.address)
 
     async def run(self) -> None:
-        """Serve until either side closes."""
+        """Serve the WebSocket connection until the client or the server closes it."""
         services, connection = self._services, self._connection
         services.backend.listen(NodeEvents(), self)
         try:
@@ -99,14 +99,16 @@ class PublicSession:
     def _subscribe(
         self, subscriptions: Subscriptions, request: rq.Subscribe | rq.Unsubscribe
     ) -> tuple[list[str], list[Broadcast]]:
-        for refusal in charge(self._services.rates, self._visitor.user_id, request).values():
+        for refusal in charge(self._services.rates, self._anonymous.user_id, request).values():
             raise refusal
         if isinstance(request, rq.Unsubscribe):
             return subscriptions.unsubscribe(request), []
         for channel in request.channels:
             if channel not in MARKET_CHANNELS:
-                raise Forbidden(f"channels: {channel} needs a login; this socket has {', '.join(MARKET_CHANNELS)}")
-        return subscriptions.subscribe(self._visitor, request)
+                raise Forbidden(
+                    f"channels: {channel} needs a login; the public channels are {', '.join(MARKET_CHANNELS)}"
+                )
+        return subscriptions.subscribe(self._anonymous, request)
 
     def _send(self, message: Any) -> None:
         codec = self._connection.codec

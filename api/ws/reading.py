@@ -23,7 +23,7 @@ class Unreadable(msgspec.Struct):
 
 
 class Packed(msgspec.Struct):
-    """A `packed_orders` message that had to be parsed row by row. Its rows are ordinary requests."""
+    """A batch of order requests (`packed_orders`) that failed to parse as a whole and was parsed request by request."""
 
     id: int
     rows: list[Any]
@@ -37,7 +37,7 @@ _ROWS: Final[dict[Any, Any]] = {_tag(row): row for row in ROW_REQUESTS}
 
 
 def read(codec: Codec, payload: Payload) -> Any:
-    """Return a message or a list of requests. Each malformed request is replaced by an `Unreadable`."""
+    """Parse a WebSocket frame into one message or a list of requests. A malformed request becomes an `Unreadable`."""
     is_array = codec.is_array(payload)
     try:
         return codec.read_many(payload) if is_array else codec.read_one(payload)
@@ -52,7 +52,7 @@ def read(codec: Codec, payload: Payload) -> Any:
 
 
 def read_single(codec: Codec, payload: Payload) -> Any:
-    """Return one message, or an `Unreadable` for anything else, including an array."""
+    """Parse a WebSocket frame that must hold one message. Return an `Unreadable` for anything else, even an array."""
     try:
         return codec.read_one(payload)
     except Malformed as error:
@@ -60,9 +60,7 @@ def read_single(codec: Codec, payload: Payload) -> Any:
 
 
 def _too_many(count: int, message_id: rq.MessageId) -> Unreadable | None:
-    """Return a single error for a malformed frame if it holds too many requests to report on each. Otherwise return
-    None.
-    """
+    """Return one error for a whole malformed frame that has too many requests to check one by one, otherwise None."""
     if count <= EXPLAINED_MAX:
         return None
     detail = f"the frame has {count} elements and at least one is malformed; send at most {EXPLAINED_MAX} to see which"
@@ -75,7 +73,7 @@ def _read_part(codec: Codec, part: msgspec.Raw) -> Any:
 
 
 def _read_rows(codec: Codec, payload: Payload) -> Packed | Unreadable | None:
-    """Parse a `packed_orders` message row by row. Return None if the payload is not such a message."""
+    """Parse the requests of a `packed_orders` message one by one. Return None if the payload is not such a message."""
     try:
         parts = codec.read_packed_parts(payload)
     except UNDECODABLE:
@@ -86,7 +84,7 @@ def _read_rows(codec: Codec, payload: Payload) -> Packed | Unreadable | None:
 
 
 def _read_row(codec: Codec, row: list[msgspec.Raw], number: int) -> Any:
-    """Parse a row as the ordinary message that it stands for, so that an error names the field."""
+    """Parse a packed request (values without field names) as an ordinary message, so that an error names the field."""
     letter = bytes(row[0]) if row else b""
     kind = next((kind for tag, kind in _ROWS.items() if codec.encode(tag) == letter), None)
     if kind is None:

@@ -42,7 +42,8 @@ CANCEL_ON_DISCONNECT_MS_MAX = 24 * 3_600 * 1_000
 
 
 class Auth(Request, frozen=True, kw_only=True, tag="auth"):
-    """The first message, unless the token is in the Authorization header. Send it again to renew the token.
+    """A request to authenticate the socket. It must be the first message, unless the token is in the Authorization
+    header. Send it again to renew the token.
 
     `session` names the session and takes it over from any other connection. `resume_from` is the last `event_seq` that
     the client has, and later events are sent again. `cancel_on_disconnect_ms` cancels the user's day orders once the
@@ -87,14 +88,18 @@ PackedId = Annotated[int, Meta(ge=0, le=2**52)]
 
 
 class PackedOrders(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_field="type", tag="packed_orders"):
-    """Limit orders, cancels and modifications as rows of values. Their ids count up from `id`."""
+    """A batch of limit orders, cancels and modifications, each a row of values without field names. Their request ids
+    count up from `id`.
+    """
 
     id: PackedId
     rows: Annotated[list[AnyRow], Meta(min_length=1)]
 
 
 class PackedParts(msgspec.Struct, forbid_unknown_fields=True):
-    """A `packed_orders` message with a malformed row, decoded far enough to answer each row on its own."""
+    """A partly decoded batch of order requests (`packed_orders`), used to answer each separately if one is
+    malformed.
+    """
 
     type: Literal["packed_orders"]
     id: PackedId

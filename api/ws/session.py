@@ -66,7 +66,7 @@ KEY_SCOPE_ERROR: Final = (
 
 
 class Session:
-    """The session of one accepted connection."""
+    """One client's WebSocket session on `/ws`: its authentication, requests and private events."""
 
     sockets: Final = 1
 
@@ -85,7 +85,7 @@ class Session:
         self._header_caller = caller
         self._caller: Caller | None = None
         self._name = ""
-        self._there = False  # subscribed to backend topics
+        self._listening = False  # subscribed to backend topics
         self._entered = trio.Event()
         self._nursery: trio.Nursery
         self._pipeline: Pipeline  # this and the next are set after authentication
@@ -98,9 +98,9 @@ class Session:
         return self._caller.user_id if self._caller is not None else None
 
     async def run(self) -> None:
-        """Serve until either side closes."""
+        """Serve the WebSocket connection until the client or the server closes it."""
         connection = self._connection
-        self._there = True
+        self._listening = True
         self._backend.listen(NodeEvents(), self)
         try:
             async with trio.open_nursery() as nursery:
@@ -126,10 +126,10 @@ class Session:
             self._leave()
 
     def _leave(self) -> None:
-        """Unsubscribe from all backend topics."""
-        if not self._there:
+        """Cancel all of this connection's subscriptions to events and market data."""
+        if not self._listening:
             return
-        self._there = False
+        self._listening = False
         self._backend.leave(NodeEvents(), self)
         if self._caller is not None:
             user_id = self._caller.user_id
@@ -203,7 +203,7 @@ class Session:
             if self._connection.closing:
                 return
             auth, payloads = read(self._connection.codec, payloads[0]), payloads[1:]
-            if not self._too_soon(auth):
+            if not self._throttle_renewal(auth):
                 await self._authenticate(auth)
 
     @property
@@ -239,7 +239,7 @@ class Session:
 
     # Authentication
 
-    def _too_soon(self, auth: rq.Auth) -> bool:
+    def _throttle_renewal(self, auth: rq.Auth) -> bool:
         """Rate-limit token renewals. Return True if this one was rejected; the current token stays in effect."""
         if self._caller is None:
             return False
@@ -275,13 +275,15 @@ class Session:
         self._connection.close(why)
 
     async def _enter(self, caller: Caller, auth: rq.Auth | None) -> None:
-        """Admit an authenticated client, after this node has applied everything committed before the request."""
+        """Start an authenticated client's session, once this node has applied everything committed before the
+        request.
+        """
         context, user_id = self._context, caller.user_id
         message_id = auth.id if auth is not None else None
         name = (auth.session if auth is not None else None) or context.random_bytes(8).hex()
-        others, oversteps = OtherSessionCount(user_id, name), self._scope_query(caller, name, auth)
+        others, exceeds_scope = OtherSessionCount(user_id, name), self._scope_query(caller, name, auth)
         try:
-            await self._backend.do(Admit(caller), others, oversteps)
+            await self._backend.do(Admit(caller), others, exceeds_scope)
         except Unauthenticated as error:  # the revocation was applied after the first check
             self._reject_auth(message_id, error, closing.TOKEN_REVOKED)
             return
@@ -293,7 +295,7 @@ class Session:
             refusal = ApiError(TOO_MANY_REQUESTS, f"{user_id} has reached the limit of {most} sockets on this node")
             self._reject_auth(message_id, refusal, closing.TOO_MANY_SOCKETS)
             return
-        if self._backend.ask(oversteps):
+        if self._backend.ask(exceeds_scope):
             self._reject_auth(message_id, Forbidden(KEY_SCOPE_ERROR), closing.REFUSED)
             return
         self._name = name
@@ -302,7 +304,7 @@ class Session:
         self._pipeline = Pipeline(self._services, self._connection, self._nursery, caller, self._subscribe)
         self._backend.listen(SessionClaim(user_id, name, caller.key_id), self)
         self._entered.set()
-        if not await self._welcome(auth):
+        if not await self._complete_auth(auth):
             return
         if auth is not None and auth.resume_from is not None:
             await self._resume(auth.resume_from)
@@ -331,9 +333,9 @@ class Session:
         self._caller = caller
         self._pipeline.admit(caller)
         self._backend.listen(SessionClaim(caller.user_id, self._name, caller.key_id), self)
-        await self._welcome(auth)
+        await self._complete_auth(auth)
 
-    async def _welcome(self, auth: rq.Auth | None) -> bool:
+    async def _complete_auth(self, auth: rq.Auth | None) -> bool:
         """Set up cancel on disconnect and send the auth response. Return True if the socket stays open."""
         caller = self._caller
         assert caller is not None
@@ -387,7 +389,10 @@ class Session:
         self._connection.send_frame(broadcast.array(codec) if self._pipeline.uses_arrays else broadcast.frames(codec))
 
     async def _resume(self, seq: int) -> None:
-        """Resend the events after `seq` at the client's pace, or send a reset if they are unavailable."""
+        """Resend the user's events after sequence number `seq`, as fast as the client reads.
+
+        If they are no longer available, send a snapshot (`Reset`) instead.
+        """
         assert self._caller is not None
         user_id = self._caller.user_id
         while seq != (newest := self._backend.ask(NewestEvent(user_id))) and not self._connection.gone:
@@ -400,9 +405,9 @@ class Session:
             await self._connection.drained()
 
     async def _reset(self, asked: int, seq: int) -> int:
-        """Send the user's full state, and return the sequence number that it reflects.
+        """Send a snapshot of the user's accounts and orders, and return the event sequence number that it reflects.
 
-        `asked` is the unavailable position that the client requested, and `seq` is the newest event.
+        `asked` is the unavailable sequence number that the client requested, and `seq` is the newest one.
         """
         assert self._caller is not None
         if asked < seq:
@@ -414,7 +419,7 @@ class Session:
         return everything.event_seq
 
     def _subscribe(self, request: rq.Subscribe | rq.Unsubscribe, follow_ups: list[Broadcast]) -> ms.SubscribeResponse:
-        """Subscribe or unsubscribe. Raises ApiError."""
+        """Execute a client's `subscribe` or `unsubscribe` request. Raises ApiError."""
         caller = self._caller
         assert caller is not None
         caller.require(ANY_USER)

@@ -40,7 +40,7 @@ CHANNELS: Final[dict[str, Allow]] = {
 }
 
 
-class Visitor:
+class AnonymousClient:
     """A client without a login, who may view only market data."""
 
     def __init__(self, address: str) -> None:
@@ -63,7 +63,7 @@ class Subscriptions:
         self._left_out: dict[Feed, None] = {}
         self._topics: dict[Change, None] = {}
 
-    def subscribe(self, caller: Caller | Visitor, request: rq.Subscribe) -> tuple[list[str], list[Broadcast]]:
+    def subscribe(self, caller: Caller | AnonymousClient, request: rq.Subscribe) -> tuple[list[str], list[Broadcast]]:
         """Subscribe to the requested channels; if any fails, subscribe to none. Return the instrument ids and the
         initial messages.
 
@@ -133,7 +133,7 @@ class Subscriptions:
         self._drop(set(rq.CHANNELS), set())
 
     def _drop(self, channels: set[str], instruments: set[str]) -> None:
-        """Leave these channels for the given instruments, or for all if the set is empty."""
+        """Unsubscribe from `channels` for the given instruments, or for all instruments if none are given."""
         for topic in list(self._topics):
             if topic.channel in channels and (
                 not instruments or topic.subject in instruments or topic.channel != "orders"
@@ -149,8 +149,8 @@ class Subscriptions:
 
     @property
     def congested(self) -> bool:
-        """True while this slow client has missed market updates and has not yet been sent the current state of those
-        feeds.
+        """True if market data updates were skipped because the client reads slowly, and it still needs a fresh
+        snapshot.
 
         No new updates are sent until then, because a delta is useless without its predecessor.
         """

@@ -1,4 +1,4 @@
-"""Moves settled days from the history engine to Parquet files, and prunes expired files.
+"""Moves the history of settled trading days from the storage engine to Parquet files, and deletes expired files.
 
 The newest `keep_days` settled days stay in the engine. An older day is flushed, exported by a worker process
 (`storage.parquet`, which verifies what it wrote), added to the archive manifest, and only then erased from the engine.
@@ -34,7 +34,7 @@ RETRY_S: Final = 60.0
 
 
 class Archiver:
-    """Background task that archives one day of one table at a time."""
+    """Background task that moves old history to Parquet files, one trading day of one table at a time."""
 
     def __init__(
         self,
@@ -58,7 +58,7 @@ class Archiver:
         self._waits = waits
 
     async def run(self) -> None:
-        """Archive, prune and verify until cancelled. Raises StorageError."""
+        """Archive old trading days, delete expired files and verify the rest, until cancelled. Raises StorageError."""
         unread: list[str] = []
         while True:
             try:
@@ -80,7 +80,7 @@ class Archiver:
             await trio.sleep(POLL_INTERVAL_S)
 
     async def once(self) -> int:
-        """Archive and prune all days that are due. Return the number of files archived.
+        """Archive the trading days that are old enough, and delete expired ones. Return the number of files written.
 
         Raises QueryRefused, DamagedHistory, FoundDamage.
         """

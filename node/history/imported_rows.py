@@ -28,7 +28,7 @@ AnyBar = Sequence[int]
 
 
 def of_bars(command: ImportBars, event: BarsImported, now_ns: int) -> Iterator[Rows]:
-    """Yield the `klines` table rows for imported bars, at each bar interval that the event marks as new for a day.
+    """Yield the `klines` table rows for imported bars, skipping the bar intervals that a trading day already has.
 
     Intraday bars that end after `now_ns` are left out, because the exchange may still build a bar for that time.
     """
@@ -44,7 +44,7 @@ def of_bars(command: ImportBars, event: BarsImported, now_ns: int) -> Iterator[R
 
 
 def of_ticks(command: ImportTicks, event: TicksImported) -> Iterator[Rows]:
-    """Yield the `books`, `quotes` and `trades` rows of the new ticks, and their 3-second bars."""
+    """Yield the history table rows for newly imported ticks: their order books, quotes, trades and 3-second bars."""
     name, day, origin = event.instrument_id, command.trading_day, SIMULATED if command.simulated else RECORDED
     ticks = command.ticks[len(command.ticks) - event.count :]
     books: list[tuple[Any, ...]] = []

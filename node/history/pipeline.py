@@ -1,4 +1,5 @@
-"""Row builders: history rows are built either on the matching thread or in a worker process (`node.history.worker`).
+"""Converts applied Raft log entries to rows of the history tables, either on the order matching thread or in a worker
+process (`node.history.worker`).
 
 Both produce identical bytes behind one interface. The worker takes most of the work off the matching thread, but it
 decodes every event a second time, so it only pays off with a spare core (`uses_worker`).
@@ -53,23 +54,25 @@ class HistoryWorkerKilled(Exception):
 
 
 class RowBuilder(Protocol):
-    """Builds history rows from applied log entries."""
+    """The interface for converting applied Raft log entries to rows of the history tables."""
 
     @property
     def trading_day(self) -> int:
-        """The current trading day, as of the last log entry included in the unfinished K-line bars."""
+        """The trading day of the last Raft log entry that was used to update the open K-line bars."""
 
     def open(self, written: int) -> None:
-        """Prepare the builder. Blocks. Rows up to log index `written` are already stored and are not built again."""
+        """Prepare to build history rows. Blocks. Rows up to log index `written` are already stored and are skipped."""
 
     def begin(self, machine: Machine) -> None:
-        """Resume after the last entry that `machine` has applied. Call this before the first `note`."""
+        """Start building history rows after the state machine's last applied log entry. Call this before `note`."""
 
     def note(self, note: PendingEntry) -> None:
-        """Queue an applied log entry for row building. This must be fast, because clients' responses wait for it."""
+        """Queue an applied log entry for conversion to history rows. Must be fast, because client responses wait for
+        it.
+        """
 
     def work(self, until: Callable[[], bool]) -> bool:
-        """Process queued log entries until none are left or `until()` is true.
+        """Convert queued log entries to history rows until none are left or `until()` is true.
 
         Return True if none are left, in which case the unfinished K-line bars are up to date.
         """
@@ -78,17 +81,20 @@ class RowBuilder(Protocol):
         """Return the history rows built since the last call, or None if there are none."""
 
     def wait(self) -> RowBatch | None:
-        """Block until rows are available and return them. Return None if no more will come."""
+        """Block until newly built history rows are available, and return them. Return None if no more will come."""
 
     async def run(self, ready: Callable[[], None]) -> None:
-        """Call `ready` whenever the worker delivers rows. Raises HistoryWorkerKilled in an exception group."""
+        """Call `ready` whenever the worker process delivers history rows.
+
+        Raises HistoryWorkerKilled in an exception group.
+        """
 
     def close(self) -> None:
-        """Release resources. Blocks. Idempotent."""
+        """Stop building history rows and release all resources. Blocks. Safe to call more than once."""
 
 
 class InlineRowBuilder:
-    """Builds rows on the calling thread."""
+    """Builds history rows on the calling thread, without a worker process."""
 
     def __init__(self, candles: Candles) -> None:
         self._recorder = Recorder(candles)
@@ -246,7 +252,7 @@ class WorkerRowBuilder:
         return self._end
 
     def _send(self) -> None:
-        """Send as much as the socket accepts without blocking."""
+        """Send as much buffered data to the worker process as the socket accepts without blocking."""
         unsent = self._unsent
         try:
             while unsent:
@@ -257,9 +263,7 @@ class WorkerRowBuilder:
             self._ended = True
 
     def _receive(self) -> RowBatch | None:
-        """Merge the row batches fully received from the worker into one and return it, or return None if there are
-        none.
-        """
+        """Return all history rows received from the worker process so far as one batch, or None if there are none."""
         received, rows = self._received, list[Stored]()
         try:
             data = self._socket.recv(RECEIVE_BYTES)
@@ -317,13 +321,16 @@ class WorkerRowBuilder:
 
 
 def uses_worker(config: ClusterConfig, name: str, available: int | None = None) -> bool:
-    """Return whether node `name` uses a history worker. With `auto` it does if it has a spare core."""
+    """Return whether node `name` builds its history rows in a worker process.
+
+    With the setting `auto`, it does so if it has a spare CPU core.
+    """
     workers = config.history.workers
     return cores.spare(config, name, available) > 0 if isinstance(workers, str) else workers > 0
 
 
 def create_row_builder(config: ClusterConfig, name: str, candles: Candles) -> RowBuilder:
-    """Create the row builder that is configured for node `name`."""
+    """Create the history row builder for node `name`: in-process or with a worker process, as configured."""
     if not uses_worker(config, name):
         return InlineRowBuilder(candles)
     return WorkerRowBuilder(

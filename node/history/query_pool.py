@@ -81,7 +81,7 @@ class QueryProcess:
         )
 
     async def ask(self, question: list[bytes], body_max: int) -> tuple[Header, list[bytes]]:
-        """Send a job and return the response header and body. Raises QueryProcessDied."""
+        """Send a job to the query worker process, and return the response header and body. Raises QueryProcessDied."""
         assert self._process.stdin is not None
         try:
             for piece in question:
@@ -93,7 +93,7 @@ class QueryProcess:
             raise QueryProcessDied from error
 
     async def _frames(self, body_max: int) -> Any:
-        """Yield the frames of one response, without the empty terminator."""
+        """Yield the frames of one response from the query worker process, up to the empty frame that ends it."""
         assert self._process.stdout is not None
         buffer = bytearray()
         total = 0
@@ -143,7 +143,7 @@ class QueryPool:
         self._idle.clear()
 
     async def ask(self, request: bytes, scope: Scope, form: Form = "rows", asker: Requester = ANONYMOUS) -> QueryOutput:
-        """Run a JSON `QueryRequest` on the rows that `scope` allows (`storage.query.Scope`).
+        """Run a history query (a JSON `QueryRequest`) on the rows that the user may read (`scope`).
 
         The result includes everything this node had applied at the time of the call. Raises QueryRefused.
         """
@@ -180,7 +180,7 @@ class QueryPool:
 
     @asynccontextmanager
     async def exporter(self) -> AsyncIterator[Callable[[Export], Awaitable[Header]]]:
-        """Yield a function that exports one finished day of a table to a file and raises QueryRefused on failure.
+        """Yield a function that exports one finished trading day of a history table to a file, or raises QueryRefused.
 
         All exports share one worker process, which is stopped when the block ends.
         """
@@ -283,7 +283,7 @@ class QueryPool:
     async def rows(
         self, piece: RowRange, archived: dict[str, dict[int, File | None]], view: View
     ) -> tuple[Header, list[bytes]]:
-        """Read raw history rows from the SSTables of a storage view, skipping archived days. Raises QueryRefused.
+        """Read raw history rows from the storage engine's files, skipping archived days. Raises QueryRefused.
 
         Decode each returned chunk with `jobs.decode_rows`.
         """
@@ -336,7 +336,10 @@ def _raise_for_error(header: Header) -> Header:
 
 
 def _encode_job(job: Job, view: View) -> list[bytes]:
-    """Encode a job and its memtable rows as frames. This is slow, so call it in a thread."""
+    """Encode a query job and the in-memory history rows that it needs, for sending to a worker process.
+
+    This is slow, so call it in a thread.
+    """
     pieces = [jobs.frame(jobs.encode(job))]
     for table in sorted(_tables_named(job.request), key=lambda table: table.number):
         rows = []

@@ -29,7 +29,10 @@ class QuerySlots:
 
     @contextmanager
     def take(self, requester: Requester) -> Iterator[None]:
-        """Hold a slot for the duration of the block. Raises QueryRefused."""
+        """Count a history query against the concurrency limit during the `with` block.
+
+        Raises QueryRefused if the query may not run now.
+        """
         user = requester.user_id
         if not (requester.routine or requester.administrator):
             self._check_pause(user)
@@ -74,5 +77,7 @@ class QuerySlots:
         self._paused = {name: until_s for name, until_s in self._paused.items() if until_s > now_s}
         if user in self._paused:
             left_s = self._paused[user] - now_s
-            text = f"the last query of {user} was cancelled; retry in {left_s:.1f} s"
+            text = (
+                f"the last query of {user} exceeded a time or memory limit and was cancelled; retry in {left_s:.1f} s"
+            )
             raise QueryRefused("busy", text, retry_ms=int(left_s * 1000) + 1)

@@ -1,4 +1,4 @@
-"""Fetches missing history rows from peers.
+"""Fetches the rows that are missing from this node's history tables from the other nodes.
 
 Rows go missing when a file is damaged, or when the node installs a snapshot and skips the entries before it
 (`History.missing`). All nodes build identical rows from the log, so any peer can supply them. They are fetched in
@@ -52,8 +52,10 @@ class NotOnPeer(Unreachable):
 
 
 class HistoryRepairer:
-    """Background task that repairs the history. `others` returns the peers, `token` returns this node's bearer token,
-    and `trust` verifies the peers' certificates if their API uses TLS.
+    """Background task that fetches missing history rows from the other nodes.
+
+    `others` returns those nodes, `token` returns this node's bearer token, and `trust` verifies their certificates if
+    their API uses TLS.
     """
 
     def __init__(
@@ -70,13 +72,16 @@ class HistoryRepairer:
         self._unrecoverable: list[Missing] = []  # ranges that all peers have lost too
 
     def waits(self) -> bool:
-        """Return whether missing history rows may still arrive from peers. Their days must not be archived until
-        then.
+        """Return whether missing history rows may still arrive from other nodes.
+
+        Archiving must wait until they have.
         """
         return any(one not in self._unrecoverable for one in self._history.lsm.missing)
 
     async def run(self) -> None:
-        """Repair until cancelled. Raises StorageError if the fetched rows cannot be written."""
+        """Fetch missing history rows from other nodes until cancelled. Raises StorageError if they cannot be
+        written.
+        """
         whole = False
         while True:
             if self._history.missing():
@@ -96,7 +101,7 @@ class HistoryRepairer:
             await trio.sleep(POLL_INTERVAL_S)
 
     async def once(self) -> None:
-        """Fetch all missing data that peers can supply. Raises StorageError."""
+        """Fetch all missing history that the other nodes can supply. Raises StorageError."""
         await lazy_import.load("httpx")
         import httpx
 
@@ -168,7 +173,7 @@ class HistoryRepairer:
         try:
             return repair_source.decode(data)
         except msgspec.MsgspecError as error:
-            raise Unreachable(f"this version cannot decode the response: {error}") from None
+            raise Unreachable(f"cannot decode the peer's response: {error}") from None
 
     async def _take(self, http: httpx.AsyncClient, other: Member, missing: Missing, share: RepairResponse) -> int:
         """Store one chunk of rows from a peer durably, and return the number of rows added. Raises Unreachable."""
@@ -194,7 +199,7 @@ class HistoryRepairer:
             raise Unreachable(str(error)) from None
 
     async def _take_pruned(self, http: httpx.AsyncClient, others: Sequence[Member], share: RepairResponse) -> None:
-        """Fetch from the `others` the archived days that the first peer asked has already deleted.
+        """Download the archived trading days that one peer has already deleted from the remaining peers (`others`).
 
         Days that no reachable node has are marked as pruned here too, so that queries report them.
         """
@@ -246,7 +251,7 @@ class HistoryRepairer:
                     raise Unreachable("the downloaded file does not match its checksum")
                 await trio.to_thread.run_sync(file.rename, path)
             except msgspec.MsgspecError as error:
-                raise Unreachable(f"this version cannot decode the response: {error}") from None
+                raise Unreachable(f"cannot decode the peer's response: {error}") from None
             finally:
                 file.close()
                 temporary.unlink(missing_ok=True)  # still there if the download failed

@@ -28,7 +28,7 @@ CHUNK_BYTES: Final = 256 * 1024
 
 
 class RepairResponse(msgspec.Struct, frozen=True, kw_only=True):
-    """The response to a request for the rows of [start, end).
+    """The response to another node's request for the history rows with keys in [start, end).
 
     * `until`: the response covers only keys before this one; None if it covers the whole range.
     * `lacks`: set if this node is missing rows at `start` too. The response has no rows then.
@@ -63,8 +63,8 @@ class RepairSource:
         if last_index > history.index:
             raise QueryRefused(
                 "busy",
-                f"this node has applied the entries up to {history.index}, not {last_index} as the request "
-                "needs; try again later",
+                f"the request needs log index {last_index}, but this node's history has only reached "
+                f"{history.index}; try again later",
             )
         async with self._turn:
             try:
@@ -109,7 +109,9 @@ class RepairSource:
         return msgspec.json.encode(entry).decode(), opened()
 
     def _lost(self, view: View, start: bytes, end: bytes | None, first_index: int, last_index: int) -> list[Missing]:
-        """Return the parts of the requested range that this node is missing too, in key order."""
+        """Return the parts of a key range requested by a peer for which this node also lacks history rows, in key
+        order.
+        """
         found = [
             one
             for one in self._history.missing(view)
@@ -125,7 +127,7 @@ class RepairSource:
         return {name: days for name, days in found.items() if days}
 
     def _days(self, files: dict[str, dict[int, File | None]], asked: Missing) -> dict[str, dict[int, Day]]:
-        """Return the archived days that overlap the requested range."""
+        """Return the archived trading days that overlap a key range requested by a peer."""
         found: dict[str, dict[int, Day]] = {}
         for name, days in files.items():
             table, entries = BY_NAME[name], self._history.archive.days(name)

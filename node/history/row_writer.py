@@ -41,8 +41,9 @@ _SEQUENCE: Final = 3  # position of the sequence number in a row, after version,
 
 
 class TableRows:
-    """One history table's rows for the current log entry, grouped by account or instrument. `prefixes` is a
-    `rows.Prefixes`.
+    """Collects the rows that the current log entry adds to one history table, grouped by account or instrument.
+
+    `prefixes` is a `rows.Prefixes`.
     """
 
     def __init__(self, prefixes: Any, all_rows: dict[bytes, list[Any]]) -> None:
@@ -67,8 +68,8 @@ class TableRows:
 
 
 class RowWriter:
-    """Builds the history rows of the current log entry, grouped by key prefix. It also tracks the live orders, whose
-    fields later rows repeat.
+    """Builds the history rows of the current log entry, grouped by storage key prefix. It also remembers the fields of
+    each live order, because later rows about that order repeat them.
 
     `bars` is a `node.market.bars.Bars`. The other arguments are the `rows.Prefixes` of three tables.
     """
@@ -89,13 +90,11 @@ class RowWriter:
         self._trades = TableRows(trades, self.rows)
 
     def resume(self, live: Any) -> None:
-        """Replace the live orders with the given `Live` values, by order id."""
+        """Restore the saved fields of the live orders. `live` maps each order id to a `Live` tuple."""
         self._live = {order_id: (head[1], head[0], *head[2:], *tail) for order_id, (head, tail) in live.items()}
 
     def reset(self) -> None:
-        """Clear the caches of the order, fill and trade tables, after their key prefixes or row versions have
-        changed.
-        """
+        """Clear the cached storage key prefixes and row format versions of the order, fill and trade tables."""
         self._orders.reset()
         self._fills.reset()
         self._trades.reset()
@@ -149,7 +148,7 @@ class RowWriter:
                     handler(event)
 
     def take_stored(self) -> list[Any]:
-        """Return the entry's rows as `Stored` keys and values, and forget them.
+        """Remove the current log entry's history rows from the buffer, and return them as storage keys and values.
 
         Rows with the same prefix share one key, which carries the first row's sequence number, because storing a key
         costs several times as much as building a row.
@@ -246,8 +245,9 @@ class RowWriter:
         fee: object,
         profit: Any,
     ) -> None:
-        """Write the fill row for the buyer or the seller of a trade. The market account has no order id and gets no
-        row.
+        """Write the history row for the buyer's or the seller's side of a trade.
+
+        Orders of a simulated or replayed market have no order id and get no row.
         """
         if not order_id:
             return
@@ -270,6 +270,6 @@ class RowWriter:
 
 
 def _with(terms: Terms, price: object, volume: object) -> Terms:
-    """Return an order's terms with another price and volume."""
+    """Return a copy of an order's tuple of fields, with a new price and volume."""
     order_id, account_id, instrument_id, name, direction, offset, price_type, _, _, lasts, fills, source = terms
     return order_id, account_id, instrument_id, name, direction, offset, price_type, price, volume, lasts, fills, source

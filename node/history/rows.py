@@ -1,4 +1,4 @@
-"""Builds the history rows of each applied log entry.
+"""Converts each applied Raft log entry to rows of the history tables (orders, trades, bars and so on).
 
 Rows depend only on the log: the entry's commands and events, its effect on the order books (`node.market.quotes`,
 captured when it was applied), and a little state derived from earlier events, namely the live orders and the inputs of
@@ -119,7 +119,7 @@ class RecorderState(msgspec.Struct, array_like=True, frozen=True):
 
     @classmethod
     def of(cls, machine: Machine) -> RecorderState:
-        """Return the state after the last entry that `machine` has applied."""
+        """Capture the state needed to build history rows, as of the last log entry that `machine` has applied."""
         live: dict[int, Live] = {}
         for order in machine.orders.values():
             if order.alive:
@@ -133,11 +133,12 @@ class RecorderState(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Recorder:
-    """Turns applied entries into rows. Pass every entry to `observe`, in order."""
+    """Converts applied Raft log entries to rows of the history tables. Pass every entry to `observe`, in order."""
 
     def __init__(self, candles: Candles) -> None:
-        """Create a recorder. `candles` must be empty, or hold the unfinished K-line bars of the state passed to
-        `begin`.
+        """Create a recorder of history rows.
+
+        `candles` must be empty, or hold the unfinished K-line bars of the state passed to `begin`.
         """
         self.index = 0  # the last entry observed
         self.candles = candles
@@ -188,7 +189,7 @@ class Recorder:
         return self._day
 
     def begin(self, machine: Machine) -> None:
-        """Resume after the last entry that `machine` has applied."""
+        """Start building history rows after the last log entry that the state machine has applied."""
         self.resume(RecorderState.of(machine))
 
     def resume(self, memory: RecorderState) -> None:
@@ -211,7 +212,7 @@ class Recorder:
         *,
         writing: bool = True,
     ) -> list[Stored]:
-        """Return the rows of one entry. If `writing` is false, only update the state and return no rows."""
+        """Return the history rows of one log entry. If `writing` is false, only update the recorder's state."""
         assert index > self.index, (index, self.index)
         self.index = index
         self._time_ns = time_ns
@@ -257,7 +258,7 @@ class Recorder:
     # Orders
 
     def _refused(self, command: commands.PlaceOrder, refusal: events.CommandRejected) -> None:
-        """Record a rejected order. Its fields are unvalidated client input."""
+        """Write the history row of a rejected order. The order's fields are unvalidated client input."""
         scale = self._scales.get(command.instrument_id)
         price = None
         if command.price_type == LIMIT and scale is not None:
@@ -507,5 +508,5 @@ INT64_MAX: Final = 2**63 - 1
 
 
 def _clamp_int64(units: int) -> int:
-    """Clamp a value to the range of a column. A day's turnover or a rejected price can exceed it."""
+    """Clamp a value to the range of a 64-bit integer column, which a day's turnover or a rejected price can exceed."""
     return min(max(units, -INT64_MAX), INT64_MAX)

@@ -1,4 +1,4 @@
-"""The node's history store: applied entries become rows (`node.history.rows`) shortly after they are applied.
+"""The node's history store, which saves applied Raft log entries as table rows (`node.history.rows`) in the background.
 
 `observe` only queues the entry. A task has the rows built (`node.history.pipeline`) in time slices of `SLICE_S`, so an
 acknowledgement never waits for the history. The task batches entries for `GATHER_S`, which is cheaper, unless a reader
@@ -83,7 +83,10 @@ def delete_quarantined(directory: Path) -> None:
 
 
 class History:
-    """The history of one node. Call `open` before applying entries, and `run` alongside the replica."""
+    """One node's store of past orders, trades and market data.
+
+    Call `open` before applying log entries, and keep `run` running alongside the Raft replica.
+    """
 
     def __init__(
         self,
@@ -96,8 +99,9 @@ class History:
         options: Options | None = None,
         backlog_commands: int = BACKLOG_COMMANDS,
     ) -> None:
-        """Create the history. `rows` builds its rows and must share `candles`; by default, rows are built on this
-        thread.
+        """Create the history store.
+
+        `rows` is the row builder, which must use the same `candles`. By default, rows are built on the calling thread.
         """
         self.directory = directory
         self._machine = machine
@@ -137,12 +141,12 @@ class History:
 
     @property
     def trading_day(self) -> int:
-        """The trading day of the newest rows."""
+        """The trading day of the newest rows in the history."""
         return self._rows.trading_day
 
     @property
     def index(self) -> int:
-        """The last log entry whose rows are readable."""
+        """The index of the last Raft log entry that history queries can see."""
         return self.lsm.last_index
 
     def open(self) -> None:
@@ -178,7 +182,7 @@ class History:
         self._rows.close()
 
     def begin(self) -> None:
-        """Continue the history after the state machine's last applied entry.
+        """Resume recording history after the last log entry that the state machine has applied.
 
         Call this after the state machine, `candles` and `quotes` have been restored from a snapshot.
         """
@@ -195,7 +199,10 @@ class History:
         results: Sequence[Sequence[Event]],
         notable: Sequence[Event] | None = None,
     ) -> None:
-        """Queue one entry right after the machine has applied it. `notable` is from its `EntrySummary`, if known."""
+        """Queue a log entry for recording in the history, right after the state machine has applied it.
+
+        `notable` is the field of that name in the entry's `EntrySummary`, if known.
+        """
         quotes = self._quotes.observe(self._machine, time_ns, results if notable is None else [notable])
         self._rows.note((index, time_ns, commands, results, quotes))
         self._waiting += len(commands)
@@ -207,7 +214,7 @@ class History:
             self._wanted.set()
 
     def drain(self, *, until: Callable[[], bool] = lambda: False) -> bool:
-        """Process queued log entries in order until none are left or `until()` is true. Raises StorageError.
+        """Convert queued log entries to history rows until none are left or `until()` is true. Raises StorageError.
 
         Return True if none are left, in which case the unfinished K-line bars are up to date.
         """
@@ -228,9 +235,7 @@ class History:
             self._enter(made)
 
     def collect(self) -> None:
-        """Move the rows that have been built into the storage engine, where queries can read them. Raises
-        StorageError.
-        """
+        """Move newly built history rows into the storage engine, where queries can read them. Raises StorageError."""
         self._enter(self._rows.made())
 
     def _enter(self, made: RowBatch | None) -> None:
@@ -241,9 +246,11 @@ class History:
             self._written = trio.Event()
 
     def overload(self) -> Overloaded | None:
-        """Return the error with which to reject new commands, or None if the history is keeping up."""
+        """Return an overload error for new commands if writing the history has fallen too far behind, otherwise
+        None.
+        """
         if self._waiting > self._backlog_max:
-            why = f"the history of this node is {self._waiting} commands behind, the limit is {self._backlog_max}"
+            why = f"this node's history storage is {self._waiting} commands behind; the limit is {self._backlog_max}"
             return Overloaded(self._waiting, self._backlog_max, RETRY_MS, why)
         if self.lsm.backlog():
             stats = self.lsm.stats()
@@ -255,7 +262,7 @@ class History:
         return None
 
     async def run(self) -> None:
-        """Write rows until cancelled.
+        """Write applied log entries to the history until cancelled.
 
         Raises, in an exception group, StorageError if the history can no longer be written, or HistoryWorkerKilled if
         it must be rebuilt from the log.
@@ -287,8 +294,9 @@ class History:
         self._wanted.set()
 
     async def flushed(self, index: int) -> None:
-        """Wait until the rows of all entries up to `index` are durable. The machine must have applied that entry.
-        Raises StorageError.
+        """Wait until the history of all log entries up to `index` is durable on disk.
+
+        The state machine must have applied that entry. Raises StorageError.
         """
         await self.reached(index)
         flush = partial(self.lsm.flush, pace=yield_gil)
@@ -298,13 +306,13 @@ class History:
     # Queries
 
     async def reached(self, index: int) -> None:
-        """Wait until the rows of all entries up to `index` are readable. The machine must have applied that entry."""
+        """Wait until history queries can see all log entries up to `index`, which must already be applied."""
         while self.index < index:
             self._wanted.set()
             await self._written.wait()
 
     def missing(self, view: View | None = None) -> list[Missing]:
-        """Return the ranges in which this node, or the given view, may be missing rows."""
+        """Return the key ranges in which history rows may be missing, now or in the given storage `view`."""
         found = list((view or self.lsm).missing)
         for name, day, entry in self.archive.damaged():
             prefix = BY_NAME[name].prefix(day)
@@ -313,7 +321,7 @@ class History:
 
     def repair(self, path: Path) -> None:
         """Discard the damaged parts of a history file and mark them as missing. Blocks. Raises StorageError."""
-        damage = DamagedHistory(path, 0, "a read found it damaged")
+        damage = DamagedHistory(path, 0, "a read of the file found corrupt data")
         if path.parent == self.directory:
             self.lsm.repair(damage)
         else:

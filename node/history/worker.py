@@ -1,4 +1,5 @@
-"""The history worker: a process that builds rows for a node with a spare core (`node.history.pipeline`).
+"""The history worker: a process that converts applied log entries to history rows, on a node with a spare CPU core
+(`node.history.pipeline`).
 
     python -m node.history.worker NODE LEVEL FORMAT SOCKET
 
@@ -39,7 +40,7 @@ GC_THRESHOLDS: Final = (50_000, 20, 100)  # rows and events contain no reference
 
 
 class Begin(msgspec.Struct, array_like=True, frozen=True):
-    """The first message to the worker: its initial state."""
+    """The node's first message to the history worker process, with the state to start from."""
 
     written: int  # rows up to this entry already exist; such entries only update the state
     memory: RecorderState = RecorderState()
@@ -84,7 +85,7 @@ def receive_frames(end: socket.socket) -> Iterator[list[tuple[memoryview, memory
 
 
 def work(end: socket.socket) -> None:
-    """Build and send rows until the node closes the socket."""
+    """Convert the log entries that the node sends to history rows and send those back, until the socket closes."""
     recorder: Recorder | None = None
     written = 0
     for found in receive_frames(end):
