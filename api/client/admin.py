@@ -61,7 +61,9 @@ Priority = Literal["low", "normal", "high", "urgent"]
 
 
 class Terms(TypedDict, total=False):
-    """An instrument's contract terms. Omitted terms come from the product table or stay unchanged."""
+    """An instrument's contract terms for a request. Omitted terms keep their current values or the product's
+    defaults.
+    """
 
     name: str
     instrument_type: Literal["index_future", "commodity_future", "bond_future"]
@@ -93,7 +95,10 @@ class Terms(TypedDict, total=False):
 
 
 class RiskRules(TypedDict, total=False):
-    """Risk parameters. Ratios are margin / balance in whole percent. Omitted parameters stay unchanged."""
+    """The exchange's risk parameters for an update request. Omitted parameters stay unchanged.
+
+    Ratios are margin / balance in whole percent.
+    """
 
     elevated_percent: int
     high_percent: int
@@ -109,7 +114,10 @@ class RiskRules(TypedDict, total=False):
 
 
 class PhaseTimes(TypedDict):
-    """One session phase, in seconds since midnight in Asia/Shanghai. A night session may run past midnight."""
+    """The start and end of one trading session phase, in seconds since midnight in Asia/Shanghai.
+
+    A night session may run past midnight.
+    """
 
     start: int
     end: int

@@ -155,7 +155,7 @@ class _Batch:
 
 
 def _terms(order: NewOrder, caller: Caller) -> dict[str, Any]:
-    """Return an order's fields for a batch, without the account and with a `client_order_id`."""
+    """Return an order's fields for a batch request, leaving out the account and adding a `client_order_id`."""
     terms = fields(order)
     del terms["account_id"]
     terms["client_order_id"] = terms.get("client_order_id") or caller.session.new_id()

@@ -58,13 +58,13 @@ class BookMirror:
 
     @property
     def book(self) -> Orderbook:
-        """The current state as an `Orderbook`."""
+        """The current state of this local order book, as an `Orderbook`."""
         return Orderbook(
             self.instrument_id, self.seq, self.log_index, self.bids, self.asks, self.last_price, self.checksum()
         )
 
     async def changed(self) -> None:
-        """Wait for the next snapshot or delta."""
+        """Wait until the local order book receives its next snapshot or update."""
         await self._changed.wait()
 
     def snapshot(self, message: BookSnapshot) -> None:
@@ -76,7 +76,7 @@ class BookMirror:
         self._advance(message)
 
     def delta(self, message: BookDelta) -> None:
-        """Apply a delta. Raises BookBroken on a sequence gap or checksum mismatch."""
+        """Apply an incremental update to the order book. Raises BookBroken on a sequence gap or checksum mismatch."""
         if not self.ready or message.seq <= self.seq:
             return  # a late delta from before the current snapshot
         if message.prev_seq > self.seq:  # a smaller prev_seq is fine: no visible level changed in between
@@ -91,7 +91,9 @@ class BookMirror:
         self._advance(message)
 
     def lose(self) -> None:
-        """Count a sequence gap or checksum mismatch, and clear the book until the next snapshot."""
+        """Clear the order book after a sequence gap or checksum mismatch, until the next snapshot, and count the
+        error.
+        """
         self.ready = False
         self.breaks += 1
         self._bids.clear()
@@ -104,7 +106,7 @@ class BookMirror:
         self._asks.clear()
 
     def checksum(self) -> int:
-        """Return the CRC-32 of the best ten levels; see `book_checksum`."""
+        """Return the CRC-32 of the order book's best ten price levels; see `book_checksum`."""
         return book_checksum(self._bids, self._asks)
 
     def _advance(self, message: BookSnapshot | BookDelta) -> None:

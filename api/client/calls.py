@@ -36,7 +36,10 @@ ScenarioKind = Literal["trend", "volatility", "limit_up", "limit_down", "none"]
 
 
 class Calls:
-    """The calls of both clients. By default the leader serves reads; a write returns after a majority commits it."""
+    """The REST API methods shared by `SyncClient` and `TrioClient`.
+
+    By default the leader serves reads. A write returns after a majority of nodes has committed it.
+    """
 
     # Authentication
 
@@ -184,7 +187,7 @@ class Calls:
 
     @get("/api/account/<account_id>/qifi")
     def qifi(self, account_id: str) -> dict[str, Any]:
-        """Return the whole account as a QIFI document."""
+        """Return an account's funds, positions, orders and trades in QIFI, the QUANTAXIS account format."""
 
     # Orders
 
@@ -267,7 +270,8 @@ class Calls:
         replace: bool = False,
         request_id: str | None = None,
     ) -> m.Bracket:
-        """Attach a stop loss, a take profit or both to a live opening order or a position (`instrument_id`, `side`).
+        """Attach a stop loss, a take profit or both to a position (`instrument_id`, `side`) or to a live order that
+        opens one.
 
         `volume` protects only a part of the position. `replace` cancels its existing brackets in the same step.
         """
@@ -290,7 +294,8 @@ class Calls:
         client_order_id: str | None = None,
         close_all: bool | None = None,
     ) -> m.ConditionalOrder:
-        """Place an order that is submitted when the last price is at or above (GE) or at or below (LE) a trigger.
+        """Place a conditional order, which is submitted once the last price is at or above (GE) or at or below (LE) the
+        trigger price.
 
         The offset CLOSEANY closes whichever lots are held at that time. The result's `warning` explains why the order
         would be rejected if it triggered now. With `close_all`, CLOSEANY closes all free lots instead of `volume`.
@@ -401,11 +406,13 @@ class Calls:
         end_ns: int | None = None,
         limit: int = 500,
     ) -> m.QueryResult:
-        """Return up to `limit` closed bars, oldest first: those from `start_ns`, or the most recent ones."""
+        """Return up to `limit` completed K-line bars, oldest first: those from `start_ns` on, or the most recent
+        ones.
+        """
 
     @get("/api/market/session")
     def market_session(self) -> m.TradingDay:
-        """Return the current trading day, and each session calendar's phase and next change."""
+        """Return the current trading day, and each trading calendar's current session phase and next phase change."""
 
     # History
 
@@ -443,7 +450,7 @@ class Calls:
         account_id: str | None = None,
         instrument_id: str | None = None,
     ) -> bytes:
-        """Export a table or the result of a SELECT, and return the file's contents."""
+        """Export a history table or the result of an SQL query, and return the exported file's contents."""
 
     # Announcements
 
@@ -499,11 +506,11 @@ class Calls:
 
     @write("POST", "/admin/playback/stop")
     def stop_playback(self) -> Playback:
-        """End the playback and remove the recording's orders from the books."""
+        """Stop playing back recorded market data, and remove the recording's orders from the order books."""
 
     @write("POST", "/admin/playback/pause")
     def pause_playback(self) -> Playback:
-        """Pause the playback. Orders are still matched against the book as it stands."""
+        """Pause the playback of recorded market data. Orders are still matched against the current order book."""
 
     @write("POST", "/admin/playback/resume")
     def resume_playback(self) -> Playback:
@@ -673,7 +680,8 @@ class Calls:
         price_band_rate: m.Amount | None = None,
         **terms: Unpack[o.Terms],
     ) -> o.InstrumentChange:
-        """List a new instrument. Without `sessions`, it starts trading at once and trades around the clock.
+        """List a new instrument on the exchange. Without `sessions`, it starts trading at once and trades around the
+        clock.
 
         By default it has no price band; see `set_price_band` for `price_band_rate`.
         """
@@ -682,11 +690,14 @@ class Calls:
     def modify_instrument(
         self, instrument_id: str, *, expected_version: int | None = None, **terms: Unpack[o.Terms]
     ) -> o.InstrumentChange:
-        """Change the given terms of an instrument. Rejected if they have changed since `expected_version`."""
+        """Change an instrument's contract terms. Rejected if they have changed since `expected_version`."""
 
     @post("/admin/instrument/<instrument_id>/preview")
     def preview_instrument(self, instrument_id: str, *, limit: int = 100, **terms: Unpack[o.Terms]) -> o.ChangePreview:
-        """Preview `modify_instrument`: old and new values, and up to `limit` accounts whose risk level would change."""
+        """Preview a change to an instrument's contract terms without applying it.
+
+        Returns the old and new values, and up to `limit` accounts whose risk level would change.
+        """
 
     @write("POST", "/admin/market/history/bars")
     def import_bars(
@@ -717,11 +728,13 @@ class Calls:
 
     @get("/admin/generator")
     def generator(self) -> GeneratorStatus:
-        """Return the settings of the simulated market, and each product's profile and scenario."""
+        """Return the settings of the simulated market, with each product's trading parameters and current scenario."""
 
     @write("POST", "/admin/generator/start")
     def start_generator(self, *, seed: int = 7, history_days: int = 60) -> GeneratorStatus:
-        """Start a simulated market on all contracts. Those that have never traded first get a generated history."""
+        """Start a simulated market on all contracts. Contracts that have never traded first get a generated price
+        history.
+        """
 
     @write("POST", "/admin/generator/stop")
     def stop_generator(self) -> GeneratorStatus:
@@ -737,7 +750,8 @@ class Calls:
         factor: m.Amount | None = None,
         minutes: m.Amount | None = None,
     ) -> GeneratorStatus:
-        """Start a scenario in the simulated market, for one product or all. `none` ends the current one.
+        """Start a price scenario, such as a trend, in the simulated market, for one product or all. `none` ends the
+        current scenario.
 
         A `trend` moves the price by the fraction `change`, and `volatility` multiplies volatility by `factor`. Both
         last 10 minutes by default. `limit_up` and `limit_down` lock the price, by default until the next settlement.
@@ -777,9 +791,7 @@ class Calls:
 
     @write("POST", "/admin/session/<exchange>")
     def force_session(self, exchange: str, phase: o.Phase) -> o.TradingDay:
-        """Force a trading phase on an exchange's session calendars, or on one by id, until the next scheduled
-        change.
-        """
+        """Force a trading phase until the next scheduled change, on one trading calendar or on all of an exchange's."""
 
     @get("/admin/calendar", part="calendars")
     def calendars(self) -> list[o.CalendarDefinition]:
@@ -809,11 +821,11 @@ class Calls:
 
     @get("/api/contests/<contest_id>")
     def contest(self, contest_id: str) -> c.Contest:
-        """Return one contest."""
+        """Return one trading contest."""
 
     @get("/api/contests/<contest_id>/leaderboard")
     def leaderboard(self, contest_id: str, *, day: str | None = None, round: int | None = None) -> c.Leaderboard:
-        """Return a contest's standings: live, at the settlement of `day`, or the final result of a finished round."""
+        """Return a trading contest's ranking: the live one, the one at the settlement of `day`, or a past round's."""
 
     @get("/admin/contests/<contest_id>/result")
     def contest_result(
@@ -861,7 +873,7 @@ class Calls:
 
     @write("POST", "/admin/contests/<contest_id>/finish")
     def finish_contest(self, contest_id: str, *, round: int | None = None) -> c.Contest:
-        """End a contest's current round and freeze its result."""
+        """End a trading contest's current round and make its ranking final."""
 
     @write("POST", "/admin/contests/<contest_id>/reset")
     def reset_contest(self, contest_id: str, round: int) -> c.Contest:
@@ -869,7 +881,9 @@ class Calls:
 
     @post("/admin/contests/<contest_id>/read-roster")
     def read_roster(self, contest_id: str, text: str = "", *, file: bytes | None = None) -> c.Roster:
-        """Parse a contest roster, given as text or as the bytes of a file, without adding any entrants."""
+        """Parse a list of contest entrants, given as text or as the bytes of a file, without adding them to a
+        contest.
+        """
 
     @get("/admin/contests/<contest_id>/entrants", part="entrants")
     def entrants(self, contest_id: str) -> list[c.Entrant]:
@@ -894,7 +908,7 @@ class Calls:
 
     @get("/admin/contests/<contest_id>/pairs", part="pairs")
     def entrant_pairs(self, contest_id: str, *, percent: int = 50) -> list[c.EntrantPair]:
-        """List pairs of contest entrants whose mutual trades make up at least `percent` of either one's volume."""
+        """List pairs of contest entrants whose trades with each other are at least `percent` of either one's volume."""
 
     # Table import
 
@@ -912,7 +926,7 @@ class Calls:
 
     @get("/admin/risk/accounts")
     def risk_accounts(self, *, risk_level: o.RiskLevel | None = None, page: int = 1, page_size: int = 50) -> o.RiskPage:
-        """List open accounts with their risk at the last prices."""
+        """List open accounts with their margin risk, valued at the last traded prices."""
 
     @get("/admin/risk/margin-summary")
     def margin_summary(self) -> o.MarginSummary:
@@ -1000,7 +1014,7 @@ class Calls:
 
     @write("PUT", "/admin/risk/position-limits")
     def set_position_limit(self, account_id: str, instrument_id: str, lots: int) -> m.Receipt:
-        """Set the lots per side that an account may hold. A value of 0 restores the instrument's limit."""
+        """Set the most lots that an account may hold long or short. A value of 0 restores the instrument's limit."""
 
     @get("/admin/risk/fund")
     def fund(self, *, page: int = 1, page_size: int = 50) -> o.FundPage:
@@ -1024,8 +1038,9 @@ class Calls:
 
     @post("/admin/risk/parameters/preview")
     def preview_risk_parameters(self, *, limit: int = 100, **rules: Unpack[o.RiskRules]) -> o.ChangePreview:
-        """Preview `set_risk_parameters`: old and new values, and up to `limit` accounts whose risk level would
-        change.
+        """Preview a change to the risk parameters without applying it.
+
+        Returns the old and new values, and up to `limit` accounts whose risk level would change.
         """
 
     # Reports
@@ -1152,7 +1167,7 @@ class Calls:
     def monitoring(
         self, subject: Literal["storage", "accounts", "capital", "performance", "orderbooks", "system"]
     ) -> o.Report:
-        """Return the responding node's statistics on `subject`."""
+        """Return the responding node's monitoring statistics for the category named by `subject`."""
 
     @get("/metrics")
     def metrics(self) -> bytes:
@@ -1184,7 +1199,7 @@ class Calls:
 
     @write("POST", "/admin/settlement/execute")
     def settle(self, trading_day: str) -> o.Settlement:
-        """Settle the current trading day. Passing the day makes retries safe.
+        """Settle the current trading day. `trading_day` must name it, so that a retry cannot settle the next day too.
 
         On a large exchange, the result has the status "running" and settlement continues in the background.
         """

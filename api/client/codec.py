@@ -36,15 +36,15 @@ class Form:
         self._decoders: dict[Any, Callable[[bytes | msgspec.Raw], Any]] = {}  # one per type
 
     def decode(self, data: bytes | msgspec.Raw, kind: Any) -> Any:
-        """Decode `data` as `kind`. Raises msgspec.DecodeError."""
+        """Decode a message into an object of type `kind`. Raises msgspec.DecodeError."""
         decoder = self._decoders.get(kind)
         if decoder is None:
             decoder = self._decoders[kind] = self.reader(kind)
         return decoder(data)
 
     def reader(self, kind: Any) -> Callable[[bytes | msgspec.Raw], Any]:
-        """Return a function that decodes data as `kind`. Reusing it is faster than calling `decode` for each
-        message.
+        """Return a function that decodes messages into type `kind`. Reusing it is faster than calling `decode` each
+        time.
         """
         read: Callable[[bytes | msgspec.Raw], Any] = self._make(kind).decode
         return read
@@ -74,7 +74,7 @@ PACKED: Final = Form(
 
 
 def decode(data: msgspec.Raw | bytes, kind: type[T], asked: str, form: Form = JSON) -> T:
-    """Decode `data` as `kind`. Raises ProtocolError with the path of the field that does not match."""
+    """Decode response data into type `kind`. Raises ProtocolError with the path of the field that does not match."""
     try:
         value: T = form.decode(data, kind)
         return value

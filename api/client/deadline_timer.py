@@ -19,7 +19,7 @@ Look = Callable[[float, float], None]  # receives the time and the timer's delay
 
 
 class _Timer:
-    """The shared timer. It runs while any callback is registered."""
+    """The timer that checks the deadlines of all trading sockets. It runs while any callback is registered."""
 
     def __init__(self) -> None:
         self.callbacks: dict[Look, None] = {}
@@ -45,7 +45,7 @@ _timer: Final[trio.lowlevel.RunVar[_Timer]] = trio.lowlevel.RunVar("qaexchange.c
 
 
 def begin(callback: Look) -> None:
-    """Call `callback` every 50 ms until `end`."""
+    """Call `callback` every 50 ms until it is unregistered with `end`."""
     try:
         timer = _timer.get()
     except LookupError:

@@ -62,7 +62,7 @@ class ErrorBody(msgspec.Struct, frozen=True):
     details: dict[str, Any] | None = None
 
     def detail(self, key: str) -> Any:
-        """Return `details[key]`, or None."""
+        """Return one value from the error's `details`, or None if `key` is absent."""
         return self.details.get(key) if self.details else None
 
     @property
@@ -201,7 +201,7 @@ def from_body(
     request_id: str | None = None,
     retry_after_s: float | None = None,
 ) -> ClientError:
-    """Build the exception for an error object. `status` is the HTTP status, if there is one.
+    """Build the exception for the `error` object of a response. `status` is the HTTP status, if there is one.
 
     >>> type(from_body(ErrorBody(1001, "INSUFFICIENT_FUNDS", "…"), asked="submit")).__name__
     'Rejected'

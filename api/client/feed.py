@@ -72,7 +72,10 @@ class Feed(Inbox[FeedMessage]):
 
 
 def keys_of(message: FeedMessage) -> tuple[FeedKey, ...]:
-    """Return the keys of the feeds that receive a message. An order also goes to the feed for all instruments."""
+    """Return the keys of the subscriptions that should receive a message.
+
+    An order update also goes to the subscription for all instruments.
+    """
     channel = _CHANNELS[type(message)]
     if isinstance(
         message, AnnouncementEvent | ConditionalEvent | AlertEvent | LiquidationEvent | LoginEvent | NoticeEvent

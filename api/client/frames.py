@@ -1,4 +1,4 @@
-"""Encoder for outgoing WebSocket frames, which is several times faster than the library's."""
+"""Encoder for outgoing WebSocket frames, several times faster than the one in the `websockets` library."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from api.frame_reader import FIN, MASK_BYTES, MASKED
 
 
 def masked(opcode: Opcode, message: bytes) -> bytes:
-    """Encode a message as one masked client frame."""
+    """Encode a message as one WebSocket frame, masked as the protocol requires of clients."""
     mask, length = random_piece()[:MASK_BYTES], len(message)
     if length < 126:
         head = bytes((FIN | opcode, MASKED | length))

@@ -34,9 +34,10 @@ _logger = logging.getLogger("qaexchange.client.link")
 
 
 class LinkLost(Exception):
-    """The connection can no longer be used.
+    """The WebSocket connection can no longer be used.
 
-    `code` is the WebSocket close code, if any. `move_on` is False if the route already points to the next node to try.
+    `code` is the WebSocket close code, if any. `move_on` is False if the client has already chosen the next node to
+    try.
     """
 
     def __init__(self, reason: str, code: int | None = None, *, move_on: bool = True) -> None:
@@ -46,7 +47,10 @@ class LinkLost(Exception):
 
 
 class Link:
-    """A connection opened by `open_link`. One task calls `receive`, one runs `write_loop`, and any task may `send`."""
+    """A WebSocket connection to a node, opened by `open_link`.
+
+    One task calls `receive`, one runs `write_loop`, and any task may call `send`.
+    """
 
     def __init__(self, stream: trio.abc.Stream, protocol: ClientProtocol) -> None:
         self._stream = stream
@@ -81,7 +85,7 @@ class Link:
         self._wake.set()
 
     def ping(self) -> None:
-        """Send a ping. The pong updates `received_at`."""
+        """Send a WebSocket ping. When the pong arrives, `received_at` is set to the current time."""
         if self._protocol.state is State.OPEN:
             self._protocol.send_ping(b"")
             self._flush()
@@ -171,7 +175,7 @@ class Link:
             self._wake.set()
 
     def _messages(self, events: Iterable[bytes | Frame]) -> list[bytes]:
-        """Return the complete messages, joining fragments."""
+        """Return the complete WebSocket messages received so far, reassembling fragmented ones."""
         messages = []
         for event in events:
             if not isinstance(event, Frame):
@@ -187,7 +191,7 @@ class Link:
 
 
 async def open_link(url: str, path: str, ssl_context: ssl.SSLContext, subprotocol: str | None = None) -> Link:
-    """Connect to an http or https `url` and perform the handshake. Raises LinkLost; the caller sets the timeout."""
+    """Open a WebSocket connection to an http or https `url`. Raises LinkLost; the caller sets the timeout."""
     parts = urlsplit(url)
     secure = parts.scheme == "https"
     host = parts.hostname or ""
@@ -201,7 +205,7 @@ async def open_link(url: str, path: str, ssl_context: ssl.SSLContext, subprotoco
             tls = trio.SSLStream(stream, ssl_context, server_hostname=host, https_compatible=True)
             stream = tls
             await tls.do_handshake()
-        return Link(stream, await _shake_hands(stream, url, path, subprotocol))
+        return Link(stream, await _handshake(stream, url, path, subprotocol))
     except BaseException as error:
         await trio.aclose_forcefully(stream)
         if isinstance(error, InvalidHandshake | InvalidMessage | trio.BrokenResourceError | EOFError):
@@ -209,7 +213,7 @@ async def open_link(url: str, path: str, ssl_context: ssl.SSLContext, subprotoco
         raise
 
 
-async def _shake_hands(stream: trio.abc.Stream, url: str, path: str, subprotocol: str | None) -> ClientProtocol:
+async def _handshake(stream: trio.abc.Stream, url: str, path: str, subprotocol: str | None) -> ClientProtocol:
     uri = parse_uri(url.replace("http", "ws", 1) + path)
     offered: Any = None if subprotocol is None else [subprotocol]
     protocol = ClientProtocol(uri, subprotocols=offered, max_size=MESSAGE_BYTES_MAX, logger=_logger)

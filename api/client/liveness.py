@@ -16,7 +16,7 @@ MORE_TIME: Final = 2.0  # the pong timeout grows by this factor after each false
 
 
 class LivenessMonitor:
-    """The failure detector of one trading socket. Times are seconds on the caller's clock."""
+    """Detects when the node behind a trading socket stops responding. Times are seconds on the caller's clock."""
 
     def __init__(self, *, ping_after_s: float, pong_timeout_s: float, reply_timeout_s: float, silence_s: float) -> None:
         self._ping_after_s = ping_after_s
@@ -37,7 +37,7 @@ class LivenessMonitor:
         self.suspect, self._url, self._pinged_at = None, url, None
 
     def connect_timeout_s(self, url: str, usual_s: float) -> float:
-        """Return the handshake timeout for `url`.
+        """Return the WebSocket handshake timeout for the node at `url`.
 
         It is shorter for a node that recently failed to answer a ping, because a stalled node's kernel still accepts
         connections.
@@ -45,7 +45,7 @@ class LivenessMonitor:
         return min(usual_s, self._allowed_s) if url == self.suspect else usual_s
 
     def verdict(self, now: float, asked_at: float, received_at: float, spoke_at: float) -> str | None:
-        """Return the reason to abandon the connection, or None to keep it.
+        """Return the reason to drop the connection if the node has stopped responding, otherwise None.
 
         `asked_at` is the send time of the oldest unanswered request, or `now` if there is none. `received_at` is the
         time of the last bytes received, and `spoke_at` that of the last message.
@@ -56,9 +56,9 @@ class LivenessMonitor:
             self.suspect = self._url
             return f"a request is unanswered, and the node answered no ping within {self._allowed_s:g} s"
         if now - max(asked_at, spoke_at) > self._reply_timeout_s:
-            return f"owes a reply and said nothing for {self._reply_timeout_s:g} s"
+            return f"a request is unanswered, and the node sent no message for {self._reply_timeout_s:g} s"
         if now - received_at > self._silence_s:
-            return f"silent for {self._silence_s:g} s"
+            return f"received nothing from the node for {self._silence_s:g} s"
         return None
 
     def wants_ping(self, now: float, asked_at: float, received_at: float) -> bool:

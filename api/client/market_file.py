@@ -40,7 +40,7 @@ POLL_S: Final = 0.002  # polling interval if inotify is unavailable
 
 
 class Missed(Exception):
-    """Records were overwritten before they were read, or the node skipped some."""
+    """The reader missed market data in the shared-memory file: records were overwritten, or the node skipped some."""
 
 
 class MarketFile:
@@ -64,7 +64,7 @@ class MarketFile:
             self._map = mmap.mmap(self._fd, FILE_BYTES, prot=mmap.PROT_READ)
             if self._map[: len(MAGIC)] != MAGIC:
                 raise ValueError(f"{path} is not a market data file that this release can read")
-            self._notices = _notices_of(self._fd)
+            self._notices = _inotify_watch(self._fd)
             self._place = self._number(END_AT)
         except BaseException:
             self.close()
@@ -76,7 +76,10 @@ class MarketFile:
         return time.monotonic_ns() - self._number(BEAT_AT) < STALE_S * 1e9
 
     def read(self) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the topic and message of each new record. Raises Missed after a gap; the next call resumes past it."""
+        """Yield the topic and message of each new market data record.
+
+        Raises Missed if records were lost; the next call continues after them.
+        """
         records = self._map
         assert records is not None
         end = self._number(END_AT)
@@ -99,7 +102,7 @@ class MarketFile:
             yield content[:topic_bytes], content[topic_bytes:]
 
     async def wait(self) -> None:
-        """Wait until new records may be available."""
+        """Wait until the shared-memory file may have new market data records."""
         if self._notices is None:
             await trio.sleep(POLL_S)
             return
@@ -120,7 +123,7 @@ class MarketFile:
 
 
 def padded(length: int) -> int:
-    """Return the size of a record with `length` bytes of content, including its header and padding."""
+    """Return the size that `length` bytes of content take in the market data file, with record header and padding."""
     return (RECORD.size + length + ALIGNMENT - 1) // ALIGNMENT * ALIGNMENT
 
 
@@ -143,7 +146,7 @@ def newest(path: Path) -> MarketFile | None:
 _IN_MODIFY: Final = 2
 
 
-def _notices_of(fd: int) -> int | None:
+def _inotify_watch(fd: int) -> int | None:
     """Return an inotify descriptor that becomes readable when the file is written.
 
     Return None on systems other than Linux, or if the user's inotify limit has been reached.

@@ -1,4 +1,7 @@
-"""The client's request and response types, re-exported from `requests` and `api.bodies`, some with a receipt added."""
+"""The client's request and response types, re-exported from `requests` and `api.bodies`.
+
+Some have an added `receipt`, which identifies the command's Raft log entry.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Calls that need custom logic or several requests, such as checking the state after a lost response."""
+"""REST client methods that need custom logic or several requests, such as checking the state after a lost response."""
 
 from __future__ import annotations
 
@@ -158,7 +158,7 @@ def submit(caller: Caller, order: NewOrder) -> Flow[OrderResult]:
 
 
 def dry_run(caller: Caller, order: NewOrder) -> Flow[DryRun]:
-    """Return the funds that an order would reserve, without submitting it. Raises Rejected as `submit` would."""
+    """Return the funds that an order would reserve, without submitting it. Raises Rejected if it would be rejected."""
     asked = f"dry run {order.account_id} {order.instrument_id}"
     done = yield from caller.send(Request("POST", "/api/order/submit?dry_run=true", asked, encode(order)))
     return decode(done.data, DryRun, asked)
@@ -224,7 +224,7 @@ def _settling(caller: Caller, goal: Cancel | Modify, request: Request) -> Flow[O
 
 
 def settle_by_order(caller: Caller, goal: Cancel | Modify, refusal: errors.ClientError) -> Flow[OrderResult]:
-    """Query the order after a retried cancel or modification was rejected.
+    """Query an order to find out whether an earlier cancel or modification succeeded, after its retry was rejected.
 
     If the order shows that the earlier, unanswered attempt succeeded, return that result. Otherwise raise `refusal`.
     """
@@ -255,7 +255,7 @@ def sql(caller: Caller, text: str) -> Flow[QueryResult]:
 def export_query(
     caller: Caller, request: Mapping[str, Any], *, format: Literal["csv", "parquet", "json"] = "csv"
 ) -> Flow[bytes]:
-    """Export the result of `query`, and return the file's contents."""
+    """Run a history query and return its result as the contents of an export file."""
     path = f"/api/data/export?format={format}"
     done = yield from caller.send(Request("POST", path, "export query", encode(request), raw=True, share=QUESTION))
     return bytes(done.data)
@@ -270,7 +270,10 @@ def livez(caller: Caller, url: str) -> Flow[tuple[bool, dict[str, Any]]]:
 
 
 def readyz(caller: Caller, url: str) -> Flow[tuple[bool, dict[str, Any]]]:
-    """Check that the node at `url` can commit. Returns the result and reasons; raises Unavailable if unreachable."""
+    """Check that the node at `url` is ready to commit commands.
+
+    Returns the result and reasons. Raises Unavailable if the node is unreachable.
+    """
     return (yield from caller.session.probe(url, "/readyz"))
 
 

@@ -1,3 +1,3 @@
-"""The original name of `api.client.admin`. Both names are supported."""
+"""An alias of the module `api.client.admin`, under its original name. Both names are supported."""
 
 from api.client.admin import *  # noqa: F403

@@ -36,7 +36,7 @@ _PLACE: Final = re.compile("<([a-z_]+)>")
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """The context of one call: its session, deadline and read level ("leader" or "stale")."""
+    """The context of one REST call: its login session, deadline and read consistency ("leader" or "stale")."""
 
     session: Session
     deadline: float  # on the session's clock
@@ -102,7 +102,9 @@ class Operation(Generic[P, T]):
 
 
 def steps(start: Callable[Concatenate[Caller, P], Flow[T]]) -> Operation[P, T]:
-    """Turn a generator that sends one or more requests (a `Flow`) into a method of both REST clients."""
+    """Decorator that turns a generator function, which yields one or more requests, into a method of both REST
+    clients.
+    """
     return Operation(start, start)
 
 
@@ -139,7 +141,9 @@ def write(
 
 @dataclass(eq=False)
 class Endpoint:
-    """A client method that sends one HTTP request. Calling it returns the generator (`Flow`) that the client runs."""
+    """A REST client method that sends one HTTP request. Calling it returns a generator, which the client runs to do the
+    I/O.
+    """
 
     method: str
     path: str

@@ -1,4 +1,7 @@
-"""Packed order frames and events (api/ws/PROTOCOL.md), which cost both sides less than one message per order."""
+"""The compact WebSocket format for batches of orders and events, as rows of values without field names.
+
+It takes less CPU on the client and the server than one message per order. See api/ws/PROTOCOL.md.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,7 @@ class PackedRequests(Sequence[bytes]):
         return len(self._whole) + len(self._rows) * FIELD_NAMES_BYTES
 
     def frame(self, indexes: Sequence[int], request_ids: Mapping[int, str]) -> bytes:
-        """Encode the requests at `indexes` as one packed frame.
+        """Encode the requests at `indexes` as one WebSocket frame in the compact format without field names.
 
         `request_ids` holds the idempotency keys generated for order modifications, by index.
         """
@@ -59,7 +62,10 @@ class PackedRequests(Sequence[bytes]):
 
 
 def pack(requests: Iterable[Any], number: int, new_id: Callable[[], str], form: Form) -> PackedRequests | None:
-    """Pack plain limit orders, cancels and modifications. Return None if there is any other request."""
+    """Convert simple limit orders, cancels and modifications to the compact batch format.
+
+    Return None if any request is of another kind.
+    """
     requests = tuple(requests)  # the caller may reuse its list
     rows: list[tuple[Any, ...]] = []
     for request in requests:

@@ -32,7 +32,8 @@ _NEED_IDS: Final = frozenset((Modify, CancelAll))
 
 
 class PendingRequests:
-    """The unanswered requests of one socket, with one `Ticket` per frame. Any task may call `begin` to send a frame.
+    """Tracks one WebSocket's unanswered requests, with one `Ticket` (a future) for each frame sent. Any task may call
+    `begin` to send a frame.
 
     `connect` and `disconnect` attach and detach a connection, and `end` shuts down. `leave` is called with the reason
     when a reply shows that the current connection should be abandoned.
@@ -75,7 +76,7 @@ class PendingRequests:
     # Requests
 
     async def begin(self, requests: Sequence[Any], timeout_s: float | None, *, is_array: bool) -> Ticket:
-        """Send one frame of requests, now or once connected.
+        """Send a batch of requests as one WebSocket frame, now or as soon as the socket is connected.
 
         Raises BadRequest if the frame is too large. After the socket has ended, raises the error that ended it.
         """
@@ -116,7 +117,9 @@ class PendingRequests:
         return ticket
 
     def split(self, requests: Sequence[OrderRequest]) -> list[Sequence[OrderRequest]]:
-        """Split requests into batches that each fit in one frame, even with the longest ids and names."""
+        """Split requests into batches that each fit in one WebSocket frame, assuming the longest possible ids and
+        names.
+        """
         count = max(1, min((self._frame_bytes_max - 2) // (REQUEST_BYTES_MAX + 1), self._in_flight_max))
         return [requests[start : start + count] for start in range(0, len(requests), count)]
 
@@ -129,11 +132,11 @@ class PendingRequests:
     # Connection changes
 
     def run_in(self, nursery: trio.Nursery) -> None:
-        """Set the nursery for background tasks."""
+        """Set the trio nursery in which the socket's background tasks run."""
         self._nursery = nursery
 
     def connect(self, link: Link) -> None:
-        """Attach a connection and send all unanswered requests, in `begin` order."""
+        """Start using a new connection, and send all unanswered requests in their original order."""
         self._link = link
         self.trouble.clear()
         for ticket in list(self._tickets.values()):
@@ -149,15 +152,19 @@ class PendingRequests:
             ticket.interrupted()
 
     def refuse_largest(self) -> None:
-        """Fail the largest frame in flight after the node closed with "too large", so that it is not resent forever."""
+        """Fail the largest unanswered batch of requests after the node closed the connection over an oversized frame.
+
+        Otherwise the batch would be resent forever.
+        """
         if self._sent:
             ticket = max(self._sent.values(), key=lambda each: len(each.frame()))
             why = f"the node rejected a frame of {len(ticket.frame())} bytes as too large; lower frame_bytes_max"
             self._resolve_all(ticket, lambda index: ticket.failure(index, errors.BadRequest, why))
 
     def overdue(self, now: float) -> float:
-        """Fail the requests that are past their deadline. Return the send time of the oldest frame in flight, or
-        `now`.
+        """Fail the requests that are past their deadline.
+
+        Return the time at which the oldest unanswered frame was sent, or `now` if there is none.
         """
         oldest = now
         for ticket in list(self._tickets.values()):
@@ -179,8 +186,9 @@ class PendingRequests:
     # Replies
 
     def answered(self, responses: Sequence[wire.Incoming]) -> bool:
-        """Handle a frame of replies. Return False if no request is waiting for it; raise LinkLost if it is
-        malformed.
+        """Match a WebSocket frame of replies to its requests. Return False if no request is waiting for it.
+
+        Raises LinkLost if the frame is malformed.
         """
         first = responses[0]
         if not isinstance(first, _REPLIES) or first.id is None:
@@ -238,7 +246,10 @@ class PendingRequests:
         return True
 
     def failed_frame(self, message: wire.Failure) -> None:
-        """Handle an error that does not identify its frame. Raises LinkLost unless exactly one frame is in flight."""
+        """Handle an error reply that has no request id.
+
+        Raises LinkLost unless exactly one frame is unanswered, because the error cannot be matched otherwise.
+        """
         body = message.error or errors.ErrorBody(9003, "BAD_MESSAGE", "the node rejected a frame")
         if len(self._sent) != 1:
             raise LinkLost(f"the node rejected a frame: {body.message}")
@@ -286,7 +297,9 @@ class PendingRequests:
     # Backpressure
 
     def _send_held(self) -> None:
-        """Send as many of the frames delayed by overload as the send window now allows."""
+        """Send the requests that were held back because the node was overloaded, as far as the congestion window
+        allows.
+        """
         now = trio.current_time()
         while self._held:
             ticket = self._tickets.get(self._held[0])
@@ -305,14 +318,15 @@ class PendingRequests:
         self._send_held()
 
     def _withdraw(self, cancel: CancelAll) -> None:
-        """Fail the orders that are delayed by overload and covered by the cancel-all request `cancel`.
+        """Fail the orders that a cancel-all request covers and that the client is still holding back because of
+        overload.
 
         Otherwise they would be submitted after it. Orders that may already have reached the node are left alone.
         """
         why = "the order was not submitted: a cancel_all was issued while it waited for an overloaded node"
         for ticket in [self._tickets[number] for number in self._held if number in self._tickets]:
             for index in ticket.todo if ticket.sent_at is None else ():
-                if index not in ticket.unknown and _ends(cancel, ticket.requests[index]):
+                if index not in ticket.unknown and _is_covered_by(cancel, ticket.requests[index]):
                     ticket.resolve(index, ticket.failure(index, errors.Unavailable, why))
             ticket.todo = [index for index in ticket.todo if index in ticket.open]
             if not ticket.open:
@@ -323,7 +337,10 @@ class PendingRequests:
     def _messages(
         self, requests: Sequence[Any], number: int, *, is_array: bool, new_id: Callable[[], str]
     ) -> tuple[Sequence[bytes], int]:
-        """Encode a frame's requests, packed if possible. Also return the size that the frame may have on any node."""
+        """Encode a batch of requests, in the compact format if possible.
+
+        Also return the largest size that its frame can have, whichever format the node accepts.
+        """
         if is_array and self._link is not None and self._link.packed:
             packed = packing.pack(requests, number, new_id, self._form)
             if packed is not None:
@@ -341,7 +358,7 @@ class PendingRequests:
         return wire.order_message(request, number, new_id, self._form)
 
     def _post(self, ticket: Ticket) -> None:
-        """Send the ticket's outstanding requests if connected. Otherwise the next connection sends them."""
+        """Send a batch's unanswered requests if the socket is connected. Otherwise the next connection sends them."""
         if self._link is None or ticket.sent_at is not None or not ticket.todo:
             return
         if ticket.paced and (self._held or not self._window.fits(len(ticket.todo), trio.current_time())):
@@ -406,7 +423,7 @@ def _array_bytes(messages: Sequence[bytes]) -> int:
     return sum(map(len, messages)) + len(messages) + 5
 
 
-def _ends(cancel: CancelAll, request: Any) -> bool:
+def _is_covered_by(cancel: CancelAll, request: Any) -> bool:
     """Return True if `request` is a new order in the account and instrument that the cancel-all request covers."""
     if type(request) is not NewOrder or request.account_id != cancel.account_id:
         return False

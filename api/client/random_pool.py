@@ -1,4 +1,7 @@
-"""A pool of random bytes. Each order needs two pieces, and a system call for each would cost as much as sending it."""
+"""A buffer of random bytes, fetched in bulk.
+
+Each order needs two random values, and a system call for each would cost as much as sending the order.
+"""
 
 from __future__ import annotations
 

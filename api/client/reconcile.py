@@ -33,7 +33,7 @@ def settled(request: Cancel | Modify, order: Order) -> OrderResult | None:
 
 
 def as_result(order: Order) -> OrderResult:
-    """Build a command result from an order's state, without trades or a receipt."""
+    """Build the result of a cancel or modification from the order's current state, without trades or a log receipt."""
     return OrderResult(
         order_id=order.order_id,
         account_id=order.account_id,

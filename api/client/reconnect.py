@@ -87,7 +87,7 @@ class ReconnectingSocket:
         self._stop: trio.CancelScope | None = None  # cancels `run`
 
     def close(self) -> None:
-        """Close the socket. Unanswered commands fail with OutcomeUnknown if they were sent, and otherwise
+        """Close the socket. Unanswered commands fail with OutcomeUnknown if they were sent, or else with
         SocketClosed.
         """
         self._end(errors.SocketClosed("the socket was closed"))
@@ -234,7 +234,7 @@ class ReconnectingSocket:
         self._failures = 0
         if not self.settings.events:
             self._send_once("unsubscribe", channels=["account"])
-        for key in self._on_the_socket():
+        for key in self._socket_subscriptions():
             self.begin(key)
         self.pending.connect(link)
         self.lost = trio.Event()
@@ -248,7 +248,7 @@ class ReconnectingSocket:
             self.pending.refuse_largest()
         self.pending.disconnect()
         self.pending.trouble[url] = str(lost)
-        for channel, instrument_id, _ in self._on_the_socket():
+        for channel, instrument_id, _ in self._socket_subscriptions():
             if channel == "orderbook":
                 self.books[instrument_id].disconnected()
 
@@ -261,7 +261,7 @@ class ReconnectingSocket:
             pass  # retried on the next connection
 
     def _leave(self, lost: LinkLost) -> None:
-        """Abandon the current connection. Only the first reason is kept."""
+        """Drop the current connection so that the socket reconnects. If called again, the first reason is kept."""
         if self._lost is None:
             self._lost = lost
         if self._scope is not None:
@@ -275,7 +275,7 @@ class ReconnectingSocket:
     # Messages
 
     def _dispatch(self, messages: Sequence[wire.Incoming]) -> None:
-        """Route the messages of one frame. Raises LinkLost if the connection cannot continue."""
+        """Pass each message of a received frame to its handler. Raises LinkLost if the connection cannot continue."""
         if not messages or self.pending.answered(messages):
             return
         for message in messages:
@@ -296,7 +296,7 @@ class ReconnectingSocket:
                 self.pending.failed_frame(message)
 
     def deliver(self, message: ChannelMessage) -> None:
-        """Deliver a message to its order book or feeds."""
+        """Deliver a received message to the local order book or the subscriptions that it belongs to."""
         if isinstance(message, wire.BookDelta | wire.BookSnapshot):
             self._book(message)
             return
@@ -322,13 +322,13 @@ class ReconnectingSocket:
         except BookBroken:
             self._subscribe(mirror)
 
-    def _on_the_socket(self) -> list[FeedKey]:
+    def _socket_subscriptions(self) -> list[FeedKey]:
         """Return the subscriptions whose messages arrive over the WebSocket rather than through shared memory."""
         keys = [*(("orderbook", instrument_id, "") for instrument_id in self.books), *self.feeds]
         return keys if self.nearby is None else [key for key in keys if not self.nearby.serves(key)]
 
     def begin(self, key: FeedKey) -> None:
-        """Subscribe on the current connection. If there is none, the next connection subscribes."""
+        """Subscribe to a channel on the current connection or, if disconnected, on the next one."""
         if self.link is not None:
             if key[0] == "orderbook":
                 self._subscribe(self.books[key[1]])
@@ -336,7 +336,7 @@ class ReconnectingSocket:
                 self._renew(key)
 
     def end(self, key: FeedKey) -> None:
-        """Unsubscribe on the socket from a channel that shared memory now serves."""
+        """Unsubscribe from a channel on the WebSocket, because its messages are now read from shared memory."""
         # A node unsubscribes from all K-line periods at once.
         if self.link is not None and not any(other[:2] == key[:2] and other != key for other in self.feeds):
             self._send_once("unsubscribe", channels=[key[0]], instruments=[key[1]])
@@ -408,7 +408,10 @@ def _first(group: BaseExceptionGroup[errors.ClientError]) -> errors.ClientError:
 
 
 def subscription(key: FeedKey) -> dict[str, object]:
-    """Return the fields of a `subscribe` message for a feed key. Without a bar interval they also fit `unsubscribe`."""
+    """Return the fields of the `subscribe` message for a (channel, instrument, bar interval) key.
+
+    Without a bar interval, they are also valid for `unsubscribe`.
+    """
     channel, instrument_id, period = key
     fields: dict[str, object] = {"channels": [channel], "instruments": [instrument_id] if instrument_id else []}
     return fields | ({"period": period} if period else {})

@@ -68,7 +68,7 @@ def _tls(urls: Sequence[str]) -> ssl.SSLContext:
 
 
 class _Client(Calls, Generic[Http]):
-    """The state and options shared by both clients."""
+    """The base class with the state and options shared by `SyncClient` and `TrioClient`."""
 
     _clock: ClassVar[Callable[[], float]]
     _http_class: type[Http]
@@ -94,7 +94,7 @@ class _Client(Calls, Generic[Http]):
         self._level: Level = "leader"
 
     def with_options(self, *, timeout_s: float | None = None, level: Level | None = None) -> Self:
-        """Return a client with a different timeout or read level that shares this one's login and connections.
+        """Return a client with a different timeout or read consistency that shares this one's login and connections.
 
         `client.with_options(timeout_s=2).submit(order)` gives up after two seconds. With `level="stale"`, any node
         serves reads from its local state.
@@ -107,7 +107,7 @@ class _Client(Calls, Generic[Http]):
         return other
 
     def caller(self) -> Caller:
-        """Create the context (session, deadline and read level) for an API call that starts now."""
+        """Create the context (login session, deadline and read consistency) for an API call that starts now."""
         session = self.session
         timeout_s = session.timeout_s if self._timeout_s is None else self._timeout_s
         return Caller(session, session.clock() + timeout_s, self._level)
@@ -133,7 +133,7 @@ class _Client(Calls, Generic[Http]):
 
 
 def _request_arguments(step: Send) -> dict[str, Any]:
-    """Return the arguments of httpx's `request` for one attempt."""
+    """Return the arguments to pass to httpx for one attempt at a request."""
     traceparent = tracing.current()
     return {
         "method": step.method,
@@ -149,7 +149,10 @@ def _reply(response: httpx.Response) -> Reply:
 
 
 def _lost(error: httpx.TransportError) -> Lost:
-    """Classify a transport error. Only a failure to connect proves that the request was not sent."""
+    """Describe a network error, including whether the request may have been sent.
+
+    Only a failure to connect proves that it was not.
+    """
     never_sent = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout | httpx.PoolTimeout)
     return Lost(sent=not never_sent, reason=f"{type(error).__name__} {tls_problem(error) or error}".strip())
 

@@ -1,4 +1,4 @@
-"""The sans-I/O model of a REST call, and the retry policy.
+"""The retry policy of REST calls, and the types that describe a call's steps without doing any I/O.
 
 A `Flow` is a generator that yields `Send` or `Pause`, receives each `Outcome` (None after a pause), and returns a
 result or raises `ClientError`. `SyncClient` and `TrioClient` differ only in how they perform these steps, so
@@ -40,7 +40,7 @@ class Request(msgspec.Struct, frozen=True):
 
 
 def rejects_request_id(error: errors.ClientError) -> bool:
-    """Return True if the request was not executed only because of its `request_id`.
+    """Return True if the node rejected a request only because it had a `request_id` (an idempotency key).
 
     Nodes before 0.10.0 do not accept the field in cancels and modifications, conditional orders need rules level 7 for
     it, and a user who has used up their request ids must still be able to cancel.
@@ -50,7 +50,7 @@ def rejects_request_id(error: errors.ClientError) -> bool:
 
 
 class Send(msgspec.Struct, frozen=True):
-    """A step that performs one HTTP request within `timeout_s`."""
+    """An instruction to the client to perform one HTTP request within `timeout_s`."""
 
     method: str
     url: str
@@ -72,7 +72,7 @@ class Reply(msgspec.Struct, frozen=True):
 
 
 class Lost(msgspec.Struct, frozen=True):
-    """An attempt without a complete response. `sent` is False only if the request cannot have reached the node."""
+    """An HTTP request that got no complete response. `sent` is False only if it cannot have reached the node."""
 
     sent: bool
     reason: str
@@ -97,7 +97,7 @@ _decode_envelope = msgspec.json.Decoder(Envelope).decode
 
 
 class Done(msgspec.Struct, frozen=True):
-    """The outcome of an attempt that succeeded, with the response."""
+    """The outcome of a successful HTTP request, with its response."""
 
     data: msgspec.Raw
     receipt: Receipt | None
@@ -121,7 +121,7 @@ class Again(msgspec.Struct, frozen=True):
 
 
 class Failed(msgspec.Struct, frozen=True):
-    """The outcome of an attempt that failed permanently and must not be retried."""
+    """The outcome of an HTTP request that failed permanently and must not be retried."""
 
     error: errors.ClientError
 

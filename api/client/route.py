@@ -50,7 +50,7 @@ def normalise_url(url: str) -> str:
 
 
 class Route:
-    """One client's view of the cluster's nodes.
+    """Chooses the cluster node to which a client sends its next request.
 
     `current` is the URL to try. `follow` switches to a reported leader, `next` moves past a failed node, and `good`
     resets the backoff after a success.
@@ -94,7 +94,7 @@ class Route:
         return node
 
     def follow(self, url: object) -> bool:
-        """Switch to a reported leader. Return False if the URL is unusable or already current."""
+        """Switch to the leader URL that a node reported. Return False if that URL is unusable or already in use."""
         leader = self.learn(url)
         if leader is None:
             return False
@@ -103,8 +103,8 @@ class Route:
         return moved
 
     def next(self, failed: str) -> None:
-        """Switch to the node that follows the URL `failed`, unless a concurrent call has already switched away from
-        it.
+        """Switch to the next node after a request to the URL `failed`, unless a concurrent call has already
+        switched.
         """
         if self.current != failed:
             return

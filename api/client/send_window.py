@@ -17,7 +17,10 @@ MANY: Final = 256.0  # at this size the overload is over, and the window is remo
 
 
 class SendWindow:
-    """One socket's send window. Check `fits`, call `sent`, and report replies with `answered` and `refused`."""
+    """A congestion window that limits one socket's unanswered requests while the node is overloaded.
+
+    Check `fits`, call `sent`, and report replies with `answered` and `refused`.
+    """
 
     def __init__(self) -> None:
         self.under_way = 0
@@ -26,14 +29,14 @@ class SendWindow:
         self._rest_until = -inf  # only one frame may be in flight until this time
 
     def fits(self, count: int, now: float) -> bool:
-        """Return True if a frame of `count` requests may be sent now."""
+        """Return True if the congestion window allows sending `count` more requests now."""
         if not self.under_way:
             return now >= self.next_at
         return now >= self._rest_until and self.under_way + count <= self._window
 
     @property
     def next_at(self) -> float:
-        """The earliest time to send a frame when none is in flight."""
+        """The earliest time at which the next requests may be sent, if no request is unanswered."""
         return min(self._rest_until, self._refused_at + ALONE_S)
 
     def sent(self, count: int) -> None:
@@ -51,11 +54,11 @@ class SendWindow:
                 self._window = inf
 
     def refused(self, sent_at: float, now: float, pause_s: float) -> None:
-        """Halve the window after an overload error, unless the rejected frame was sent before the last reduction."""
+        """Halve the congestion window after an overload error, unless the request was sent before the last halving."""
         if sent_at >= self._refused_at:
             self._window = max(1.0, min(self._window, self.under_way) / 2)
             self._refused_at, self._rest_until = now, now + pause_s
 
     def interrupted(self) -> None:
-        """Reset the in-flight count after a lost connection."""
+        """Reset the count of unanswered requests after the connection was lost."""
         self.under_way = 0

@@ -1,4 +1,4 @@
-"""Sequenced idempotency keys for a trading socket (node/exchange/RULES.md, at-most-once).
+"""Generates sequentially numbered idempotency keys for a trading socket (node/exchange/RULES.md, at-most-once).
 
 The exchange keeps an ordinary key for a minute, which limits the order rate. It may evict a sequenced key once `WINDOW`
 later ones were used. The socket therefore starts a new sequence whenever it might still need an older result.

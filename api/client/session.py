@@ -23,7 +23,7 @@ Renewed = TypeVar("Renewed", RecoveryCodes, OwnFactorEnded)
 
 
 class Session:
-    """One client's credentials, token and route.
+    """One client's login state: its credentials, its access token and the node that it currently talks to.
 
     `clock` returns seconds, and `new_id` generates idempotency keys. `timeout_s` limits a call including retries.
     `attempt_timeout_s` limits one attempt, so that a stalled node cannot use up the whole call.
@@ -61,7 +61,7 @@ class Session:
             credentials = self._credentials
         if credentials is None:
             raise errors.Unauthenticated(
-                "cannot log in again automatically, because no password is known to this client", asked="log in again"
+                "cannot log in again automatically, because this client has no stored password", asked="log in again"
             )
         username, password, code = credentials[0], trim_if_key(credentials[1]), normalize_code(code)
         # Older nodes reject unknown fields, so send `code` only if it is set.
@@ -81,7 +81,7 @@ class Session:
         The change revokes all of the user's earlier tokens.
         """
         path = f"/api/auth/second-factor{what}"
-        request = Request("POST", path, "change the second factor", encode(body), mutating=True, share=PASSWORD)
+        request = Request("POST", path, "change two-factor authentication", encode(body), mutating=True, share=PASSWORD)
         done = yield from self.call(request, deadline)
         answer = decode(done.data, kind, request.asked)
         self.token, self._credentials = answer.token, None

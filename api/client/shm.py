@@ -44,17 +44,17 @@ class Socket(Protocol):
     def deliver(self, message: ChannelMessage) -> None: ...
 
     def begin(self, key: FeedKey) -> None:
-        """Subscribe to the feed `key` over the WebSocket."""
+        """Subscribe over the WebSocket to the market data channel identified by `key`."""
         ...
 
     def end(self, key: FeedKey) -> None:
-        """Unsubscribe from the feed `key` on the WebSocket."""
+        """Unsubscribe on the WebSocket from the market data channel identified by `key`."""
         ...
 
 
 @dataclass(slots=True)
 class _Source:
-    """The current source and position of one subscription."""
+    """Tracks whether a subscription is read from the WebSocket or from shared memory, and how far it has been read."""
 
     listener: BookMirror | Feed
     nearby: bool = False  # True if served from the file, False if from the socket
@@ -73,7 +73,7 @@ class SharedMemoryReader:
 
     @property
     def count(self) -> int:
-        """The number of subscriptions served from the file."""
+        """The number of subscriptions that are read from the shared-memory file."""
         return sum(self.serves(key) for key in list(self._sources))
 
     def serves(self, key: FeedKey) -> bool:
@@ -92,7 +92,7 @@ class SharedMemoryReader:
         self._switch_to_file(key, source)
 
     def back(self, key: FeedKey) -> None:
-        """Mark a subscription as served by the socket again."""
+        """Record that a subscription is read from the WebSocket again, instead of from shared memory."""
         source = self._sources.get(key)
         if source is not None:
             source.nearby = False

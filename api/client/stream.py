@@ -1,4 +1,4 @@
-"""One user's private event stream, with gap detection and a bounded buffer."""
+"""The stream of one user's trade, order and account events, with gap detection and a bounded buffer."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ BUFFER_MAX: Final = 10_000
 
 
 class Gap(Exception):
-    """An event is out of sequence, so the socket must reconnect and resume from `seq`."""
+    """An event arrived out of sequence, so the socket must reconnect and resume from sequence number `seq`."""
 
 
 class PrivateEvents(Inbox[Event]):
-    """Delivers each private event once and in order: `async for event in socket.events`.
+    """Delivers each of a user's trade, order and account events once and in order: `async for event in socket.events`.
 
     A user's events have consecutive `event_seq` numbers derived from the log, so any leader can resume the stream. A
     `Reset` reports that events are no longer available, and the stream continues after `Reset.event_seq`. A reader that
@@ -34,7 +34,9 @@ class PrivateEvents(Inbox[Event]):
         self.resets = 0
 
     def start(self, event_seq: int) -> None:
-        """Start at the node's `event_seq` after authentication, unless the stream already has a position."""
+        """Start the event stream at the sequence number that the node reported at login, unless it has already
+        started.
+        """
         if self.seq is None:
             self.seq = event_seq
 
@@ -65,7 +67,7 @@ class PrivateEvents(Inbox[Event]):
         self._push(event)
 
     def take_consecutive(self, events: Sequence[Event]) -> None:
-        """Call `take` for each event, or do the same faster. Their numbers must be consecutive."""
+        """Buffer several private events for the reader at once. Their sequence numbers must be consecutive."""
         fits = len(self._buffer) + len(events) <= self._buffer_max
         if events and fits and not isinstance(events[0], Reset) and events[0].prev_seq == self.seq:
             self.seq = events[-1].event_seq

@@ -1,4 +1,4 @@
-"""`Ticket`, the future for the results of one frame of socket requests."""
+"""`Ticket`, a future that holds the results of a batch of requests sent in one WebSocket frame."""
 
 from __future__ import annotations
 
@@ -27,7 +27,8 @@ class Query:
 
 
 class Ticket:
-    """The pending results of `TradingSocket.begin`. `await ticket.wait()` returns one per request, in order.
+    """A future for the results of a batch of WebSocket requests. `await ticket.wait()` returns one per request, in
+    order.
 
     Each result is the request's return value or its `ClientError`, so one rejected order does not hide the others.
     `latency_s` is the time from `begin` to the last response.
@@ -107,11 +108,15 @@ class Ticket:
 
     @property
     def key(self) -> int:
-        """The message id of the frame's first unanswered request. It identifies the frame when it is sent or resent."""
+        """The message id of the batch's first unanswered request, which identifies the batch when it is sent or
+        resent.
+        """
         return self.number + self.todo[0]
 
     def frame(self, *, traced: bool = False, with_ids: bool = False, packed: bool = False) -> bytes:
-        """Encode the unanswered requests as a frame, with the optional fields that the node accepts."""
+        """Encode the unanswered requests as one WebSocket frame, using only the optional fields that the node
+        supports.
+        """
         messages = self.messages
         traceparent, request_ids = self.traceparent if traced else "", self.request_ids if with_ids else {}
         if packed and not traceparent and isinstance(messages, PackedRequests):
@@ -142,7 +147,10 @@ class Ticket:
         self.open.discard(index)
 
     def resolve_packed(self, responses: Sequence[Incoming]) -> list[tuple[int, Incoming]]:
-        """Store the results that arrived in packed form. Return the other replies, each with its request's index."""
+        """Store the results that arrived in the compact batch format.
+
+        Return the remaining replies, each with the index of its request.
+        """
         others: list[tuple[int, Incoming]] = []
         place = 0
         for response in responses:
@@ -168,7 +176,7 @@ class Ticket:
         return result
 
     def refusal(self, index: int, body: ErrorBody) -> ClientError:
-        """Build the exception for a reply's error object."""
+        """Build the exception for a request that the node answered with an error."""
         asked, sent_id = self._asked(index)
         error = from_body(body, asked=asked, sent_id=sent_id)
         error.after_unknown = index in self.unknown

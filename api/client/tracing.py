@@ -6,7 +6,9 @@ import sys
 
 
 def current() -> str:
-    """Return the current `traceparent`, or "" outside a trace. Never imports OpenTelemetry itself."""
+    """Return the current OpenTelemetry span's `traceparent` header, or "" outside a trace. Never imports
+    OpenTelemetry.
+    """
     trace = sys.modules.get("opentelemetry.trace")
     if trace is None or not hasattr(trace, "get_current_span"):
         return ""

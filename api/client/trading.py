@@ -37,8 +37,8 @@ from api.client.ticket import Query, Ticket
 T = TypeVar("T")
 
 
-class _Anything(msgspec.Struct):
-    """Response data that is ignored."""
+class _IgnoredData(msgspec.Struct):
+    """A placeholder type for response data that the client ignores."""
 
 
 class _Subscribed(msgspec.Struct):
@@ -161,7 +161,10 @@ class TradingSocket:
 
     @property
     def events(self) -> PrivateEvents:
-        """The private events, delivered once and in order across reconnects: `async for event in socket.events`."""
+        """The user's trade, order and account events, delivered once and in order even across reconnects.
+
+        Read them with `async for event in socket.events`.
+        """
         return self._connection.events
 
     async def subscribe_orderbook(
@@ -197,7 +200,7 @@ class TradingSocket:
             instrument_id = alike[0] if len(alike) == 1 else instrument_id
         if self._connection.books.pop(instrument_id, None) is not None:
             wanted = {"channels": ["orderbook"], "instruments": [instrument_id]}
-            await self._ask("unsubscribe", _Anything, timeout_s, **wanted)
+            await self._ask("unsubscribe", _IgnoredData, timeout_s, **wanted)
 
     async def subscribe(self, channel: Channel, instrument_id: str = "", *, period: str = "1m") -> Feed:
         """Subscribe to a channel and return its `Feed`. There is one feed per channel and instrument.
@@ -231,10 +234,10 @@ class TradingSocket:
             del feeds[feed.key]
             feed.close(StopAsyncIteration())
             if not any(key[:2] == feed.key[:2] for key in feeds):  # otherwise another K-line period is still in use
-                await self._ask("unsubscribe", _Anything, None, **subscription((*feed.key[:2], "")))
+                await self._ask("unsubscribe", _IgnoredData, None, **subscription((*feed.key[:2], "")))
                 if not feed.key[1]:  # the node also dropped this channel's per-instrument subscriptions
                     for key in [key for key in feeds if key[0] == feed.key[0]]:
-                        await self._ask("subscribe", _Anything, None, **subscription(key))
+                        await self._ask("subscribe", _IgnoredData, None, **subscription(key))
 
     # Connection state
 
@@ -255,7 +258,7 @@ class TradingSocket:
 
     @property
     def resent(self) -> int:
-        """The number of frames that were resent with the same ids."""
+        """The number of request frames that this socket has sent again as retries, with the same ids."""
         return self._pending.resent
 
     @property

@@ -104,7 +104,7 @@ class AuthResponse(Message, tag="auth_response"):
 
 
 class Response(Message):
-    """Base class of replies, which echo the request's id."""
+    """Base class of the node's WebSocket replies, each of which carries the id of its request."""
 
     id: int | None = None
     success: bool = False
@@ -126,7 +126,7 @@ class SubscribeResponse(Response, tag="subscribe_response"):
 
 
 class Failure(Response, tag="error"):
-    """The reply to a message that is not a valid request. Without an id, it applies to the whole frame."""
+    """The node's reply to an invalid request. If it has no request id, it applies to all requests in the frame."""
 
 
 class Pong(Message, tag="pong"):
@@ -134,7 +134,7 @@ class Pong(Message, tag="pong"):
 
 
 class SkippedTrade(Message, tag="trade"):
-    """A private event that was already in flight when the client unsubscribed. It is not decoded."""
+    """A trade event that arrived after the client unsubscribed from private events. Its fields are not decoded."""
 
 
 class SkippedOrder(Message, tag="order_status"):
@@ -172,11 +172,11 @@ class LastPriceEvent(market.LastPrice, tag="last_price", tag_field="type"):
 
 
 class KlineEvent(market.Kline, tag="kline", tag_field="type"):
-    """The current state of a bar. `closed` marks its final update."""
+    """An update to a K-line (candlestick) bar. `closed` is True on the bar's final update."""
 
 
 class TradesEvent(EntryTrades, tag="trades", tag_field="type"):
-    """The trades of one instrument in one log entry."""
+    """A market data message with the trades that one Raft log entry produced in one instrument."""
 
 
 class AnnouncementEvent(Announcement, tag="announcement", tag_field="type", kw_only=True):
@@ -219,7 +219,9 @@ Incoming = _Common | TradeEvent | OrderEvent | AccountEvent | PackedEvents | Ski
 
 
 class MessageDecoder:
-    """Decodes frames that hold one message or an array. If `events` is False, private events are skipped."""
+    """Decodes WebSocket frames with one message or an array of them. If `events` is False, private events are
+    skipped.
+    """
 
     def __init__(self, *, events: bool, form: Form = JSON) -> None:
         self.form = form

@@ -38,8 +38,7 @@ from api.ws.requests import MessageId
 
 
 class AuthResponse(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_field="type", tag="auth_response"):
-    """The reply to `auth`. On failure only `error` is set, and the socket is closed unless a token renewal was merely
-    rate-limited.
+    """The reply to `auth`. A failure sets only `error` and closes the socket, except for a rate-limited token renewal.
 
     `event_seq` is the newest private event. `cancel_on_disconnect_ms` is 0 if the feature is off. `traces` means that
     this node reads `traceparent` in orders, which releases before 0.5.0 reject. `request_ids` means that it reads
@@ -62,9 +61,7 @@ class AuthResponse(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_fiel
 
 
 class Subscribed(msgspec.Struct, frozen=True, gc=False):
-    """The result of a subscription. `instruments` has the full instrument ids, and `event_seq` is the sequence number
-    of the user's newest private event.
-    """
+    """The result of a subscription: the full instrument ids, and the number of the user's newest private event."""
 
     channels: Sequence[str]
     instruments: list[str]
@@ -72,9 +69,7 @@ class Subscribed(msgspec.Struct, frozen=True, gc=False):
 
 
 class SubscribeResponse(Reply, frozen=True, kw_only=True, gc=False, tag="subscribe_response"):
-    """The reply to `subscribe` and `unsubscribe`. After subscribing, the client then receives each channel's current
-    state.
-    """
+    """The reply to `subscribe` and `unsubscribe`. After `subscribe`, each channel's current state follows it."""
 
     data: Subscribed | None = None
 
@@ -90,8 +85,7 @@ class Pong(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_field="type"
 
 
 class Reset(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_field="type", tag="reset"):
-    """A snapshot of the user's accounts and orders as of `event_seq`, sent when the events that a reconnecting client
-    missed are no longer available.
+    """A snapshot of the user's state at `event_seq`, sent when the events that a client missed are no longer available.
 
     `orders` has the newest 500 of `orders_total` live orders.
     """

@@ -42,8 +42,7 @@ CANCEL_ON_DISCONNECT_MS_MAX = 24 * 3_600 * 1_000
 
 
 class Auth(Request, frozen=True, kw_only=True, tag="auth"):
-    """A request to authenticate the socket. It must be the first message, unless the token is in the Authorization
-    header. Send it again to renew the token.
+    """A request to log in or renew the token. It must come first, unless the Authorization header has the token.
 
     `session` names the session and takes it over from any other connection. `resume_from` is the last `event_seq` that
     the client has, and later events are sent again. `cancel_on_disconnect_ms` cancels the user's day orders once the
@@ -88,9 +87,7 @@ PackedId = Annotated[int, Meta(ge=0, le=2**52)]
 
 
 class PackedOrders(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_field="type", tag="packed_orders"):
-    """A batch of limit orders, cancels and modifications, each a row of values without field names. Their request ids
-    count up from `id`.
-    """
+    """A batch of limit orders, cancels and modifications as rows of values. Their request ids count up from `id`."""
 
     id: PackedId
     rows: Annotated[list[AnyRow], Meta(min_length=1)]

@@ -1,4 +1,5 @@
-"""Feeds log events into `candles`, tracking the price scales, open interest and sessions that bars need.
+"""Builds K-line (candlestick) bars from the exchange's events, tracking the tick sizes, open interest and trading
+sessions that the bars need.
 
 `node.history.rows` uses it to build history rows. If a worker process does that, the node runs its own instance to
 serve queries for open bars.
@@ -58,7 +59,10 @@ class Bars:
     """
 
     def __init__(self, candles: Candles) -> None:
-        """Wrap `candles`, which must be empty or hold the bars that were open at the state passed to `begin`."""
+        """Create a K-line builder that keeps its unfinished bars in `candles`.
+
+        `candles` must be empty, or hold the bars that were open in the state passed to `begin`.
+        """
         self.candles = candles
         self.time_ns = 0  # of the current entry
         self.trading_day = 0
@@ -106,7 +110,7 @@ class Bars:
     # These handlers return the bars that they close.
 
     def close_due(self, time_ns: int) -> list[Bar]:
-        """Advance to the time of a new log entry, `time_ns`, and return the bars that have closed by then."""
+        """Close and return the K-line bars that have ended by `time_ns`, the time of a new log entry."""
         self.time_ns = time_ns
         return self.candles.close_due(time_ns)
 

@@ -25,7 +25,9 @@ OPENING: Final = 0  # pseudo-period that holds opening auction trades until trad
 
 
 class Bar(msgspec.Struct, array_like=True, gc=False):
-    """One bar of one instrument. Prices in units of 0.0001, turnover in money units, volume in lots."""
+    """One K-line (candlestick) bar of one instrument. Prices and turnover are in units of 0.0001, and volume is in
+    lots.
+    """
 
     instrument_id: str
     period: int  # seconds
@@ -41,7 +43,7 @@ class Bar(msgspec.Struct, array_like=True, gc=False):
 
     @property
     def end_ns(self) -> int:
-        """The end of an intraday bar. Not meaningful for a daily bar."""
+        """The time at which an intraday K-line bar ends. Not meaningful for a daily bar."""
         length = self.period * SECOND_NS
         return self.start_ns - self.start_ns % length + length
 
@@ -87,7 +89,7 @@ class Candles:
         self.opened_ns = 0  # start of the trading day, or 0; no intraday bar starts earlier
         self.due_ns = 0  # earliest end of an open intraday bar; 0: none is open
         self.closed: list[Bar] | None = None  # bars closed since the consumer last took them; None: not collected
-        self.catch_up: Callable[[], None] = _nothing  # set by a feeder that lags the machine; `current` calls it first
+        self.catch_up: Callable[[], None] = _nothing  # set if the bars lag the state machine; `current` calls it first
 
     def trade(
         self,
@@ -101,8 +103,10 @@ class Candles:
         *,
         opening: bool = False,
     ) -> None:
-        """Add a trade to the open bars. Call `close_due` with the trade's time first. If `opening` is set, the trade is
-        from the opening auction and is held back until `begin_trading`.
+        """Add a trade to the unfinished K-line bars. Call `close_due` with the trade's time first.
+
+        If `opening` is set, the trade is from the opening auction and is added only when continuous trading starts
+        (`begin_trading`).
         """
         period = OPENING if opening else CLOCK_PERIODS[0]
         bars = self._open[period]
@@ -125,7 +129,9 @@ class Candles:
     def bust(
         self, instrument_id: str, volume: int, turnover: int, open_interest: int, prices: tuple[int, int, int, int]
     ) -> None:
-        """Remove a trade from the daily bar. `prices` are the open, high, low and close without it."""
+        """Remove an annulled trade from the daily K-line bar. `prices` are the bar's open, high, low and close without
+        it.
+        """
         days = self._open[DAY]
         bar = days.get(instrument_id)
         if bar is None or bar.volume <= volume:
@@ -174,7 +180,7 @@ class Candles:
         return self._collect_closed(list(self._close(time_ns))) if self.due_ns and time_ns >= self.due_ns else []
 
     def close_day(self) -> list[Bar]:
-        """Close and return all open bars at settlement."""
+        """Close and return all unfinished K-line bars when the trading day is settled."""
         self.begin_trading(self.waiting(), 0)
         closed = list(self._close(None))
         days = self._open[DAY]
@@ -229,8 +235,9 @@ class Candles:
         return [msgspec.structs.replace(bar) for bars in self._open.values() for bar in bars.values()]
 
     def restore(self, bars: list[Bar], opened_ns: int = 0) -> None:
-        """Restore saved state into this empty instance: the open `bars` that `held` returned, and the time at which the
-        trading day opened.
+        """Restore the unfinished K-line `bars` and the trading day's opening time from a snapshot.
+
+        This instance must be empty. `bars` is what `held` returned.
         """
         self.opened_ns = opened_ns
         for bar in bars:

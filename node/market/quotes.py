@@ -1,4 +1,4 @@
-"""Samples the best prices and depth of the books that a log entry touched.
+"""Records the best prices and depth of the order books that each Raft log entry changed.
 
 The next entry changes the books, so they must be read as each entry is applied. This is the only part of the history
 that is not derived from events. It costs one read of the best levels per touched instrument.
@@ -28,7 +28,7 @@ from node.exchange.machine import Machine
 
 DEPTH: Final = 10  # levels of each side in a snapshot of a book
 CADENCE_NS: Final = 10**9  # minimum log time between two snapshots of a book
-TRAILING_CADENCE_NS: Final = CADENCE_NS // 2  # the same from rules level 7
+TRAILING_CADENCE_NS: Final = CADENCE_NS // 2  # minimum log time between two snapshots, from rules level 7
 TOUCHING: Final = frozenset(
     (OrderAccepted, TradeExecuted, OrderCancelled, OrderModified, TradeBusted, SettlementCorrected)
 ) | {SnapshotPlayed, MarketOrdersCleared}
@@ -50,8 +50,9 @@ class Day(NamedTuple):
 
 
 class Quote(NamedTuple):
-    """The change of one order book in one log entry. `bids`, `asks` and `day` are set only if a full snapshot of the
-    book was due.
+    """The change that one log entry made to one order book: its new best prices, a full snapshot, or both.
+
+    `bids`, `asks` and `day` are set only if a full snapshot of the book was due.
     """
 
     instrument_id: str
@@ -73,7 +74,7 @@ class Quotes:
     def is_due(self, machine: Machine, instrument_id: str, time_ns: int) -> bool:
         """Return True if enough time has passed since an order book's last snapshot to take another at `time_ns`.
 
-        An entry that played a recorded or generated market always gets one.
+        A log entry with replayed or simulated market data always gets a snapshot.
         """
         played = machine.instruments[instrument_id].played
         if played is not None and played.index == machine.index:
@@ -140,7 +141,10 @@ class Quotes:
         return {name: -time_ns if name in self._postponed else time_ns for name, time_ns in self._seen_ns.items()}
 
     def restore(self, seen_ns: dict[str, int]) -> None:
-        """Restore the snapshot times that `held` returned into an empty instance. Call `begin` afterwards."""
+        """Restore the time of each order book's latest snapshot, as saved by `held`.
+
+        This instance must be empty. Call `begin` afterwards.
+        """
         self._seen_ns = {name: abs(time_ns) for name, time_ns in seen_ns.items()}
         for instrument_id, time_ns in seen_ns.items():
             if time_ns < 0:

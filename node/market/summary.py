@@ -1,4 +1,4 @@
-"""One pass over the events of an applied entry, shared by all market views.
+"""Summarizes the events of an applied log entry once, for all the code that derives market data from them.
 
 Most events accept or cancel an order, and the views only need to know which books those touched. This module is
 compiled (`node.native`), so the views themselves iterate over few events.
@@ -17,7 +17,7 @@ _REJECTED: Final[Any] = CommandRejected
 
 
 class EntrySummary:
-    """The events of one log entry, given as one list per command.
+    """A summary of one log entry's events, built from one list of events per command.
 
     `events` has all of them in order. `notable` omits an acceptance, modification or cancellation if an earlier one
     already named its instrument.

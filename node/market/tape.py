@@ -1,4 +1,4 @@
-"""The tape: recent trades by instrument and by account. It is bounded, and rebuilt from the log."""
+"""Keeps a limited number of recent trades in memory, by instrument and by account. They are rebuilt from the log."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Fill(msgspec.Struct, gc=False, omit_defaults=True):
 
 
 class Tape:
-    """Recent trades. Pass every applied entry to `observe`, in order."""
+    """The recent trades of each instrument and account. Pass every applied log entry to `observe`, in order."""
 
     def __init__(self) -> None:
         self._public: dict[str, deque[Fill]] = {}
@@ -51,7 +51,7 @@ class Tape:
                     self._mark_busted(event)
 
     def _mark_busted(self, event: FillReversed) -> None:
-        """Mark a busted trade in every list that still holds it."""
+        """Mark a trade as busted (annulled) in every list of recent trades that still holds it."""
         name, number = event.instrument_id, event.trade_id
         held = [*self.fills(event.account_id), *self._public.get(name, ()), self.trade(name.partition(".")[0], number)]
         for fill in held:
@@ -60,7 +60,7 @@ class Tape:
 
     @property
     def count(self) -> int:
-        """The number of trades in the whole log, including the closes of expired positions."""
+        """The total number of trades so far, counting the closing of each expired position as a trade."""
         return self._count
 
     def held(self) -> list[Fill]:
@@ -73,8 +73,9 @@ class Tape:
         return [kept[number] for number in sorted(kept)]
 
     def restore(self, fills: Iterable[Fill]) -> None:
-        """Refill an empty tape with the trades that `held` returned. Every instrument and account gets the same recent
-        trades as before.
+        """Restore the recent trades of every instrument and account from a snapshot made by `held`.
+
+        This instance must be empty.
         """
         for fill in fills:
             self._record(fill)
@@ -103,7 +104,7 @@ class Tape:
         return self._accounts.get(account_id, ())
 
     def trade(self, exchange: str, trade_id: int) -> Fill | None:
-        """Return a trade by its per-exchange id, or None if the tape does not hold it."""
+        """Look up a recent trade by its exchange and trade id. Return None if it is not among the recent trades."""
         fills = self._by_exchange.get(exchange)
         if not fills:
             return None
@@ -114,7 +115,7 @@ class Tape:
 
 
 def expiry_trade(closed: ExpiryClosed) -> TradeExecuted:
-    """Return the close of an expired position as a trade. Its trade id and order id are the negated expiry id."""
+    """Represent the closing of an expired position as a trade. Its trade id and order id are minus the expiry's id."""
     own = closed.account_id, -closed.expiry_id, int(Offset.CLOSE), 0, 0, closed.profit_units
     nobody = "", 0, int(Offset.CLOSE), 0, 0, 0
     buy, sell = (own, nobody) if closed.direction > 0 else (nobody, own)

@@ -1,4 +1,4 @@
-"""Compilation of the exchange for `node.native.loader`. It takes one or two minutes and 0.5 GB, once per release.
+"""Compiles the exchange to native code with mypyc. This takes one or two minutes and 0.5 GB, once per release.
 
 An install on a machine with a C compiler includes a build (`bundle`). A node that still runs interpreted compiles
 in a background process at idle priority, and uses the build from its next start. `qaexchange compile` builds
@@ -30,12 +30,12 @@ log = logging.getLogger(__name__)
 
 START_DELAY_S: Final = 60.0  # a node that exits sooner would not benefit from a build
 KEPT_MAX: Final = 4  # builds per user, for different releases and Python versions
-DONE: Final = "it was compiled after this start, and the next start will use the build"
+DONE: Final = "compilation finished after this node started; the next start will use the compiled code"
 OUTPUT_CHARACTERS_MAX: Final = 500  # characters of compiler output in the node's log
 
 
 class CompilingError(OperatorError):
-    """The build failed. The message gives the reason."""
+    """Compiling the exchange to native code failed. The message gives the reason."""
 
 
 def log_of(build: Path) -> Path:
@@ -44,7 +44,10 @@ def log_of(build: Path) -> Path:
 
 
 def make() -> Path:
-    """Return the build for the installed sources, compiling it if needed. Raises CompilingError, OSError."""
+    """Return the directory of the exchange's native build, compiling it first if needed.
+
+    Raises CompilingError or OSError.
+    """
     if native_loader.is_current(native_loader.BUNDLED):
         return native_loader.BUNDLED
     build = native_loader.build_of()
@@ -72,7 +75,7 @@ def make() -> Path:
 
 
 def bundle() -> None:
-    """Compile the sources into their own package, for an install. Raises CompilingError, OSError."""
+    """Compile the exchange and store the build inside the package, at install time. Raises CompilingError, OSError."""
     with tempfile.TemporaryDirectory() as folder:
         made = compile_into(Path(folder))
         _check(made)
@@ -165,7 +168,7 @@ def _run(command: list[str], directory: Path, environ: Mapping[str, str] | None 
 
 @contextmanager
 def _cache_lock(directory: Path) -> Iterator[None]:
-    """Lock the cache, because all nodes on one machine try to compile at the same time."""
+    """Lock the cache directory of native builds, because all nodes on one machine try to compile at the same time."""
     with (directory / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield
@@ -178,7 +181,7 @@ def _drop_old(directory: Path) -> None:
 
 
 async def run() -> None:
-    """Background task: if the node runs interpreted, compile the exchange for its next start."""
+    """Compile the exchange in the background if this node runs it as interpreted Python, for use at the next start."""
     if not native_loader.why_not() or native_loader.switched_off():
         return
     if os.sep in os.environ.get(native_loader.SWITCH, ""):  # the next start would not use a build from the cache
@@ -208,14 +211,14 @@ async def _terminate(process: trio.Process) -> None:
 
 
 def main() -> int:
-    """Compile at idle priority, unless an earlier attempt failed."""
+    """Compile the exchange to native code at idle CPU priority, unless an earlier attempt failed."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # unwind, so that partial files are removed
     with suppress(OSError):
         os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
     try:
         failed = log_of(native_loader.build_of())
         if failed.exists():
-            raise CompilingError(f"an earlier compilation failed: {failed} says why; `qaexchange compile` tries again")
+            raise CompilingError(f"an earlier compilation failed (see {failed}); run `qaexchange compile` to retry")
         try:
             make()
         except CompilingError as error:

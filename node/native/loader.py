@@ -49,17 +49,17 @@ BUNDLED: Final = Path(__file__).with_name("bundled")  # the build made at instal
 SUFFIX: Final = EXTENSION_SUFFIXES[0]
 MANIFEST: Final = "manifest"  # file in a build: the hash of its sources, then the checksum of each library
 
-_OFF: Final = f"{SWITCH} says so"
-_why = "it was imported before the build was looked up"
+_OFF: Final = f"compiled code is turned off by {SWITCH}"
+_why = "the exchange was imported before its compiled build could be loaded"
 
 
 def why_not() -> str:
-    """Return the reason why this process runs the exchange interpreted, or an empty string if it is compiled."""
+    """Return why this process runs the exchange as interpreted Python, or an empty string if it runs compiled code."""
     return _why
 
 
 def note(why: str) -> None:
-    """Update the reason why the exchange runs interpreted."""
+    """Record why this process runs the exchange as interpreted Python instead of compiled code."""
     global _why
     _why = why
 
@@ -69,7 +69,9 @@ def switched_off() -> bool:
 
 
 def cache() -> Path:
-    """Return the build cache directory: the one that systemd provides, or else the user's. Raises OSError."""
+    """Return the cache directory for native builds: the one that systemd provides, or else the user's. Raises
+    OSError.
+    """
     given = os.environ.get("CACHE_DIRECTORY", "").partition(":")[0]
     if given:
         return Path(given, "compiled")
@@ -80,7 +82,7 @@ def cache() -> Path:
 
 
 def build_of(sources: Path = SOURCES) -> Path:
-    """Return the build directory for these sources, which may not exist. Raises OSError."""
+    """Return the directory for the native build of the given source code. It may not exist yet. Raises OSError."""
     return cache() / _source_hash(sources)
 
 
@@ -103,7 +105,7 @@ def manifest_of(build: Path) -> bytes:
 
 
 def verify(build: Path) -> None:
-    """Raise OSError unless the build can be imported.
+    """Raise OSError if a native build of the exchange is damaged, outdated or cannot be loaded.
 
     Call this before importing: once one compiled module is in use, there is no fallback to the interpreted ones, and
     loading a truncated library can crash the process.
@@ -117,7 +119,7 @@ def verify(build: Path) -> None:
 
 
 def is_current(build: Path) -> bool:
-    """Return True if the build exists, was made from the installed sources, and can be imported."""
+    """Return True if a native build exists, was made from the installed source code, and can be imported."""
     try:
         if not (build / MANIFEST).exists():
             return False
@@ -128,7 +130,7 @@ def is_current(build: Path) -> bool:
 
 
 def use() -> bool:
-    """Make `node.exchange` import from its build, if a valid one exists. Return True if it does."""
+    """Make `node.exchange` import from its native build, if a valid one exists. Return True on success."""
     global _why
     if any(name in sys.modules for name in ALL_MODULES):
         return not _why
@@ -165,7 +167,7 @@ def _use(finder: _Finder) -> bool:
 
 
 def _is_trusted(build: Path) -> bool:
-    """Return True if the build exists and only this user or root can have written it."""
+    """Return True if a native build exists and only this user or root can have written it."""
     if not build.is_dir():
         return False
     found = [path.stat() for path in (build, build.parent)]
@@ -173,7 +175,10 @@ def _is_trusted(build: Path) -> bool:
 
 
 class _Finder:
-    """Module finder for one build. All compiled modules must come from it, because they share internal layouts."""
+    """An import finder for the modules of one native build.
+
+    All compiled modules must come from the same build, because they share memory layouts.
+    """
 
     def __init__(self, build: Path) -> None:
         files = [file.relative_to(build) for file in build.rglob(f"*{SUFFIX}")]

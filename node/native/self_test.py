@@ -1,4 +1,6 @@
-"""A fixed workload of a few thousand commands, which `node.native.build` runs both compiled and interpreted."""
+"""A fixed workload of a few thousand commands, used to check that compiled and interpreted code give the same
+results.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +47,7 @@ KEY_STEP: Final = 20  # between the numbers of sequenced keys, so that their flo
 
 
 class Outputs:
-    """A new exchange, and a hash of everything that the compiled modules derive from its log."""
+    """A test exchange that hashes all of its output, so that compiled and interpreted code can be compared."""
 
     def __init__(self) -> None:
         self.machine, self._quotes = Machine(), Quotes()
@@ -56,7 +58,7 @@ class Outputs:
         self._hash = blake2b(digest_size=32)
 
     def apply(self, index: int, time_ns: int, raws: Sequence[bytes]) -> None:
-        """Apply an entry, and hash its private events, history rows and replies."""
+        """Apply a log entry to the test exchange, and hash the resulting user events, history rows and replies."""
         machine = self.machine
         results = machine.apply(index, time_ns, raws)
         for user_id in list(machine.users)[::2]:  # the events of the others are built only by `digest`
@@ -82,7 +84,9 @@ class Outputs:
         )
 
     def digest(self) -> str:
-        """Return the hash, including the state hash and the events that a resuming client would get."""
+        """Return the hash of the test exchange's output, its state, and the events that a reconnecting client would
+        get.
+        """
         whole = self._hash.copy()
         for user_id in self.machine.users:
             stream = self._hub.private.of(user_id)
@@ -93,7 +97,7 @@ class Outputs:
 
 
 def digest() -> str:
-    """Run a fixed set of orders at the newest rules level, and return the hash of all outputs."""
+    """Run a fixed set of orders under the newest trading rules, and return the hash of all outputs."""
     outputs = Outputs()
     machine = outputs.machine
 
@@ -110,7 +114,7 @@ def digest() -> str:
         if len(waiting) == ENTRY:
             apply(waiting)
             waiting = []
-    assert machine.instruments[INSTRUMENT_ID].day_volume, "the workload must trade"
+    assert machine.instruments[INSTRUMENT_ID].day_volume, "the self-test workload produced no trades"
     return outputs.digest()
 
 

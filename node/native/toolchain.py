@@ -15,5 +15,5 @@ def missing_tool() -> str:
         return f"there is no C compiler here ({compiler})"
     headers = Path(sysconfig.get_path("include"), "Python.h")
     if not headers.exists():
-        return f"the headers of Python are missing ({headers})"
+        return f"the Python C headers are missing ({headers})"
     return ""

@@ -26,7 +26,7 @@ def random_password(groups: int = 4, letters: int = 5) -> str:
 
 
 def slip_password() -> str:
-    """Return a password that is easy to type from a printed slip: lower case, in three groups (59 bits)."""
+    """Generate a password that is easy to type from paper: three groups of lower-case characters (59 bits)."""
     return "-".join(_word("abcdefghjkmnpqrstuvwxyz23456789", 4) for _ in range(3))
 
 

@@ -29,14 +29,14 @@ class Collector:
         self._commands = 0
 
     def applied(self, commands: int) -> None:
-        """Count applied commands, and collect the young generation when enough have accumulated."""
+        """Count applied commands, and run a young-generation garbage collection after a fixed number of them."""
         self._commands += commands
         if self._commands >= YOUNG_COMMANDS:
             self._commands = 0
             gc.collect(0)
 
     async def run(self, can_pause: Callable[[], bool]) -> None:
-        """Collect the young generation every second, and everything every minute if the callback allows a pause.
+        """Run a young-generation garbage collection every second, and a full one every minute if a pause is allowed.
 
         Survivors of a full collection are frozen (`gc.freeze`), so the next one scans only newer objects.
         """

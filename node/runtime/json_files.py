@@ -20,11 +20,11 @@ T = TypeVar("T", bound=msgspec.Struct)
 
 
 class LaterFile(ValueError):
-    """The file was written by a later release."""
+    """The file was written by a newer release of qaexchange, and this one cannot read it."""
 
 
 def decode(data: bytes, kind: type[T], *, newest: int = 0) -> T:
-    """Decode a file. `newest` is the highest supported format number, if the file type has one.
+    """Decode one of a node's JSON files. `newest` is the highest supported format number, if the file type has one.
 
     Raises LaterFile, or msgspec.DecodeError for any other fault.
     """

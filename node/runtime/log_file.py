@@ -1,4 +1,4 @@
-"""Rotation of the log file of a node that `node.local.cluster` started.
+"""Rotates the log file of a node in a local cluster (`node.local.cluster`).
 
 The file is the node's standard output and error, so it also captures output that bypasses the logging module. When it
 is full, it is renamed to `node.log.1` and both descriptors are redirected to a new file.

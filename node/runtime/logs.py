@@ -116,7 +116,7 @@ class _JournalFormatter(logging.Formatter):
 
 
 class RoleLog:
-    """Role listener for `consensus.replica` that logs each change of role or leader."""
+    """A listener that logs each change of this node's Raft role or of the leader."""
 
     def __init__(self, node: str) -> None:
         self._node = node
@@ -124,7 +124,9 @@ class RoleLog:
         self._leader: str | None = None
 
     def changed(self, role: str, leader: str | None, term: int) -> None:
-        """Log a change. `role` is leader, follower or candidate, and `leader` is the known leader, if any."""
+        """Log a change of Raft role or leader. `role` is leader, follower or candidate; `leader` is the leader, if
+        known.
+        """
         was, self._role = self._role, role
         known, self._leader = self._leader, leader
         if role == "leader":
@@ -150,7 +152,7 @@ def _time(record: logging.LogRecord) -> str:
 
 
 def _plain(value: object) -> object:
-    """Return None, floats and 64-bit integers unchanged, and any other value as text."""
+    """Convert a log field's value for JSON: keep None, floats and 64-bit integers, and turn anything else into text."""
     if value is None or isinstance(value, float) or (isinstance(value, int) and abs(value) < 2**63):
         return value
     return _cut(str(value))

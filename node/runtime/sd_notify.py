@@ -19,12 +19,12 @@ _DEBUG: Final = 7
 
 
 def ready(status: str) -> None:
-    """Report that the node is ready. `systemctl status` displays `status`."""
+    """Tell systemd that the node is ready. `systemctl status` displays the text `status`."""
     _notify("READY=1", status)
 
 
 def stopping(status: str) -> None:
-    """Report that the node is shutting down."""
+    """Tell systemd that the node is shutting down."""
     _notify("STOPPING=1", status)
 
 

@@ -15,18 +15,21 @@ _OTHERS: Final = (
 
 
 def text_of(data: bytes) -> str:
-    """Decode UTF-8, with or without a byte-order mark. Raises ValueError that names the likely encoding."""
+    """Decode a file as UTF-8, with or without a byte-order mark.
+
+    Raises ValueError that names the file's likely encoding if it is not UTF-8.
+    """
     for mark, name in _OTHERS:
         if data.startswith(mark):
-            raise ValueError(f"it is saved as {name}; save it as UTF-8")
+            raise ValueError(f"the file is saved as {name}; save it as UTF-8")
     if b"\0" in data:
-        raise ValueError("it contains NUL bytes, as UTF-16 without a byte-order mark does; save it as UTF-8")
+        raise ValueError("the file contains NUL bytes, as UTF-16 without a byte-order mark does; save it as UTF-8")
     try:
         text = data.removeprefix(codecs.BOM_UTF8).decode("utf-8")
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
         raise ValueError(
             f"not UTF-8: {error.reason} at byte {error.start}, line {line}; save it as UTF-8 "
-            "(editors call what it is now ANSI or GBK)"
+            "(editors may show its current encoding as ANSI or GBK)"
         ) from None
     return text if "\n" in text else text.replace("\r", "\n")  # classic Mac OS line endings

@@ -39,7 +39,7 @@ def test_a_node_that_answers_pings_gets_the_full_reply_timeout() -> None:
     while (reason := waiting.verdict(now, 0.0, now, 0.0)) is None:
         asked += waiting.wants_ping(now, 0.0, now - 0.2)
         now += 0.05
-    assert reason == "owes a reply and said nothing for 2 s"
+    assert reason == "a request is unanswered, and the node sent no message for 2 s"
     assert asked > 5
 
 
@@ -52,7 +52,7 @@ def test_only_one_ping_is_outstanding() -> None:
 
 
 def test_a_silent_node_is_abandoned_even_when_idle() -> None:
-    assert monitor().verdict(10.1, 10.1, 0.0, 0.0) == "silent for 10 s"
+    assert monitor().verdict(10.1, 10.1, 0.0, 0.0) == "received nothing from the node for 10 s"
 
 
 def test_false_alarms_raise_the_pong_timeout_up_to_the_reply_timeout() -> None:

@@ -40,7 +40,7 @@ class Entry:
 
 
 class Blotter:
-    """The live orders of one account on one socket. Tasks that wait for responses run in `nursery`."""
+    """Tracks the live orders of one account for the vn.py gateway. Tasks that wait for responses run in `nursery`."""
 
     def __init__(
         self, client: TrioClient, socket: TradingSocket, account_id: str, gateway: BaseGateway, nursery: trio.Nursery
@@ -81,7 +81,7 @@ class Blotter:
     # Events from the exchange
 
     async def begin(self) -> set[str]:
-        """Publish the live orders, and the day's latest finished orders and trades. Raises ClientError.
+        """Pass the live orders, and the day's latest finished orders and trades, to vn.py. Raises ClientError.
 
         When called again after events were lost, it publishes every missed trade, even from an earlier day. Returns the
         instruments of the trades.
@@ -112,7 +112,10 @@ class Blotter:
         return {trade.instrument_id for trade in trades}
 
     def order(self, order: m.Order) -> str:
-        """Publish an order's new state and then its trades, as CTP does. Return the vn.py order id."""
+        """Pass an order's new state and then its trades to vn.py, and return the vn.py order id.
+
+        The CTP futures gateway uses the same sequence.
+        """
         orderid = _name(order.client_order_id, order.order_id)
         entry = self._live.setdefault(orderid, Entry())
         entry.order_id, entry.stop_id = order.order_id, ""
@@ -129,7 +132,7 @@ class Blotter:
         return orderid
 
     def trade(self, trade: m.Trade) -> None:
-        """Hold a trade until the order event that follows it supplies the vn.py order id."""
+        """Buffer a trade until the next update of its order arrives, which supplies the order id that vn.py needs."""
         self._trades.setdefault(trade.order_id, []).append(trade)
 
     async def watch_stops(self) -> None:
@@ -161,7 +164,7 @@ class Blotter:
             try:
                 found = await self._client.order_by_client_id(self._account_id, order.orderid)
             except NotFound:
-                self._reject(order, "it did not reach the exchange")
+                self._reject(order, "the order did not reach the exchange")
             except ClientError:
                 await trio.sleep(RETRY_S)
             else:
@@ -258,7 +261,7 @@ class Blotter:
 
 
 def reject(gateway: BaseGateway, order: OrderData, reason: Exception | str) -> None:
-    """Log the reason and publish the order as REJECTED."""
+    """Write the reason for an order's rejection to vn.py's log, and report the order to vn.py as REJECTED."""
     gateway.write_log(f"Order {order.orderid} was rejected: {format_error(reason)}")
     gateway.on_order(_as(order, Status.REJECTED))
 

@@ -1,4 +1,4 @@
-"""One login to the exchange, running in its own thread.
+"""The vn.py gateway's connection to the exchange, which logs in and runs in its own thread.
 
 Requests from vn.py's threads are queued and run in order. The underlying client follows the leader: after a failover it
 resends unanswered requests with the same ids and resumes private events where they stopped.
@@ -91,7 +91,10 @@ class Connection:
         self._post(self._ask_funds)
 
     def history(self, request: HistoryRequest) -> list[BarData]:
-        """Fetch bars, blocking. Raises ClientError, ValueError, or RuntimeError if the connection closes."""
+        """Fetch historical bars, blocking until they arrive.
+
+        Raises ClientError, ValueError, or RuntimeError if the connection closes.
+        """
         return trio.from_thread.run(bars, self._client, request, self._gateway.gateway_name, trio_token=self._token)
 
     def close(self) -> None:
@@ -153,7 +156,7 @@ class Connection:
             await trio.sleep(RETRY_S)
 
     async def _serve(self) -> None:
-        """Log in, publish the initial state, and then publish changes. Raises ClientError or ValueError."""
+        """Log in, pass the account's current state to vn.py, then pass on changes. Raises ClientError or ValueError."""
         gateway, setting = self._gateway, self._setting
         async with TrioClient(setting.urls) as client:
             self._client = client

@@ -1,4 +1,4 @@
-"""Keep vn.py's contracts up to date: months are listed and price limits change while the gateway runs."""
+"""Keeps vn.py's contract list up to date, because contracts are listed and price limits change while it runs."""
 
 from __future__ import annotations
 
@@ -40,7 +40,9 @@ class Contracts:
         return instruments
 
     async def run(self, on_terms: Callable[[Instrument], None]) -> None:
-        """Refresh until cancelled, and pass every instrument to `on_terms` each time."""
+        """Refresh the contract list periodically until cancelled, passing every instrument to the callback
+        `on_terms`.
+        """
         while True:
             await trio.sleep(max(POLL_S, len(self._published) / INSTRUMENTS_PER_S))
             try:

@@ -30,7 +30,7 @@ class Funds:
         self._asked = trio.Event()
 
     def tell(self, account: Account, positions: Iterable[Position]) -> None:
-        """Publish the account and the given positions. Other positions are unchanged."""
+        """Pass the account's funds and the given positions to vn.py. Its other positions stay unchanged."""
         name = self._gateway.gateway_name
         self._gateway.on_account(translation.account(account, name))
         for position in positions:
@@ -45,7 +45,8 @@ class Funds:
                     self._gateway.on_position(side)
 
     def include(self, instrument_ids: Iterable[str]) -> None:
-        """Make the next refresh publish the long and short positions in these instruments, even if they are empty.
+        """Make the next refresh report the long and short positions in these instruments to vn.py, even if they are
+        empty.
 
         vn.py adds every trade to its own position counts, even trades republished after connecting. The refresh
         corrects those counts.

@@ -88,13 +88,13 @@ class QaexchangeGateway(BaseGateway):  # type: ignore[misc]  # Any, where vn.py 
             connection.cancel(req.orderid)
 
     def query_account(self) -> None:
-        """Publish the account and its positions. Both are also published whenever they change."""
+        """Send the account's funds and positions to vn.py. Both are also sent whenever they change."""
         connection = self._ready()
         if connection is not None:
             connection.refresh()
 
     def query_position(self) -> None:
-        """Publish the account and its positions, like `query_account`."""
+        """Send the account's funds and positions to vn.py, exactly as `query_account` does."""
         self.query_account()
 
     def query_history(self, req: HistoryRequest) -> list[BarData]:

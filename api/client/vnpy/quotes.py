@@ -21,7 +21,7 @@ Tell = Callable[[TickEvent, list[Level], list[Level], Instrument | None], None]
 
 
 class Quotes:
-    """Publishes ticks. Call `follow` for each subscription, and keep `run` running."""
+    """Passes market data ticks to vn.py. Call `follow` for each instrument, and keep `run` running in a task."""
 
     def __init__(self, client: TrioClient, socket: TradingSocket, tell: Tell) -> None:
         self._socket = socket
@@ -35,7 +35,7 @@ class Quotes:
         self._woken = trio.Event()
 
     async def follow(self, instrument_id: str) -> None:
-        """Track an instrument until the socket closes. Raises ClientError if the instrument does not exist."""
+        """Subscribe to an instrument's market data until the socket closes. Raises ClientError if it does not exist."""
         feed = await self._socket.subscribe("tick", instrument_id)
         instrument_id = feed.key[1]  # the full id, with the exchange prefix
         if instrument_id in self._followed:
@@ -72,7 +72,7 @@ class Quotes:
             await trio.sleep(PACE_S)
 
     def update_terms(self, terms: Instrument) -> None:
-        """Publish a tick if the price limits of a followed instrument have changed, even if nothing has traded."""
+        """Send vn.py a tick if the price limits of a subscribed instrument have changed, even if nothing has traded."""
         before = self._terms.get(terms.instrument_id)
         if terms.instrument_id in self._days:
             self._terms[terms.instrument_id] = terms

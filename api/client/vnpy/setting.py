@@ -1,4 +1,4 @@
-"""The connection form, with the field names used by vn.py's other gateways."""
+"""The settings of the gateway's connection dialog in vn.py, with the field names used by vn.py's other gateways."""
 
 from __future__ import annotations
 
@@ -31,7 +31,11 @@ _BETWEEN_SERVERS: Final = re.compile(r"[\s,;，；]+")
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """Connection settings. `urls` are any cluster nodes. `account` is an id or name, optional with a single account."""
+    """The vn.py gateway's connection settings.
+
+    `urls` lists one or more cluster nodes. `account` is an account id or name, and is optional if the user has only
+    one.
+    """
 
     user: str
     password: str = field(repr=False)
@@ -40,7 +44,7 @@ class Setting:
 
     @classmethod
     def read(cls, filled_in: Mapping[str, Any]) -> Setting:
-        """Parse the form. Raises ValueError naming an unknown or empty field."""
+        """Parse the values of vn.py's connection dialog. Raises ValueError naming an unknown or empty field."""
         known = {name for names in (USER, PASSWORD, SERVERS, ACCOUNT) for name in names}
         for name in filled_in:
             if name not in known:

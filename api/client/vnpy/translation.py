@@ -85,7 +85,10 @@ def symbol_of(instrument_id: str) -> tuple[str, Exchange]:
 
 
 def instrument_id_of(symbol: str, exchange: Exchange) -> str:
-    """Build an instrument id. For GLOBAL, return the bare symbol, which the exchange accepts if it is unique."""
+    """Build an instrument id from a vn.py symbol and exchange.
+
+    For vn.py's placeholder exchange GLOBAL, return the bare symbol, which qaexchange accepts if it is unique.
+    """
     return symbol if exchange is Exchange.GLOBAL else f"{exchange.value}.{symbol}"
 
 
@@ -93,7 +96,7 @@ def instrument_id_of(symbol: str, exchange: Exchange) -> str:
 
 
 def new_order(request: OrderRequest, account_id: str, orderid: str) -> m.NewOrder:
-    """Convert a vn.py order request. Raises ValueError if the exchange does not support it."""
+    """Convert a vn.py order request to a `NewOrder`. Raises ValueError if the exchange does not support the request."""
     if request.type not in TERMS:
         raise ValueError(f"order type {request.type.name} is not supported")
     price_type, time_condition, volume_condition = TERMS[request.type]
@@ -157,7 +160,9 @@ def contract(instrument: m.Instrument, gateway_name: str) -> ContractData:
 def tick(
     day: m.Tick, bids: Sequence[m.Level], asks: Sequence[m.Level], terms: m.Instrument | None, gateway_name: str
 ) -> TickData:
-    """Build a tick from the daily statistics and the book. `terms` supplies the name and price limits."""
+    """Build a vn.py tick from an instrument's daily statistics and order book. `terms` has its name and price
+    limits.
+    """
     symbol, exchange = symbol_of(day.instrument_id)
     levels: dict[str, float] = {}
     for side, book in (("bid", bids), ("ask", asks)):
@@ -252,7 +257,10 @@ def trade(told: m.Trade, orderid: str, gateway_name: str) -> TradeData:
 
 
 def positions(held: m.Position, gateway_name: str) -> tuple[PositionData, PositionData]:
-    """Return the long and short positions. As in CTP, price and profit are relative to the last settlement."""
+    """Convert a position to vn.py's long and short positions.
+
+    As in the CTP futures gateway, price and profit are relative to the last settlement.
+    """
     symbol, exchange = symbol_of(held.instrument_id)
     long = PositionData(
         gateway_name=gateway_name,
