@@ -104,7 +104,7 @@ def _status(config: Path | None, words: Sequence[str]) -> int:
 
 
 def _only_cause(error: BaseException) -> BaseException:
-    """Unwrap exception groups that contain a single exception, as raised by nurseries."""
+    """Unwrap exception groups that contain a single exception, such as those that trio nurseries raise."""
     while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
         error = error.exceptions[0]
     return error

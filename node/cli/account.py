@@ -165,7 +165,7 @@ def freeze(
         str, typer.Option("--reason", metavar="TEXT", help="Reason for the freeze, shown to the account's owner.")
     ],
     what: Annotated[
-        FreezeType, typer.Option("--what", help="Block opening positions, withdrawals, or both.")
+        FreezeType, typer.Option("--what", help="What the freeze blocks: opening positions, withdrawals, or both.")
     ] = "trading",
 ) -> Any:
     """Freeze an account."""

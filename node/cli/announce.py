@@ -1,4 +1,4 @@
-"""`qaexchange announce` and `qaexchange announcements`."""
+"""`qaexchange announce` and `qaexchange announcements`: publish and list announcements to all users."""
 
 from __future__ import annotations
 

@@ -26,7 +26,9 @@ _COLUMNS: Final = (SpinnerColumn(), DownloadColumn(), TransferSpeedColumn())
 
 
 def run(path: Path | None, *, to: Path, node: str | None, user: str | None) -> None:
-    """Download and verify a backup. Raises ConfigError, RequestFailed or BackupError, leaving no file behind."""
+    """Download a backup from a running node and verify it. Raises ConfigError, RequestFailed or BackupError, leaving no
+    file behind.
+    """
     config = load_config(path)
     overview = cluster.fetch_overview(config)
     source = config.node(node if node is not None else _best_follower(overview))
@@ -61,7 +63,7 @@ def describe(manifest: Manifest) -> str:
 
 def _best_follower(overview: Overview) -> str:
     """Return the name of the node to back up: the most up-to-date follower, or the leader if no follower responds."""
-    views = [sighting.view for sighting in overview.results if sighting.view is not None]
+    views = [result.view for result in overview.results if result.view is not None]
     if not views:
         raise RequestFailed("no node responds; `qaexchange restore` also accepts the data directory of a stopped node")
     best = max(views, key=lambda view: (view.role != "leader", view.applied_index))

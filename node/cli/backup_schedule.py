@@ -1,4 +1,6 @@
-"""`qaexchange backup schedule`, `fetch` and `drill`."""
+"""The commands that configure, download and test scheduled backups: `qaexchange backup schedule`, `fetch` and
+`drill`.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +44,9 @@ def parse_minutes(text: str) -> int:
 
 
 def schedule(path: Path | None, changes: dict[str, Any], *, as_json: bool) -> None:
-    """Write `changes` to `cluster.toml` and show the resulting schedule. Raises ConfigError or BackupError."""
+    """Write `changes` to the `[backup]` table of `cluster.toml`, and show the resulting backup schedule. Raises
+    ConfigError or BackupError.
+    """
     found = find_config(path)
     if changes:
         if "://" not in changes.get("to", "://") and changes["to"] and found.absolute().parent != Path.cwd():

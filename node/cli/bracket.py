@@ -13,7 +13,7 @@ from node.cli.numbers import decimal
 from node.cli.order_options import RESULT, Instrument, Lots, OrderArgument, PriceOption, SideArgument
 from node.cli.subcommands import AccountOption, RequestId, group, own_account, subcommand
 
-app = group("Protect lots with a stop loss and a take profit. `order conditional` lists, modifies and cancels them.")
+app = group("Add a stop loss and a take profit to an order or a position. Manage them with `order conditional`.")
 
 StopLoss = Annotated[
     Decimal | None,
@@ -35,7 +35,7 @@ TakeProfit = Annotated[
 ]
 Replace = Annotated[
     bool,
-    typer.Option("--replace", help="Cancel the brackets that the position or order already has, in the same step."),
+    typer.Option("--replace", help="Replace any stop loss and take profit that the position or order already has."),
 ]
 LEGS = "conditional_order_id instrument_id condition_type trigger_condition trigger_price volume status"
 
@@ -78,7 +78,10 @@ def position(
     stop_loss: StopLoss = None,
     take_profit: TakeProfit = None,
     lots: Annotated[
-        int | None, typer.Option("--lots", min=1, help="Lots that the bracket closes; default: the whole position.")
+        int | None,
+        typer.Option(
+            "--lots", min=1, help="Lots that the stop loss or take profit closes; default: the whole position."
+        ),
     ] = None,
     replace: Replace = False,
     account: AccountOption = None,

@@ -23,22 +23,24 @@ def fetch_overview(config: ClusterConfig) -> Overview:
     """Query every node for its status."""
 
     async def ask() -> Overview:
-        async with StatusPoller(config) as observer:
-            return await observer.look()
+        async with StatusPoller(config) as poller:
+            return await poller.look()
 
     return trio.run(ask)
 
 
 def leader_url(overview: Overview) -> str:
-    """Return the leader's URL from the membership, since `cluster.toml` may not list it. Raises RequestFailed."""
-    told = overview.leader or max((view for view in overview.views if view.leader), key=_term, default=None)
-    if told is None or (overview.leader is not None and not overview.can_commit):
+    """Return the leader's API URL. It is taken from the Raft membership, because `cluster.toml` may not list the
+    leader. Raises RequestFailed.
+    """
+    view = overview.leader or max((one for one in overview.views if one.leader), key=_term, default=None)
+    if view is None or (overview.leader is not None and not overview.can_commit):
         raise RequestFailed(explain(overview))
-    for member in told.members:
-        if member.name == told.leader:
+    for member in view.members:
+        if member.name == view.leader:
             return member.api_url
     raise RequestFailed(
-        f"cannot find the leader: {told.node} follows {told.leader}, which is not a member; try again in a moment"
+        f"cannot find the leader: {view.node} follows {view.leader}, which is not a member; try again in a moment"
     )
 
 

@@ -1,4 +1,4 @@
-"""`qaexchange compile`."""
+"""`qaexchange compile`: compile the exchange's state machine to native code."""
 
 from __future__ import annotations
 

@@ -40,11 +40,11 @@ Start = Annotated[
     typer.Option(
         "--start",
         metavar="TIME",
-        help="When the contest opens, such as '2026-11-23 09:00'; 'none': you open it yourself.",
+        help="Start time of the contest, such as '2026-11-23 09:00', or 'none' to start it manually.",
     ),
 ]
 End = Annotated[
-    str | None, typer.Option("--end", metavar="TIME", help="When the contest finishes; 'none': you finish it yourself.")
+    str | None, typer.Option("--end", metavar="TIME", help="End time of the contest, or 'none' to end it manually.")
 ]
 Day = Annotated[
     str | None,
@@ -52,7 +52,12 @@ Day = Annotated[
 ]
 Round = Annotated[
     int | None,
-    typer.Option("--round", min=1, metavar="N", help="Number of the contest round; default: the current one."),
+    typer.Option(
+        "--round",
+        min=1,
+        metavar="N",
+        help="Contest round to use (each reset starts a new one); default: the current one.",
+    ),
 ]
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 
@@ -83,7 +88,7 @@ def _confirm(question: str, yes: bool) -> None:
 
 @subcommand(app, "contest_id name status round entrants capital scoring account_id?")
 def list_(client: SyncClient) -> Any:
-    """List your contests. Organisers see all."""
+    """List the contests that you are entered in. Contest organisers see all contests."""
     return client.contests()
 
 
@@ -138,9 +143,12 @@ def roster(
     client: SyncClient,
     contest: ContestArgument,
     table: Annotated[Path, typer.Argument(metavar="TABLE", help="CSV or text file with names and student numbers.")],
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Show how the file is read, and change nothing.")] = False,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Show the entrants found in the file, without adding them.")
+    ] = False,
     existing: Annotated[
-        bool, typer.Option("--existing", help="Accept roster rows whose user name already exists, as the same person.")
+        bool,
+        typer.Option("--existing", help="If a user name in the roster already exists, enter that user in the contest."),
     ] = False,
 ) -> Any:
     """Add the people in a roster file to a contest, and save new users' passwords. A rerun adds only new people."""
@@ -181,7 +189,7 @@ def _read(client: SyncClient, contest_id: str, table: Path) -> list[RosterRow]:
     except OSError as error:
         raise TableError(f"{table}: cannot be read: {error.strerror or error}") from None
     if read.problems:
-        raise TableError("\n".join((f"{table}: nobody was entered", *map(str, read.problems[:50]))))
+        raise TableError("\n".join((f"{table}: no entrants were added", *map(str, read.problems[:50]))))
     for warning in read.warnings:
         say(f"{table}: {warning}", err=True)
     if read.unknown_columns:
@@ -205,7 +213,9 @@ def remove(
     contest_id = _find(client, contest).contest_id
     found = [one for one in client.entrants(contest_id) if entrant in (one.username, one.student_number or None)]
     if len(found) != 1:
-        raise RequestFailed(f"{entrant!r} names {len(found)} entrants; `qaexchange contest entrants` lists them")
+        raise RequestFailed(
+            f"{entrant!r} matches {len(found)} entrants, but must match one; `qaexchange contest entrants` lists them"
+        )
     return client.remove_entrant(contest_id, found[0].user_id)
 
 
@@ -242,7 +252,7 @@ def finish(client: SyncClient, contest: ContestArgument, yes: Yes = False) -> An
 
 @subcommand(app)
 def reset(client: SyncClient, contest: ContestArgument, yes: Yes = False) -> Any:
-    """End a contest's current round, and prepare a new one in which every entrant has the starting capital again."""
+    """Restart a contest: end its current round, and give every entrant the starting capital again."""
     found = _find(client, contest)
     _confirm(f"End round {found.round} of {found.name} and give {found.entrants} entrants new accounts?", yes)
     return client.reset_contest(found.contest_id, found.round)
@@ -250,7 +260,7 @@ def reset(client: SyncClient, contest: ContestArgument, yes: Yes = False) -> Any
 
 @subcommand(app)
 def delete(client: SyncClient, contest: ContestArgument, yes: Yes = False) -> Any:
-    """Delete a contest with its results. Its users remain."""
+    """Delete a contest and its results. The entrants' user logins are kept."""
     found = _find(client, contest)
     _confirm(f"Delete {found.name} and all its results?", yes)
     return client.delete_contest(found.contest_id)
@@ -277,7 +287,7 @@ def pairs(
         ),
     ] = 50,
 ) -> Any:
-    """List pairs of entrants who trade mostly with each other, which can move profit from one to the other."""
+    """List pairs of contest entrants who trade mostly with each other, and so may be transferring profit."""
     found = client.entrant_pairs(_find(client, contest).contest_id, percent=percent)
     rows = [
         {"name": one.first.name, "share": one.first.share, "profit": one.first.profit, "other": one.second.name,

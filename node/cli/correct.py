@@ -33,7 +33,9 @@ Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmat
 def confirmed(
     send: Callable[..., Any], describe: Callable[[Any], str], dry_run: bool, yes: bool, request_id: str | None
 ) -> Any:
-    """Preview a correction, ask for confirmation, and make it. Raises RequestFailed if it is not confirmed."""
+    """Preview an administrator's correction, such as a cash adjustment, ask for confirmation, and submit it. Raises
+    RequestFailed if the user does not confirm.
+    """
     if dry_run:
         return send(dry_run=True)
     if not yes:
@@ -47,7 +49,9 @@ def confirmed(
 
 
 def outcome(describe: Callable[[Any], str]) -> Callable[[Any], Text]:
-    """Return a function that renders a correction's preview or result."""
+    """Return a function that renders the preview or result of an administrator's correction, such as a cash
+    adjustment.
+    """
 
     def draw(result: Any) -> Text:
         if result.dry_run:

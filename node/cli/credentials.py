@@ -55,7 +55,7 @@ def connected(
     timeout_s: float = 10.0,
     first: str | None = None,
 ) -> Iterator[SyncClient]:
-    """Open a client to the configured cluster, trying the URL `first` before the others.
+    """Open an API client to the configured cluster. The URL `first`, if given, is tried before the configured nodes.
 
     If `known` is true, log in, as `user` if one is given. If `operates` is true, the user must have permission to
     manage the cluster. Raises ConfigError, and converts any ClientError inside the block to RequestFailed.
@@ -127,7 +127,7 @@ def log_in(client: SyncClient, name: str, password: str) -> Login:
 
 
 def ask_code(what: str = "two-factor code") -> str:
-    """Read a code from the next line of piped input, or prompt for it."""
+    """Read a two-factor code from the next line of piped input, or prompt for it."""
     return _piped() or str(typer.prompt(what, err=True))
 
 
@@ -144,7 +144,9 @@ def _piped() -> str:
 
 
 def path_of(config: ClusterConfig) -> Path:
-    """Return the path of the saved login. The file name includes an address, because clusters may share an id."""
+    """Return the path of the file that stores the login to this cluster. Its name includes a network address, because
+    different clusters may have the same id.
+    """
     if (url := chosen_url()) is not None:  # a token is sent only to the address that issued it
         return state_dir() / f"{config.id}-{hashlib.sha256(url.encode()).hexdigest()[:16]}.json"
     api = config.nodes[0].api

@@ -1,4 +1,4 @@
-"""`qaexchange doctor`."""
+"""`qaexchange doctor`: diagnose problems with this machine and the cluster."""
 
 from __future__ import annotations
 

@@ -118,7 +118,8 @@ def profile(
     depth: Annotated[Decimal | None, _number("Median size of the best bid and ask.", "LOTS")] = None,
     volume: Annotated[Decimal | None, _number("Mean volume per minute.", "LOTS")] = None,
     clustering: Annotated[
-        Decimal | None, _number("Contrast between busy and quiet periods: 0 is none, 1 is typical.")
+        Decimal | None,
+        _number("How much the simulated market's busy and quiet periods differ; 0: not at all, 1: typical."),
     ] = None,
     reset: Annotated[
         bool,

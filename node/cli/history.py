@@ -1,4 +1,4 @@
-"""`qaexchange history verify` and `rebuild`: check or recreate one node's history store."""
+"""`qaexchange history verify` and `rebuild`: check or recreate one node's stored trading history."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from storage.manifest import Missing
 
 
 class HistoryError(OperatorError):
-    """The history is missing or cannot be read."""
+    """A node's stored trading history is missing or cannot be read."""
 
 
 def verify(node_dir: Path) -> int:
@@ -50,7 +50,9 @@ def verify(node_dir: Path) -> int:
 
 
 def rebuild(node_dir: Path) -> None:
-    """Move the history aside, so that the node rebuilds it at its next start. Raises HistoryError."""
+    """Move a stopped node's history files out of the way, so that it rebuilds them at its next start. Raises
+    HistoryError.
+    """
     directory = _of(node_dir)
     try:
         DirectoryLock(directory).release()

@@ -1,4 +1,4 @@
-"""`qaexchange history prune`: free disk space by exporting and deleting archived days."""
+"""`qaexchange history prune`: free disk space by exporting and deleting the archived history of old trading days."""
 
 from __future__ import annotations
 
@@ -27,7 +27,9 @@ DEFAULT_TABLES: Final = ("quotes", "books")  # no account, statement or audit de
 def run(
     node_dir: Path, before: str, tables: Sequence[str], export_to: Path | None, *, no_export: bool, dry_run: bool
 ) -> None:
-    """Export and delete archived days. Nothing is pruned unless every export succeeded. Raises HistoryError."""
+    """Export and delete the archived history of old trading days. Nothing is deleted unless every export succeeded.
+    Raises HistoryError.
+    """
     before_day, names = _day(before), _tables(tables)
     if (export_to is not None and no_export) or not (export_to or no_export or dry_run):
         raise HistoryError("give either --export DIR to keep a copy, or --no-export to delete the days without one")

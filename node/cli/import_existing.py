@@ -1,4 +1,6 @@
-"""Pre-import check of a user table against the exchange: finds existing users and conflicting names or contacts."""
+"""Checks a user import file against the exchange, to find users who already exist and conflicting names, phone numbers
+or email addresses.
+"""
 
 from __future__ import annotations
 
@@ -41,11 +43,11 @@ def find_existing_users(
     With `existing`, also accept users who were created in another way. Raises TableError if a name, phone number or
     email address belongs to another user, or if a first deposit differs from the one already made.
     """
-    everybody: list[UserRow] = pages(client.users, USERS_MAX).items
+    all_users: list[UserRow] = pages(client.users, USERS_MAX).items
     wrong: list[CellError] = []
-    named = trio.run(_match_names, everybody, wanted, wrong)
+    named = trio.run(_match_names, all_users, wanted, wrong)
     if LEVELS[min(client.cluster()["rules"]["level"], NEWEST.level) - 1].unique_contacts:
-        wrong += _shared_contacts(everybody, wanted, named)
+        wrong += _shared_contacts(all_users, wanted, named)
     found: dict[str, ExistingUser] = {}
     for one in wanted:
         row = named.get(one.username)
@@ -69,8 +71,8 @@ def find_existing_users(
 
 
 def _has_given_roles(one: ImportUser, row: UserRow) -> bool:
-    """Return True if the existing user has the roles in the import file, and only an administrator can have granted
-    them.
+    """Return True if an existing user has exactly the roles listed in the import file, and these roles show that an
+    administrator created the user.
 
     Self-registered users always have just the Trader role.
     """
@@ -78,8 +80,8 @@ def _has_given_roles(one: ImportUser, row: UserRow) -> bool:
 
 
 def _was_imported(client: SyncClient, one: ImportUser, secret: bytes) -> bool:
-    """Return True if an earlier import created this user. To find out, repeat its request with the same idempotency
-    key.
+    """Return True if an earlier import created this user. This is tested by resending the create-user request with the
+    same idempotency key.
 
     The name is taken, so the request cannot create a user. It counts as a failed login, so use it as a last resort.
     """
@@ -97,14 +99,15 @@ def _was_imported(client: SyncClient, one: ImportUser, secret: bytes) -> bool:
 
 
 async def _match_names(
-    everybody: list[UserRow], wanted: list[ImportUser], wrong: list[CellError]
+    all_users: list[UserRow], wanted: list[ImportUser], wrong: list[CellError]
 ) -> dict[str, UserRow]:
-    """Return the existing users by name. Append an error to `wrong` for each new name that the exchange would reject.
+    """Match the names in the import file to existing users, and return those users by name. Append an error to `wrong`
+    for each new name that the exchange would reject.
 
     This uses the exchange's own name checks, and treats each new name as taken for the rows after it.
     """
-    users = {f"U{number:08d}": row for number, row in enumerate(everybody, 1)}
-    usernames = {row.username: row for row in everybody}
+    users = {f"U{number:08d}": row for number, row in enumerate(all_users, 1)}
+    usernames = {row.username: row for row in all_users}
     names = Names(cast(Machine, SimpleNamespace(users=users, usernames=usernames)))
     found: dict[str, UserRow] = {}
     for one in wanted:
@@ -119,12 +122,14 @@ async def _match_names(
     return found
 
 
-def _shared_contacts(everybody: list[UserRow], wanted: list[ImportUser], named: dict[str, UserRow]) -> list[CellError]:
-    """Report phone numbers and email addresses that belong to another user, on the exchange or in an earlier row."""
+def _shared_contacts(all_users: list[UserRow], wanted: list[ImportUser], named: dict[str, UserRow]) -> list[CellError]:
+    """Return an error for each phone number or email address in the import file that belongs to another user, on the
+    exchange or in an earlier row.
+    """
     found = []
     for field in ("phone", "email"):
         whose: dict[str, UserRow | ImportUser] = {
-            getattr(row, field): row for row in everybody if row.status != "deleted"
+            getattr(row, field): row for row in all_users if row.status != "deleted"
         }
         for one in wanted:
             value = getattr(one, field)

@@ -23,7 +23,8 @@ KEY_BYTES: Final = 32
 
 
 def key(*, make: bool) -> bytes:
-    """Return the local secret from which imports derive their request ids. Raises SecretsError.
+    """Return the secret, stored on this machine, from which `user import` derives its idempotency keys. Raises
+    SecretsError.
 
     If there is none yet, create it when `make` is true, and otherwise return empty bytes.
     """

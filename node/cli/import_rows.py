@@ -90,7 +90,9 @@ class ImportUser(msgspec.Struct, frozen=True):
 
 
 def read_users(path: Path) -> tuple[list[ImportUser], Table]:
-    """Return the file's users, in order, and the parsed table. Raises TableError listing the invalid values."""
+    """Read a user import file. Return its users in order, and the parsed table. Raises TableError listing the invalid
+    values.
+    """
     table = read_file(path, COLUMNS)
     wrong = [CellError(one.line, one.column or "row", one.value, one.message) for one in table.problems]
     amounts = NumberColumn(table, "money")

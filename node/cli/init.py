@@ -60,7 +60,7 @@ def complete(config: ClusterConfig) -> None:
 
 
 def make(config: ClusterConfig) -> None:
-    """Create all secrets and the initial members' directories, and print the administrator's password once."""
+    """Create a new cluster's secrets and its nodes' data directories, and print the administrator's password once."""
     config.check_beginning()
     password = secrets.initialise(config)
     if disk_identity.missing(config):

@@ -17,7 +17,7 @@ def blockers(config: ClusterConfig, overview: Overview, now_s: float) -> list[st
     keys = load_signing_keys(config)
     if len(keys.keys) == 1:
         return []
-    seen = {sighting.node.name: sighting for sighting in overview.results}
+    seen = {result.node.name: result for result in overview.results}
     leader = overview.leader
     names = [member.name for member in leader.members] if leader is not None else list(seen)
     found = [f"{name} {lacks}" for name in names if (lacks := _key_problem(seen.get(name), keys))]
@@ -31,21 +31,23 @@ def blockers(config: ClusterConfig, overview: Overview, now_s: float) -> list[st
 
 
 def shared_key_users(overview: Overview) -> list[str]:
-    """Return the members that may still sign tokens with the shared key. Without a leader, return all configured
-    nodes.
+    """Return the nodes that may still sign access tokens with the cluster-wide key instead of their own. If there is no
+    leader, return all configured nodes.
     """
     if overview.leader is None:
-        return [sighting.node.name for sighting in overview.results]
+        return [result.node.name for result in overview.results]
     signing = {view.node for view in overview.views if view.node_key is not None}
     return [member.name for member in overview.leader.members if member.name not in signing]
 
 
-def _key_problem(sighting: PollResult | None, keys: SigningKeys) -> str:
-    """Return an empty string if a member reports the signing keys `keys`, or else a description of the problem."""
-    if sighting is None:
+def _key_problem(result: PollResult | None, keys: SigningKeys) -> str:
+    """Check that a node has loaded the expected token signing keys. Return a description of the problem, or an empty
+    string.
+    """
+    if result is None:
         return "is a member but is not in cluster.toml"
-    if sighting.view is None:
-        return f"did not report its keys ({sighting.problem})"
-    if (sighting.view.signing_key, set(sighting.view.signing_keys)) != (keys.active, set(keys.keys)):
+    if result.view is None:
+        return f"did not report its keys ({result.problem})"
+    if (result.view.signing_key, set(result.view.signing_keys)) != (keys.active, set(keys.keys)):
         return "has different keys from this file (it reloads its own every few seconds)"
     return ""

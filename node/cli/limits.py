@@ -1,4 +1,4 @@
-"""`qaexchange limits`."""
+"""`qaexchange limits`: show the user's limits and current usage."""
 
 from __future__ import annotations
 

@@ -48,7 +48,9 @@ class LiveBook:
     depth: int
 
     def follow(self, *, as_json: bool) -> None:
-        """Subscribe with the client's token and show each update; as JSON, one book per line. Raises ClientError."""
+        """Subscribe to the order book and print each update until interrupted. JSON output has one book per line.
+        Raises ClientError.
+        """
         trio.run(self._follow, as_json)
 
     async def _follow(self, as_json: bool) -> None:
@@ -56,8 +58,8 @@ class LiveBook:
         async with TrioClient(known.route.urls, ssl_context=known.ssl_context) as client:
             client.use_token(known.token or "")
             async with client.open_socket() as socket:
-                told = next(depth for depth in DEPTHS if depth >= self.depth)
-                mirror = await socket.subscribe_orderbook(self.instrument_id, depth=told)
+                subscribed_depth = next(depth for depth in DEPTHS if depth >= self.depth)
+                mirror = await socket.subscribe_orderbook(self.instrument_id, depth=subscribed_depth)
                 with _screen(as_json) as show:
                     while True:
                         seen = mirror.snapshots + mirror.deltas

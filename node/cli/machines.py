@@ -1,4 +1,6 @@
-"""`qaexchange init --hosts`, `join` and `node bundle`: set up a multi-machine cluster with one bundle per machine."""
+"""`qaexchange init --hosts`, `join` and `node bundle`: set up a multi-machine cluster, with one installation archive
+(bundle) per machine.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,9 @@ class CannotJoin(OperatorError):
 
 
 def create_cluster(path: Path | None, hosts: str, cluster: str, public: str = "") -> None:
-    """Write a new cluster's configuration, secrets and per-machine bundles. Raises ConfigError or SecretsError."""
+    """Write a new cluster's configuration and secrets, and an installation archive for each machine. Raises ConfigError
+    or SecretsError.
+    """
     target = find_config(path).absolute()
     if target.exists():
         raise ConfigError(
@@ -108,7 +112,9 @@ def _one(found: list[machines.Host], text: str) -> list[machines.Host]:
 
 
 def join(file: Path, directory: Path, *, replace: bool) -> None:
-    """Install a node or client bundle into `directory`. Raises SecretsError, ConfigError or CannotJoin."""
+    """Install a node's or a client's installation archive (bundle) into `directory`. Raises SecretsError, ConfigError
+    or CannotJoin.
+    """
     found = bundles.read(file)
     config = install_join.planned_config(found, directory.resolve())
     name = found.manifest.node
@@ -132,7 +138,7 @@ def join(file: Path, directory: Path, *, replace: bool) -> None:
 
 
 def _has_other_disk(found: bundles.Bundle, config: ClusterConfig) -> bool:
-    """Return True if the running cluster has a disk id on record for this node that is not found on this machine."""
+    """Return True if the running cluster knows this node by a data directory (disk id) that is not on this machine."""
     name = found.manifest.node
     if install_join.has_disk(config, name):
         return False

@@ -82,7 +82,7 @@ def band(
         typer.Argument(
             parser=decimal,
             metavar="RATE",
-            help="Largest distance from the last price, such as 0.02 for 2%; 0: no price band.",
+            help="How far from the last price an order may trade, such as 0.02 for 2%; 0: no limit.",
         ),
     ],
 ) -> Any:
@@ -163,7 +163,9 @@ def holidays(
 @subcommand(app)
 def force(
     client: SyncClient,
-    exchange: Annotated[str, typer.Argument(metavar="EXCHANGE", help="Exchange code, or the id of one calendar.")],
+    exchange: Annotated[
+        str, typer.Argument(metavar="EXCHANGE", help="Exchange code, such as SHFE, or the id of one session calendar.")
+    ],
     phase: Annotated[Phase, typer.Argument(help="Trading phase to enter.")],
 ) -> Any:
     """Force an exchange into a trading phase until the next scheduled phase change."""
@@ -208,10 +210,16 @@ def create(
     ] = None,
     band: Annotated[
         Decimal | None,
-        typer.Option(parser=decimal, metavar="RATE", help="Price band, as in `market band`; default: none."),
+        typer.Option(
+            parser=decimal,
+            metavar="RATE",
+            help="How far from the last price an order may trade, such as 0.02; default: no limit.",
+        ),
     ] = None,
 ) -> Any:
-    """Create an instrument, which trades immediately. Omitted terms come from the product table."""
+    """List a new instrument, which can be traded at once. Omitted terms come from the built-in product
+    specifications.
+    """
     return client.list_instrument(instrument, pre_settlement, price_band_rate=band, **_terms(term))
 
 
@@ -221,12 +229,14 @@ def modify(
     instrument: Contract,
     term: Annotated[
         list[str],
-        typer.Option("--term", "-t", metavar="NAME=VALUE", help="Term to change, such as volume_max=100; repeatable."),
+        typer.Option(
+            "--term", "-t", metavar="NAME=VALUE", help="Contract term to change, such as volume_max=100; repeatable."
+        ),
     ],
     dry_run: DryRun = False,
     limit: AccountLimit = 50,
 ) -> Any:
-    """Change an instrument's terms. Use --dry-run first to see which accounts would cross a risk level."""
+    """Change an instrument's contract terms. Use --dry-run first to see which accounts' risk levels would change."""
     if dry_run:
         return client.preview_instrument(instrument, limit=limit, **_terms(term))
     return client.modify_instrument(instrument, **_terms(term))

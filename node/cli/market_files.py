@@ -1,4 +1,4 @@
-"""`qaexchange market inspect`, and the reading of recorded ticks and bars for other commands."""
+"""`qaexchange market inspect`, and helpers with which other commands read files of recorded ticks and bars."""
 
 from __future__ import annotations
 
@@ -55,7 +55,9 @@ def progress_bar() -> Iterator[Progress]:
 
 
 def read_files(paths: Sequence[Path], options: ReadOptions) -> Recording:
-    """Open files of ticks or bars, with a progress bar. Close the result. Raises RecordingError."""
+    """Open files of recorded ticks or bars, showing a progress bar. The caller must close the returned recording.
+    Raises RecordingError.
+    """
     from node.recordings.reader import open_recording  # imports polars, which is slow
 
     with progress_bar() as progress:
@@ -72,7 +74,7 @@ def inspect(
     ] = False,
     json: Annotated[bool, typer.Option("--json", help="Print JSON, with all fields.")] = False,
 ) -> None:
-    """Show the layout, contracts and days of recorded ticks or bars, and which rows are left out."""
+    """Show the format, contracts and trading days of tick or bar files, and which rows would be skipped."""
     with read_files(files, options) as recording:
         report, days = recording.report, [_described(day) for day in recording.days]
     if json:
@@ -88,7 +90,9 @@ def inspect(
 
 
 def findings(report: Report) -> Iterator[str]:
-    """Yield the lines that tell the user which rows of a recording were skipped and why, and the reader's notes."""
+    """Yield messages that tell the user which rows of the tick or bar files were skipped and why, followed by any other
+    notes on the files.
+    """
     for one in report.left_out:
         rows = "1 row" if one.rows == 1 else f"{one.rows:,} rows"
         yield plain(f"Left out {rows}: {one.reason} (first in {one.file}, line {one.line})")

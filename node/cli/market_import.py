@@ -30,7 +30,7 @@ app = group("")
 
 
 class Imported(msgspec.Struct):
-    """The result of an import for one instrument."""
+    """The number of trading days and ticks that `market import` added or skipped for one instrument."""
 
     instrument_id: str
     days: int = 0  # with new bars
@@ -53,7 +53,7 @@ def import_(
         ),
     ] = None,
     bars_only: Annotated[
-        bool, typer.Option("--bars-only", help="From tick files, import only the resulting bars and not the ticks.")
+        bool, typer.Option("--bars-only", help="Import only the bars that are computed from tick files, not the ticks.")
     ] = False,
     incomplete: Annotated[
         bool,
@@ -123,7 +123,9 @@ def _ends_early(day: Day) -> bool:
 
 
 class _Sender:
-    """Sends the days of a recording to the exchange. `sent` is called for each day."""
+    """Uploads recorded market data to the exchange, one trading day at a time. The callback `sent` is called after each
+    day.
+    """
 
     def __init__(self, client: SyncClient, recording: Recording, simulated: bool, sent: Callable[[], None]) -> None:
         self._client, self._recording, self._simulated, self._sent = client, recording, simulated, sent
@@ -145,7 +147,9 @@ class _Sender:
     def _bars(
         self, days: list[Day], period: int, result: Imported, with_ticks: bool
     ) -> Iterator[tuple[int, list[Bar]]]:
-        """Yield the bars of each day. A day's ticks are sent first, so that its files are converted only once."""
+        """Yield the bars of each trading day. If ticks are imported too, upload each day's ticks first, so that its
+        files are parsed only once.
+        """
         from node.recordings.bar_paths import bars_of
         from node.recordings.imports import tick_commands
 
@@ -167,7 +171,9 @@ class _Sender:
 
 
 def _stored_period(day: Day) -> Any:
-    """Return the name of the shortest period of a minute or more into which a day's ticks or bars can be merged."""
+    """Return the bar period, such as `1m`, in which to store a day of imported data: the shortest one of a minute or
+    more that its ticks or bars can be merged into.
+    """
     fitting = [name for name, seconds in PERIODS.items() if seconds >= 60 and not seconds % (day.period or 1)]
     return min(fitting, key=PERIODS.__getitem__, default="1d")
 

@@ -119,7 +119,7 @@ def _member(view: NodeView, name: str) -> MemberView | None:
 
 
 def _leaders_view(config: ClusterConfig) -> NodeView:
-    """Return the leader's view of the cluster. Raises RequestFailed."""
+    """Return the cluster status as the leader reports it. Raises RequestFailed."""
     with cluster.client(config, cluster.leader_url(cluster.fetch_overview(config))) as http:
         data = cluster.get(http, "/api/cluster")
     return msgspec.convert(data, NodeView)

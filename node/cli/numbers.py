@@ -31,6 +31,6 @@ def decimal(text: str) -> Decimal:
 
 
 def _readings(text: str) -> str:
-    """Return both readings of an ambiguous number: `1000.50 or 100050` for `1000,50`."""
+    """Return both interpretations of a number with an ambiguous comma, such as `1000.50 or 100050` for `1000,50`."""
     whole, _, rest = text.replace(".", "").rpartition(",")
     return f"{whole.replace(',', '')}.{rest} or {text.replace(',', '').lstrip('0')}"

@@ -24,7 +24,7 @@ AsOption = Annotated[
 
 
 class RewindSection(StrEnum):
-    """A section of the output of `rewind`."""
+    """A kind of record that `qaexchange rewind` can print, such as accounts or orders."""
 
     ACCOUNTS = "accounts"
     ORDERS = "orders"

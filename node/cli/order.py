@@ -211,7 +211,8 @@ def modify_(
     order: ConditionalArgument,
     lots: Annotated[int | None, typer.Option("--lots", min=1, help="New volume in lots.")] = None,
     when: Annotated[
-        Literal["above", "below"] | None, typer.Option("--when", metavar="above|below", help="New trigger direction.")
+        Literal["above", "below"] | None,
+        typer.Option("--when", metavar="above|below", help="Trigger above or below the trigger price from now on."),
     ] = None,
     trigger: Annotated[
         Decimal | None, typer.Option("--trigger", parser=decimal, metavar="PRICE", help="New trigger price.")

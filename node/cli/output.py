@@ -20,7 +20,7 @@ NOTHING: Final = "–"
 
 
 class Rows(msgspec.Struct):
-    """The first items of a list, and its total length."""
+    """The items fetched so far from a paginated list, and the total number of items in that list."""
 
     items: list[Any]
     total: int
@@ -114,7 +114,7 @@ def _show_rows(answer: QueryResult) -> None:
     for note in answer.notes:
         say(note, err=True)
     for first, last in answer.gaps:
-        say(f"this node has no rows for entries {first} to {last}, because it caught up from a snapshot", err=True)
+        say(f"this node has no history for log entries {first} to {last}: it caught up from a snapshot", err=True)
 
 
 def title(name: str) -> str:

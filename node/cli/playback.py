@@ -1,4 +1,4 @@
-"""The `qaexchange market` commands that play a recording and control its pace."""
+"""The `qaexchange market` commands that play back recorded market data, and pause, step or speed up the playback."""
 
 from __future__ import annotations
 
@@ -34,7 +34,9 @@ SPEED_HELP: Final = "Playback speed relative to real time, such as 10 or 0.5; `m
 
 
 def parse_speed(text: str | float) -> float:
-    """Parse a speed such as `10`, `10x` or `max`, which gives 0. Raises typer.BadParameter."""
+    """Parse a playback speed such as `10` or `10x`. Return 0 for `max`, which means as fast as possible. Raises
+    typer.BadParameter.
+    """
     word = str(text).strip().lower()
     if word == "max":
         return 0.0
@@ -58,7 +60,7 @@ def parse_duration(text: str) -> float:
 
 
 def name_of(paths: Sequence[Path]) -> str:
-    """Return the name that users see for a recording: its first file's name, without the directory."""
+    """Return the display name of a set of recorded market data files: the first file's name, without the directory."""
     first = paths[0].resolve().name
     return first if len(paths) == 1 else f"{first} and {len(paths) - 1} more"
 
@@ -100,9 +102,10 @@ def play(
 
 
 def _targets(client: SyncClient, days: Sequence[Day], on: str | None) -> dict[str, Target]:
-    """Choose the instrument and the price shift for each recorded contract that plays on a listed instrument.
+    """For each contract in the recorded market data, choose the listed instrument to play it on and a price offset.
 
-    Prices move by whole ticks to the instrument's previous settlement price, unless they already fit the contract.
+    Prices are shifted by whole ticks to the instrument's previous settlement price, unless they already fit the
+    instrument's tick size and price limits.
     """
     from node.playback.packing import Target
 
@@ -132,13 +135,13 @@ def _targets(client: SyncClient, days: Sequence[Day], on: str | None) -> dict[st
 
 @subcommand(app, draw=describe, known=False)
 def playback(client: SyncClient) -> Playback:
-    """Show the progress and speed of the recording that is being played."""
+    """Show the progress and speed of the playback of recorded market data."""
     return client.playback()
 
 
 @subcommand(app, draw=describe)
 def pause(client: SyncClient) -> Playback:
-    """Pause the playback. Orders are still matched against the book as it stands."""
+    """Pause the playback of recorded market data. Users can still trade against the current order book."""
     return client.pause_playback()
 
 
@@ -146,7 +149,7 @@ def pause(client: SyncClient) -> Playback:
 def speed(
     client: SyncClient, multiple: Annotated[float, typer.Argument(parser=parse_speed, metavar="N", help=SPEED_HELP)]
 ) -> Playback:
-    """Set the speed of the playback."""
+    """Set the playback speed of recorded market data."""
     return client.set_playback_speed(multiple)
 
 
@@ -158,15 +161,15 @@ def step(
         typer.Argument(
             parser=parse_duration,
             metavar="TIME",
-            help="How much to play, not counting closed hours, such as 500ms, 10s, 5m or 1h.",
+            help="Trading time of the recording to play, such as 500ms, 10s, 5m or 1h.",
         ),
     ],
 ) -> Playback:
-    """Play a stretch of the recording as fast as possible, then pause."""
+    """Play the next TIME of recorded market data as fast as possible, then pause."""
     return client.step_playback(duration)
 
 
 @subcommand(app, draw=describe)
 def stop(client: SyncClient) -> Playback:
-    """End the playback and remove the recording's orders from the books."""
+    """Stop playing recorded market data, and remove its orders from the order books."""
     return client.stop_playback()

@@ -1,4 +1,4 @@
-"""Rendering of `settle --dry-run` and `market modify --dry-run`."""
+"""Renders the previews that `settle --dry-run` and `market modify --dry-run` print."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`qaexchange query`."""
+"""`qaexchange query`: run an SQL query on the trading history."""
 
 from __future__ import annotations
 

@@ -54,13 +54,13 @@ def _option(name: str, kind: Any, metavar: str | None, text: str, **more: Any) -
 
 
 _OPTIONS: Final = (
-    _option("instrument", str, "ID", "The only contract to read, or the contract of a file that names none."),
-    _option("day", int, "DATE", "The only trading day to read, or the day of a file that has no dates.", parser=_day),
+    _option("instrument", str, "ID", "Read only this contract. Also used for files that name no contract."),
+    _option("day", int, "DATE", "Read only this trading day. Also used for files that have no dates.", parser=_day),
     _option(
         "columns",
         str,
         "FIELDS",
-        "What each column holds, in order, such as time,last,-,volume (- skips one), or TITLE=FIELD pairs.",
+        "Fields in the file's columns, such as time,last,-,volume (- skips a column), or TITLE=FIELD pairs.",
     ),
     _option("zone", str, "ZONE", "Time zone of the file, such as UTC or America/Chicago; default: Shanghai."),
     _option(
@@ -91,12 +91,22 @@ _OPTIONS: Final = (
         None,
         "Whether volume and open interest count each trade once, or twice (buyer and seller).",
     ),
-    _option("tick", Decimal, "PRICE", "The contract's tick size; default: from the product table.", parser=_positive),
-    _option("multiplier", int, "N", "Contract size; default: from the product table.", min=1, max=10**8),
+    _option(
+        "tick",
+        Decimal,
+        "PRICE",
+        "The contract's tick size; default: from the built-in product specifications.",
+        parser=_positive,
+    ),
+    _option(
+        "multiplier", int, "N", "Contract size; default: from the built-in product specifications.", min=1, max=10**8
+    ),
     _option(
         "lot", Decimal, "SIZE", "The quantity in the file that counts as one lot, such as 0.001.", parser=_positive
     ),
-    _option("sessions", str, "CALENDAR", "Trading hours, such as SHFE.23, or none for around the clock."),
+    _option(
+        "sessions", str, "CALENDAR", "Session calendar of the contract, such as SHFE.23, or none if it never closes."
+    ),
     _option("decimal_mark", Literal[".", ","], None, "Whether the file writes decimals with a point or a comma."),
 )
 

@@ -61,7 +61,7 @@ def run(path: Path | None, name: str, *, end_second_factor: bool = False) -> Non
 
 
 def _keys(config: ClusterConfig) -> secrets.SigningKeys:
-    """Load the signing keys that authorize the reset. Raises SecretsError."""
+    """Load the cluster's token signing keys, which authorize a password reset without a login. Raises SecretsError."""
     path = config.jwt_keys_path
     if not os.access(path, os.R_OK):
         raise SecretsError(
@@ -72,7 +72,8 @@ def _keys(config: ClusterConfig) -> secrets.SigningKeys:
 
 
 def _node_here(config: ClusterConfig) -> str:
-    """Return the member whose directory is on this machine. Raises SecretsError or RequestFailed.
+    """Return the name of a cluster member whose data directory is on this machine. Raises SecretsError or
+    RequestFailed.
 
     The membership comes from the leader, because a removed node may still consider itself a member.
     """

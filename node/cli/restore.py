@@ -31,7 +31,9 @@ def run(
     id_jump: int | None = None,
     secrets: Path | None = None,
 ) -> None:
-    """Create a new cluster and describe it. Raises ConfigError, BackupError, SecretsError; nothing is created then."""
+    """Restore a backup or data directory as a new cluster, and print a summary. On ConfigError, BackupError or
+    SecretsError, nothing is created.
+    """
     if id_jump is not None and not 0 <= id_jump <= JUMP_MAX:
         raise BackupError(f"--id-jump {id_jump}: must be between 0 and {JUMP_MAX}")
     target = Target() if until is None else parse_target(str(until), SystemClock().wall_ns())

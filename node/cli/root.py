@@ -12,6 +12,7 @@ from typer.core import TyperGroup
 from typer.models import CommandInfo
 
 from node.cli import STATUS_TIMEOUT_S
+from node.cli.invalid_values import add_rejected_value
 from node.cli.options import AsOption, ConfigOption, RewindSection, Source
 
 if TYPE_CHECKING:
@@ -35,7 +36,7 @@ _LAZY_COMMANDS: Final = {
     "order": ("order", "app", "Submit, cancel, modify and list orders, including conditional orders."),
     "market": ("market", "app", "View market data, manage instruments, and play a recorded or simulated market."),
     "risk": ("risk", "app", "Monitor account risk, liquidate accounts and manage the insurance fund."),
-    "correct": ("correct", "app", "Correct mistakes, with a preview: cancel orders, adjust cash, relist and more."),
+    "correct": ("correct", "app", "Correct administrative mistakes: cancel orders, adjust cash, bust trades."),
     "contest": ("contest", "app", "Run a class or trading contest: add entrants, start it, and export the result."),
     "settle": ("settle", "app", "Settle a trading day."),
     "settlements": ("settle", "history", "List the settled trading days."),
@@ -49,13 +50,22 @@ _PANELS: Final = {"service": OPERATION, "monitoring": OPERATION}  # the others a
 
 
 class _LazyGroup(TyperGroup):
-    """Command group that imports the commands in `_LAZY_COMMANDS`, and those added by entry points, on first use.
+    """The top-level command group. It imports subcommands only when they are used, including those that other packages
+    add through entry points.
 
     Entry points let `chaos` add its commands without the product importing it.
     """
 
     def list_commands(self, ctx: Any) -> list[str]:
         return sorted([*super().list_commands(ctx), *_LAZY_COMMANDS, *_plugins()])
+
+    def invoke(self, ctx: Any) -> Any:
+        """Parse and run the subcommand. If an argument is invalid, name its value in the error."""
+        try:
+            return super().invoke(ctx)
+        except typer.BadParameter as error:
+            add_rejected_value(error)
+            raise
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Return the command to run, importing it if necessary."""
@@ -110,7 +120,7 @@ def init(
         typer.Option(
             "--hosts",
             metavar="A,B,C",
-            help="Create a cluster on these machines: write cluster.toml and a bundle for each.",
+            help="Create a cluster on these machines: write cluster.toml, and an installation archive for each.",
         ),
     ] = None,
     name: Annotated[
@@ -145,14 +155,16 @@ def init(
 @app.command(rich_help_panel=OPERATION)
 def join(
     bundle: Annotated[
-        Path, typer.Argument(metavar="BUNDLE", help="Bundle file written by `init --hosts` or `node bundle`.")
+        Path, typer.Argument(metavar="BUNDLE", help="Installation archive written by `init --hosts` or `node bundle`.")
     ],
-    to: Annotated[Path, typer.Option("--to", metavar="DIR", help="Directory to install into.")] = Path(),
+    to: Annotated[
+        Path, typer.Option("--to", metavar="DIR", help="Directory to install cluster.toml and the data in.")
+    ] = Path(),
     replace: Annotated[
         bool, typer.Option("--replace", help="Overwrite an existing configuration and secrets that differ.")
     ] = False,
 ) -> None:
-    """Install a bundle, making this machine a node or a client of a cluster.
+    """Set up this machine as a node or a client of a cluster, from an installation archive (bundle).
 
     All checks run before anything is written.
     """
@@ -203,7 +215,8 @@ def doctor(
     config: ConfigOption = None,
     json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
     timeout: Annotated[
-        float, typer.Option("--timeout", min=0.1, max=60.0, metavar="S", help="Seconds to wait for each node.")
+        float,
+        typer.Option("--timeout", min=0.1, max=60.0, metavar="S", help="Seconds to wait for each node to respond."),
     ] = 1.0,
 ) -> None:
     """Diagnose problems with this machine and the cluster, and suggest fixes.
@@ -220,10 +233,10 @@ def rotate_keys(
     config: ConfigOption = None,
     force: Annotated[
         bool,
-        typer.Option("--force", help="Proceed even if live tokens become invalid, for example after a key was stolen."),
+        typer.Option("--force", help="Rotate even if unexpired access tokens become invalid, as after a key theft."),
     ] = False,
     certificates: Annotated[
-        bool, typer.Option("--certificates", help="Rotate the CA and the node certificates instead.")
+        bool, typer.Option("--certificates", help="Rotate the CA and the node certificates, not the token signing key.")
     ] = False,
     retire: Annotated[
         bool,
@@ -232,9 +245,9 @@ def rotate_keys(
         ),
     ] = False,
 ) -> None:
-    """Rotate the token signing key without downtime.
+    """Rotate the key that signs access tokens, without downtime.
 
-    This takes three runs; each prints what to do next.
+    Run this command three times; each run prints what to do next.
     """
     from node.cli.rotate_keys import run
 
@@ -249,7 +262,7 @@ def reset_admin_password(
         typer.Option(
             "--disable-second-factor",
             "--end-second-factor",
-            help="Also disable two-factor authentication, if the app and recovery codes are lost.",
+            help="Also disable two-factor authentication, if the authenticator app and recovery codes are lost.",
         ),
     ] = False,
     config: ConfigOption = None,
@@ -353,7 +366,7 @@ def tqsdk(
     ] = None,
     config: ConfigOption = None,
 ) -> None:
-    """Print TqSdk settings and a sample strategy, and run a local proxy to the leader."""
+    """Print the settings and a sample strategy for the TqSdk trading library, and run a local proxy to the leader."""
     from node.cli.tqsdk import run
 
     run(config, user)
@@ -374,7 +387,7 @@ def fix(
     ] = "",
     config: ConfigOption = None,
 ) -> None:
-    """Print a QuickFIX settings file with which a FIX 4.4 client connects to whichever node leads."""
+    """Print QuickFIX settings that connect a FIX 4.4 client to the cluster's current leader."""
     from node.cli.fix import run
 
     run(config, sender, drop_copy)
@@ -385,7 +398,8 @@ def status(
     config: ConfigOption = None,
     json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
     timeout: Annotated[
-        float, typer.Option("--timeout", min=0.1, max=60.0, metavar="S", help="Seconds to wait for each node.")
+        float,
+        typer.Option("--timeout", min=0.1, max=60.0, metavar="S", help="Seconds to wait for each node to respond."),
     ] = STATUS_TIMEOUT_S,
 ) -> None:
     """Show the status of every node.
@@ -419,14 +433,14 @@ def upgrade(
         typer.Option(
             "--rehearse",
             metavar="SOURCE",
-            help="Only show what the newest rules would change, by replaying this backup or data directory.",
+            help="Do not upgrade; replay this backup or data directory to show what the newest rules would change.",
         ),
     ] = None,
     config: ConfigOption = None,
     user: AsOption = None,
     json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
 ) -> None:
-    """Activate the newest rules level, once every node runs this release (administrators only)."""
+    """Activate the newest version of the exchange's rules, once every node runs this release (administrators only)."""
     from node.cli import upgrade as commands
 
     if rehearse is not None:
@@ -434,14 +448,16 @@ def upgrade(
     commands.run(config, user, as_json=json)
 
 
-members = typer.Typer(no_args_is_help=True, help="Manage cluster members: list, bundle, add, remove, replace, recover.")
+members = typer.Typer(no_args_is_help=True, help="List, add, remove, replace and recover the nodes of the cluster.")
 app.add_typer(members, name="node", rich_help_panel=OPERATION)
 
 NodeArgument = Annotated[str, typer.Argument(metavar="NAME", help="Name of a node in cluster.toml.")]
 DiskOption = Annotated[
     str | None,
     typer.Option(
-        "--disk", metavar="HEX", help="Disk id of the node; default: read from its directory on this machine."
+        "--disk",
+        metavar="HEX",
+        help="Random id of the node's data directory; default: read from its identity.json here.",
     ),
 ]
 WaitOption = Annotated[
@@ -482,7 +498,7 @@ def bundle(
     ] = None,
     config: ConfigOption = None,
 ) -> None:
-    """Write a node's bundle for `qaexchange join`, with a new certificate. Run this where ca.key is."""
+    """Write a node's installation archive for `qaexchange join`, with a new certificate. Needs the CA key (ca.key)."""
     from node.cli.machines import bundle as run
 
     run(config, node, host)
@@ -509,7 +525,7 @@ def replace(
     disk: DiskOption = None,
     wait: WaitOption = 120.0,
 ) -> None:
-    """Remove one node and add another in its place, in one change."""
+    """Replace one node with another in a single membership change."""
     from node.cli import members as commands
 
     commands.replace(config, old, new, disk, wait, user)
@@ -581,7 +597,7 @@ def schedule_backups(
         typer.Option(
             "--log-every",
             metavar="SECONDS",
-            help="Seconds between uploads of the log for point-in-time recovery; 0: off.",
+            help="Seconds between uploads of the Raft log for point-in-time recovery; 0: off.",
         ),
     ] = None,
     keep_log_days: Annotated[
@@ -589,17 +605,18 @@ def schedule_backups(
         typer.Option(
             "--keep-log-days",
             metavar="N",
-            help="Keep the uploaded log needed to roll forward any backup from the last N days.",
+            help="Keep the uploaded Raft log for point-in-time recovery from any backup of the last N days.",
         ),
     ] = None,
     endpoint: Annotated[
         str | None, typer.Option("--endpoint", metavar="URL", help="URL of the S3-compatible storage.")
     ] = None,
-    region: Annotated[str | None, typer.Option("--region", metavar="NAME", help="Region of the bucket.")] = None,
+    region: Annotated[str | None, typer.Option("--region", metavar="NAME", help="Region of the S3 bucket.")] = None,
     addressing: Annotated[
         Literal["path", "virtual"] | None,
         typer.Option(
-            "--addressing", help="Put the bucket in the URL's path, or in its host (Alibaba OSS, Tencent COS)."
+            "--addressing",
+            help="Put the S3 bucket name in the URL's path, or in its host name (Alibaba OSS, Tencent COS).",
         ),
     ] = None,
     config: ConfigOption = None,
@@ -645,7 +662,9 @@ def drill_backups(
     ] = None,
     scratch: Annotated[
         Path | None,
-        typer.Option("--in", metavar="DIR", help="Scratch directory; default: the system's temporary directory."),
+        typer.Option(
+            "--in", metavar="DIR", help="Directory for the test restore; default: the system's temporary directory."
+        ),
     ] = None,
     config: ConfigOption = None,
     json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
@@ -684,7 +703,8 @@ def restore(
         typer.Option(
             "--id-jump",
             metavar="N",
-            help="Advance each id counter by N, so that ids are not reused. Default: based on the backup's age.",
+            help="Skip N order, trade, user and account ids, so that none issued after the backup is reused. "
+            "Default: based on the backup's age.",
         ),
     ] = None,
     secrets: Annotated[
@@ -704,7 +724,9 @@ def restore(
 
 @app.command(rich_help_panel=STORAGE)
 def rewind(
-    to: Annotated[int, typer.Option("--to", metavar="INDEX", help="The log index to go back to.")],
+    to: Annotated[
+        int, typer.Option("--to", metavar="INDEX", help="Raft log index at which to show the exchange's state.")
+    ],
     source: Annotated[
         Path | None,
         typer.Option(
@@ -713,7 +735,7 @@ def rewind(
     ] = None,
     what: Annotated[
         list[RewindSection] | None,
-        typer.Option("--show", case_sensitive=False, help="Show only this section of the output; repeatable."),
+        typer.Option("--show", case_sensitive=False, help="Show only this kind of record, such as orders; repeatable."),
     ] = None,
     account: Annotated[str | None, typer.Option("--account", metavar="ID", help="Show only this account.")] = None,
     config: ConfigOption = None,
@@ -729,7 +751,8 @@ def rewind(
 def verify(
     source: Source,
     to: Annotated[
-        int | None, typer.Option("--to", metavar="INDEX", help="Stop at this log index; default: the end of the log.")
+        int | None,
+        typer.Option("--to", metavar="INDEX", help="Replay only up to this log index; default: the end of the log."),
     ] = None,
     every: Annotated[
         int, typer.Option("--every", min=1, metavar="N", help="Show the state hash every N entries.")
@@ -763,7 +786,7 @@ def wal_inspect(
     json: Annotated[bool, typer.Option("--json", help="Print JSON: one object, or one per entry.")] = False,
     follow: Annotated[bool, typer.Option("--follow", help="Print entries as they are written, until Ctrl-C.")] = False,
 ) -> None:
-    """Show a log's segments or entries. The node may be running."""
+    """Show the segment files or the entries of a node's write-ahead log. The node may be running."""
     from node.cli.wal import inspect
 
     raise typer.Exit(inspect(directory, records=records, as_json=json, follow=follow))
@@ -771,13 +794,13 @@ def wal_inspect(
 
 @wal_app.command("verify")
 def wal_verify(directory: LogDirectory) -> None:
-    """Check a log's checksums and entry order. Exits with 1 and suggests a remedy if it is damaged."""
+    """Check a write-ahead log's checksums and entry order. If it is damaged, suggest a remedy and exit with 1."""
     from node.cli.wal import verify
 
     raise typer.Exit(verify(directory))
 
 
-history_app = typer.Typer(help="Verify, prune or rebuild a node's history.", no_args_is_help=True)
+history_app = typer.Typer(help="Verify, prune or rebuild a node's stored trading history.", no_args_is_help=True)
 app.add_typer(history_app, name="history", rich_help_panel=STORAGE)
 
 NodeDirectory = Annotated[Path, typer.Argument(metavar="NODE_DIR", help="A node's data directory, like data/n1.")]
@@ -785,7 +808,7 @@ NodeDirectory = Annotated[Path, typer.Argument(metavar="NODE_DIR", help="A node'
 
 @history_app.command("verify")
 def history_verify(node_dir: NodeDirectory) -> None:
-    """Check a node's history for damaged or missing data, and exit with 1 if any. The node may be running."""
+    """Check a node's trading history, and exit with 1 if data is damaged or missing. The node may be running."""
     from node.cli.history import verify
 
     raise typer.Exit(verify(node_dir))
@@ -794,10 +817,14 @@ def history_verify(node_dir: NodeDirectory) -> None:
 @history_app.command("prune")
 def history_prune(
     node_dir: NodeDirectory,
-    before: Annotated[str, typer.Option("--before", metavar="DAY", help="Prune the trading days before this one.")],
+    before: Annotated[
+        str, typer.Option("--before", metavar="DAY", help="Delete the archived history of the trading days before DAY.")
+    ],
     table: Annotated[
         list[str] | None,
-        typer.Option("--table", metavar="NAME", help="Table to prune, or all; repeatable. Default: quotes and books."),
+        typer.Option(
+            "--table", metavar="NAME", help="History table to prune, or all; repeatable. Default: quotes and books."
+        ),
     ] = None,
     export: Annotated[
         Path | None,
@@ -810,9 +837,11 @@ def history_prune(
     no_export: Annotated[
         bool, typer.Option("--no-export", help="Delete the archived trading days without keeping a copy.")
     ] = False,
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be pruned.")] = False,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Show which archived history would be deleted, and delete nothing.")
+    ] = False,
 ) -> None:
-    """Export and delete old archived days to free disk space. The node may be running or stopped."""
+    """Export and delete the archived history of old trading days, to free disk space. The node may be running."""
     from node.cli.history_prune import run
 
     run(node_dir, before, table or (), export, no_export=no_export, dry_run=dry_run)
@@ -908,7 +937,7 @@ def _options(
 
 
 def command(word: str) -> TyperGroup:
-    """Return the command group, reduced to the command `word` if that exists.
+    """Return the top-level command group, with only the subcommand `word` if there is one of that name.
 
     This saves startup time: typer inspects the parameters of every command that it is given.
     """

@@ -1,4 +1,4 @@
-"""`qaexchange rotate-keys`."""
+"""`qaexchange rotate-keys`: rotate the token signing key or the TLS certificates."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Locates the files that `qaexchange login` saves. It is separate from `credentials`, which is slow to import."""
+"""Locates the files that `qaexchange login` saves. This module is separate from `credentials`, which is slow to
+import.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +14,7 @@ def state_dir() -> Path:
 
 
 def any_saved(cluster_id: str) -> bool:
-    """Return True if a login may be saved for a cluster with this id."""
+    """Return True if `qaexchange login` has saved a file whose name starts with this cluster id."""
     try:
         return any(path.name.startswith(f"{cluster_id}-") for path in state_dir().iterdir())
     except OSError:

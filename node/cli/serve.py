@@ -1,4 +1,4 @@
-"""`qaexchange serve`."""
+"""`qaexchange serve`: run one node in the foreground."""
 
 from __future__ import annotations
 

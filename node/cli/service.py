@@ -33,9 +33,11 @@ def install(
     user: UserOption = systemd_unit.USER,
     config: ConfigOption = None,
     directory: DirectoryOption = systemd_unit.DIRECTORY,
-    replace: Annotated[bool, typer.Option("--replace", help="Overwrite an existing unit that differs.")] = False,
+    replace: Annotated[
+        bool, typer.Option("--replace", help="Overwrite an existing systemd unit file that differs.")
+    ] = False,
 ) -> None:
-    """Write a node's unit file. Start it afterwards with `systemctl`."""
+    """Write a node's systemd unit file. Start the service afterwards with `systemctl`."""
     cluster = load_config(config)
     node = node or disk_identity.only_local_node(cluster)
     path, new = systemd_unit.install(cluster, node, user, directory, replace=replace)
@@ -47,7 +49,7 @@ def install(
 
 @app.command()
 def show(node: NodeOption = None, user: UserOption = systemd_unit.USER, config: ConfigOption = None) -> None:
-    """Print the unit file that `install` would write."""
+    """Print the systemd unit file that `service install` would write."""
     cluster = load_config(config)
     typer.echo(systemd_unit.text_of(cluster, node or disk_identity.only_local_node(cluster), user), nl=False)
 
@@ -57,6 +59,6 @@ def uninstall(
     node: Annotated[str, typer.Option("--node", metavar="NAME", help="Name of the node.")],
     directory: DirectoryOption = systemd_unit.DIRECTORY,
 ) -> None:
-    """Remove a node's unit file, keeping its data."""
+    """Remove a node's systemd unit file. The node's data is kept."""
     path = systemd_unit.uninstall(node, directory)
     say(f"Removed {path}; the data of {node} is unchanged. Next: `systemctl daemon-reload`")

@@ -43,7 +43,8 @@ def settle(
 ) -> Any:
     """Settle a trading day: mark to market, issue statements and open the next day.
 
-    Without a day or a new price, it changes nothing if a settlement already ran today and nothing has traded since.
+    If a settlement already ran today and nothing has traded since, this does nothing unless you give a day or a new
+    price.
     """
     prices = [parse_price(text) for text in price or ()]
     if dry_run:

@@ -1,4 +1,6 @@
-"""Table files on the command line: reads them with `api.tables`, and escapes cells for the CSV files that we write."""
+"""Reads spreadsheet files for CLI commands (using `api.tables`), and escapes the cells of the CSV files that they
+write.
+"""
 
 from __future__ import annotations
 
@@ -16,11 +18,13 @@ TITLES_WITHIN = HEADER_WITHIN
 
 
 class TableError(OperatorError):
-    """A table cannot be read or has invalid values. Nothing was changed."""
+    """A spreadsheet file cannot be read or has invalid values. Nothing was changed."""
 
 
 def read_file(path: Path, columns: Mapping[str, Column]) -> Table:
-    """Read the table in a file. The caller must report `Table.problems`. Raises TableError."""
+    """Read a spreadsheet file. Raises TableError if it is unreadable. The caller must report the errors in single rows
+    (`Table.problems`).
+    """
     try:
         with path.open("rb") as file:
             return read_table(file.read(BYTES_MAX + 1), columns)

@@ -1,4 +1,4 @@
-"""`qaexchange status`."""
+"""`qaexchange status`: show the status of every node."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ from node.observability.cluster_status import NodeView, Overview, explain, look_
 
 
 class NodeStatus(msgspec.Struct, frozen=True):
-    """One node in the JSON output. `view` is its `/api/cluster` data, or null if it did not respond."""
+    """One node in the output of `status --json`. `view` is the node's response to `GET /api/cluster`, or null if it did
+    not respond.
+    """
 
     name: str
     api_url: str
@@ -56,9 +58,9 @@ def run(path: Path | None, *, as_json: bool, timeout_s: float) -> int:
 
 
 def _advice(config: ClusterConfig, timeout_s: float) -> str:
-    """Return a reminder if the saved login is an administrator without two-factor authentication.
+    """Return a reminder to enable two-factor authentication if the logged-in user is an administrator without it.
 
-    The status never reveals this about other users.
+    `qaexchange status` never reveals this about other users.
     """
     from api.client import ClientError
     from node.cli import credentials
@@ -85,8 +87,8 @@ def describe(config: ClusterConfig, overview: Overview) -> ClusterStatus:
         summary=explain(overview),
         leader=overview.leader.node if overview.leader is not None else None,
         nodes=[
-            NodeStatus(sighting.node.name, sighting.node.api_url, sighting.problem or None, sighting.view)
-            for sighting in overview.results
+            NodeStatus(result.node.name, result.node.api_url, result.problem or None, result.view)
+            for result in overview.results
         ],
         disagreements=[DisagreementStatus(one.index, dict(one.hashes)) for one in overview.disagreements],
         releases=releases(overview),

@@ -43,7 +43,9 @@ RequestId = Annotated[
     str | None,
     typer.Option("--id", metavar="ID", help="Idempotency key: a request repeated with the same id runs only once."),
 ]
-Reason = Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason to record with the change.")]
+Reason = Annotated[
+    str, typer.Option("--reason", metavar="TEXT", help="Reason for the change, which is recorded with it.")
+]
 
 _COMMON: Final = (
     inspect.Parameter(
@@ -81,9 +83,10 @@ class Moved(Receipt, frozen=True, kw_only=True):
 
 
 def moved(client: SyncClient, account_id: str, amount: Decimal, receipt: Receipt) -> Moved:
-    """Add the amount and new balance to a receipt, so that a typo is noticed at once.
+    """Add the amount and the new balance to the receipt of a deposit or withdrawal, so that the user notices a typo at
+    once.
 
-    The money has already moved, so a failure to read the balance is ignored.
+    The money has already been transferred, so a failure to read the balance is ignored.
     """
     done = Moved(**msgspec.structs.asdict(receipt), account_id=account_id, amount=amount)
     try:
@@ -147,12 +150,12 @@ def _in_any_case(parameter: inspect.Parameter) -> inspect.Parameter:
     literals = [one for one in (kind, *get_args(kind)) if get_origin(one) is Literal]
     if not literals:
         return parameter
-    told = [one for one in more if isinstance(one, OptionInfo | ArgumentInfo)] or [typer.Option()]
+    infos = [one for one in more if isinstance(one, OptionInfo | ArgumentInfo)] or [typer.Option()]
     if kind == Period:  # needs its own parser: `M` means month in other tools
-        told[0].parser, told[0].metavar = _period, "|".join(get_args(Period))
-        return parameter.replace(annotation=Annotated[str, told[0]])
-    told[0].case_sensitive = False
-    return parameter.replace(annotation=Annotated[kind, told[0]])
+        infos[0].parser, infos[0].metavar = _period, "|".join(get_args(Period))
+        return parameter.replace(annotation=Annotated[str, infos[0]])
+    infos[0].case_sensitive = False
+    return parameter.replace(annotation=Annotated[kind, infos[0]])
 
 
 def group(text: str) -> typer.Typer:

@@ -89,7 +89,7 @@ def _instrument(client: SyncClient) -> str:
 
 
 def is_proxied(config: ClusterConfig) -> bool:
-    """Return True if the local proxy port forwards to this cluster.
+    """Return True if a proxy to this cluster is already listening on the local proxy port.
 
     This is checked because another program on that port would receive the user's password.
     """

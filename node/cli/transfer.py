@@ -1,4 +1,4 @@
-"""`qaexchange transfer`."""
+"""`qaexchange transfer`: transfer Raft leadership to another node."""
 
 from __future__ import annotations
 

@@ -170,7 +170,8 @@ async def _cancel_on_signal(
 async def _trade_and_show(
     cluster: LocalCluster, console: Console, screen: Screen, demo: bool, seconds: float | None
 ) -> None:
-    """Run the demo and update the display every second, for `seconds` or until cancelled.
+    """Run the simulated market and the demo traders, and update the status display every second, for `seconds` or until
+    cancelled.
 
     The traders stop before the nodes do, so that they do not report the shutdown as an error.
     """
@@ -178,7 +179,7 @@ async def _trade_and_show(
     traders: DemoTraders | PlaybackWatcher | None = None
     foreign: list[str] = []
     try:
-        async with trio.open_nursery() as nursery, StatusPoller(cluster.config) as observer:
+        async with trio.open_nursery() as nursery, StatusPoller(cluster.config) as poller:
             relay = LocalLeaderProxy(cluster.config, EVERY_INTERFACE if cluster.config.classroom else LOOPBACK)
             await nursery.start(relay.run)
             screen.address = f"http://{LOOPBACK}:{relay.port}"
@@ -187,7 +188,7 @@ async def _trade_and_show(
             else:
                 say(console, f"Open {screen.address} in a browser: it always reaches the leader.")
             wanted = demo and cluster.config.demo.traders > 0 and not opening.is_requested(cluster.config)
-            generated = wanted and seconds != 0 and await _start_market(cluster.config, observer, console, nursery)
+            generated = wanted and seconds != 0 and await _start_market(cluster.config, poller, console, nursery)
             can_log_in = cluster.config.api.second_factor is not SecondFactor.EVERYBODY  # demo traders have no 2FA
             if opening.is_requested(cluster.config):
                 traders = PlaybackWatcher(cluster.config)
@@ -197,7 +198,7 @@ async def _trade_and_show(
                 nursery.start_soon(traders.run)
             with screen:
                 while True:
-                    overview = await observer.look()
+                    overview = await poller.look()
                     foreign = [view.node for view in overview.views if not cluster.is_running(view.node)]
                     screen.show(overview, _dead(cluster, overview), traders.lines() if traders is not None else [])
                     due = trio.current_time() + REFRESH_S
@@ -221,15 +222,17 @@ def _announce_classroom(console: Console, port: int) -> str:
     return first
 
 
-async def _start_market(config: ClusterConfig, observer: StatusPoller, console: Console, nursery: trio.Nursery) -> bool:
-    """Have the nodes run the simulated market until `nursery` ends. Return False if their rules level is too old."""
+async def _start_market(config: ClusterConfig, poller: StatusPoller, console: Console, nursery: trio.Nursery) -> bool:
+    """Make the nodes run the simulated market until `nursery` exits. Return False if the cluster's active rules are too
+    old to support it.
+    """
 
     async def ask() -> None:
         with demo_lock.hold(config.data_dir):
             await trio.sleep_forever()
 
     nursery.start_soon(ask)
-    levels = [view.rules.level for view in (await observer.look()).views]
+    levels = [view.rules.level for view in (await poller.look()).views]
     if levels and max(levels) <= len(LEVELS) and not LEVELS[max(levels) - 1].has_market:
         say(console, "The simulated market needs newer rules; run `qaexchange upgrade` to start it.")
         return False
@@ -249,7 +252,7 @@ def _dead(cluster: LocalCluster, overview: Overview) -> dict[str, str]:
     return {
         name: f"{name} exited with {describe_exit(cluster.exit_status(name))}; restart it from another terminal: "
         f"{serve_command(cluster.config, name)}"
-        for name in (sighting.node.name for sighting in overview.results if sighting.view is None)
+        for name in (result.node.name for result in overview.results if result.view is None)
         if not cluster.is_running(name)
     }
 

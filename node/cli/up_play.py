@@ -1,6 +1,6 @@
-"""`qaexchange up --play`: prepares an exchange that runs on the dates of a recording.
+"""`qaexchange up --play`: prepares an exchange whose clock follows the timestamps of recorded market data.
 
-Time never goes back in an exchange, so each recording gets a data directory of its own inside the configured one.
+An exchange's time never goes back, so each recording gets its own data directory inside the configured one.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ HISTORY_PERIODS: Final = (60, 300, 900, 1_800, 3_600, DAILY)
 
 @dataclass(frozen=True, kw_only=True)
 class PlayRequest:
-    """The options of `up` that concern a recording."""
+    """The options of `qaexchange up` for playing back recorded market data."""
 
     files: Sequence[Path]
     options: ReadOptions
@@ -51,9 +51,10 @@ class PlayRequest:
 def parse_request(
     files: list[Path], history: list[Path], speed: str | None, more: list[str], *, paused: bool, restart: bool
 ) -> PlayRequest:
-    """Check the options of `up`. `more` has the arguments that it did not recognize: read options and more files.
+    """Validate the playback options of `qaexchange up --play`.
 
-    Those are parsed here, because importing the read options would slow down every other command.
+    `more` holds the arguments that the main parser did not recognize: file format options and more files. They are
+    parsed here, because importing those options would slow down every other command.
     """
     parser = typer.Typer(add_completion=False)
 
@@ -80,9 +81,10 @@ def parse_request(
 
 
 def prepare(config: ClusterConfig, asked: PlayRequest) -> ClusterConfig:
-    """Pack a recording, and return the configuration of the exchange that plays it. Raises OperatorError.
+    """Convert recorded market data for playback, and return the configuration of a separate exchange that plays it.
 
-    That exchange has the addresses and the administrator's password of `config`. It continues if it exists already.
+    That exchange has the addresses and the administrator's password of `config`. If it already exists, it resumes where
+    it stopped. Raises OperatorError.
     """
     for node in config.nodes:
         check_free(node)  # before anything is deleted
@@ -107,7 +109,9 @@ def prepare(config: ClusterConfig, asked: PlayRequest) -> ClusterConfig:
 
 
 def pack(config: ClusterConfig, asked: PlayRequest, packed: Store) -> str:
-    """Pack the tick or bar files into the store `packed`, and return the recording's digest. Raises OperatorError."""
+    """Convert tick or bar files to the playback format, save the result in `packed`, and return its content hash.
+    Raises OperatorError.
+    """
     packer = Packer(packed.write, [*config.instruments, *config.contracts])
     with read_files(asked.files, asked.options) as recording, progress_bar() as progress:
         for line in findings(recording.report):
@@ -120,7 +124,9 @@ def pack(config: ClusterConfig, asked: PlayRequest, packed: Store) -> str:
 
 
 def _history(asked: PlayRequest, played: Sequence[Day]) -> Iterator[Command]:
-    """Yield the commands that import the days before the recording: bars, and the ticks of the last day."""
+    """Yield the commands that import the `--history` files: bars for the days before the playback starts, and ticks for
+    the last of those days.
+    """
     first_days = {day.contract.instrument_id: day.trading_day for day in reversed(played)}
     only = next(iter(first_days)) if len(first_days) == 1 else ""
     options = ReadOptions(instrument=only, zone=asked.options.zone, stamped=asked.options.stamped)

@@ -1,4 +1,4 @@
-"""`qaexchange upgrade`: activate the newest rules level, or rehearse it on stored data."""
+"""`qaexchange upgrade`: activate the newest version of the exchange's rules, or preview its effect on stored data."""
 
 from __future__ import annotations
 
@@ -23,7 +23,9 @@ LINES_MAX: Final = 20  # per kind of difference in text output; JSON has more
 
 
 def run(path: Path | None, user: str | None, *, as_json: bool) -> None:
-    """Raise the rules level. Raises ConfigError, or RequestFailed if a member does not support the newest level."""
+    """Activate the newest version of the exchange's rules. Raises ConfigError, or RequestFailed if a node does not
+    support that version.
+    """
     config = load_config(path)
     overview = cluster.fetch_overview(config)
     leader = overview.leader

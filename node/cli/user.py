@@ -42,8 +42,8 @@ def _id(client: SyncClient, user: str) -> str:
                 f"with that name, or give the user name of the user whose id is {user}"
             )
         return user.upper()
-    everybody = pages(client.users, 1_000_000).items
-    found = {row.username: row.user_id for row in everybody if canonical_name(row.username) == same}
+    all_users = pages(client.users, 1_000_000).items
+    found = {row.username: row.user_id for row in all_users if canonical_name(row.username) == same}
     return found.get(user) or (found.popitem()[1] if len(found) == 1 else user)
 
 
@@ -119,7 +119,7 @@ def unfreeze(client: SyncClient, user: UserArgument, reason: Reason = "") -> Any
 
 @subcommand(app)
 def unlock(client: SyncClient, user: UserArgument) -> Any:
-    """Clear a user's login delay after too many wrong passwords."""
+    """Let a user log in again at once, after too many wrong passwords caused a login delay."""
     return client.lift_delays(_id(client, user))
 
 
@@ -131,7 +131,7 @@ def reset_password(client: SyncClient, user: UserArgument) -> Any:
 
 @subcommand(app, alias="end-second-factor")
 def disable_second_factor(client: SyncClient, user: UserArgument) -> Any:
-    """Disable two-factor authentication for a user who lost the app and the recovery codes."""
+    """Disable two-factor authentication for a user who lost the authenticator app and the recovery codes."""
     return client.take_off_second_factor(_id(client, user))
 
 

@@ -44,7 +44,9 @@ PasswordsOption = Annotated[
 
 
 class Imported(msgspec.Struct):
-    """The result for one account, or for a user without accounts. Ids are None until the object exists."""
+    """One output row of `user import`: an account, or a user without accounts. An id is None if the user or account has
+    not been created yet.
+    """
 
     line: int
     username: str
@@ -140,7 +142,7 @@ def _write(path: Path, first: dict[str, str], *, named: bool) -> Path:
 
 
 def write_passwords(path: Path, data: bytes, *, named: bool) -> Path:
-    """Create a file that only its owner can read, and return its path. Raises RequestFailed.
+    """Write new users' passwords to a file that only its owner can read, and return its path. Raises RequestFailed.
 
     If the file exists and its name was not chosen by the user, add a number to the name.
     """

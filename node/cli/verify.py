@@ -23,7 +23,9 @@ class Milestone(msgspec.Struct, frozen=True):
 
 
 def run(path: Path, *, to: int | None, every: int, as_json: bool) -> None:
-    """Check all files, then replay all entries. Raises BackupError for the first problem."""
+    """Verify the checksums of a backup or data directory, then replay its log and compare state hashes. Raises
+    BackupError for the first problem.
+    """
     source = open_source(path)
     what = "backup" if isinstance(source, BackupSource) else "data directory"
     end = source.last if to is None else to

@@ -1,4 +1,4 @@
-"""`qaexchange version`."""
+"""`qaexchange version`: print the versions of qaexchange, PySyncObj and Python."""
 
 from __future__ import annotations
 

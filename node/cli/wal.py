@@ -31,7 +31,7 @@ ADVICE: Final = (
 
 
 class WalError(OperatorError):
-    """The log cannot be read."""
+    """A node's write-ahead log cannot be read."""
 
 
 class Range(msgspec.Struct, frozen=True):
@@ -127,7 +127,7 @@ def _follow(directory: Path, first: int, as_json: bool) -> None:
 
 
 def describe_entry(item: LogEntryRecord) -> dict[str, Any]:
-    """Decode an entry for display. No-op and membership entries have no time or commands."""
+    """Decode a Raft log entry for display. No-op and membership entries have no time or commands."""
     body: dict[str, Any] = {"index": item.index, "term": item.term, "time_ns": None, "commands": []}
     if entry.is_membership(item.command):
         body["membership"] = asdict(entry.decode_membership(item.command))

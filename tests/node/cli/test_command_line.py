@@ -288,3 +288,19 @@ def test_help_contains_no_accidental_markup(all_commands):
     for name, command in all_commands.items():
         for text in (command.help, *(getattr(one, "help", None) for one in command.params)):
             assert Text.from_markup(text or "").plain == (text or ""), name
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("order submit buy 0 cu", "'LOTS': '0' is out of range; it must be at least 1"),
+        ("order submit buy x cu", "'LOTS': 'x' is not an integer"),
+        ("order submit bye 1 cu", "'buy|sell': 'bye' is not one of 'buy', 'sell'"),
+        ("market book cu --depth 99", "'99' is out of range; it must be at most 50"),
+        ("status --timeout x", "'--timeout': 'x' is not a number"),
+        ("order submit buy 1 cu --price z", "'z' is not a number like 70010"),
+    ],
+)
+def test_errors_name_the_rejected_value(line, message, capsys):
+    assert main(line.split()) == 2
+    assert message in " ".join(capsys.readouterr().err.replace("│", " ").split())
