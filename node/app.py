@@ -639,7 +639,7 @@ def run_node(config: ClusterConfig, name: str) -> int:
         failure = _first(error, Fatal) or _first(error, OSError)
         if failure is None:
             raise
-        log.critical("stops", extra=fields(why=failure))
+        log.critical("stopping after a fatal error", extra=fields(why=failure))
         sd_notify.stopping(f"stopped: {failure}")
         return EXIT_FATAL if isinstance(failure, Fatal) else 1
     log.info("stopped")

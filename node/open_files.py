@@ -35,7 +35,7 @@ def limit_warning(config: ClusterConfig) -> str:
     if hard == resource.RLIM_INFINITY or hard >= needed(config):
         return ""
     return (
-        f"a process may open {hard} files here, and a node with api.connections_max = {config.api.connections_max} "
+        f"the open-file limit is {hard}, but a node with api.connections_max = {config.api.connections_max} "
         f"needs {needed(config)}; raise the hard limit (`LimitNOFILE=` of a service, `nofile` in "
         "/etc/security/limits.conf)"
     )

@@ -128,7 +128,7 @@ class Packer:
         return self.begin(name, len(data)) + (self.feed(data) if data else b"")
 
     def entries(self, entries: list[LogEntryRecord]) -> bytes:
-        """Return the bytes of a file in the tar archive that holds these log entries."""
+        """Serialize Raft log entries as one file of the backup's tar archive, and return the bytes to write."""
         data = bytearray()
         for entry in entries:
             payload = encode_entry(entry.index, entry.term, entry.command)
@@ -237,7 +237,7 @@ class Archive:
             position += size
         if due <= last:
             raise BackupError(
-                f"{self.path}: its log ends with entry {due - 1}; {last} was requested, so choose an earlier "
+                f"{self.path}: the backup's log ends with entry {due - 1}; {last} was requested, so choose an earlier "
                 "entry or a newer backup"
             )
 
@@ -296,7 +296,9 @@ def open_archive(path: Path) -> Archive:
 
 
 def _check_format(path: Path, beginning: bytes) -> None:
-    """Check that the file is a backup in a supported format. Damage is reported later, with its offset."""
+    """Raise BackupError unless the file starts like a backup in a supported format. This does not check for damage,
+    which is reported later with its offset.
+    """
     try:
         head = tarfile.TarInfo.frombuf(beginning[:_BLOCK], "utf-8", "strict")
         found = msgspec.json.decode(beginning[_BLOCK : _BLOCK + head.size], type=FormatFile)
@@ -338,15 +340,15 @@ def _opened(path: Path, intact: bool) -> Archive:
             for listed in manifest.members:
                 _check_member(path, listed, places.get(listed.name))
             raise BackupError(
-                f"{path}: the overall checksum is wrong: bytes between its members, or of its manifest or seal, "
+                f"{path}: the overall checksum is wrong: the backup's tar headers, padding, manifest or checksum "
                 f"were changed; {_ADVICE}"
             )
     sizes = {member.name: member.size for member in manifest.members}
     if sizes != {name: place[1] for name, place in places.items() if name not in (MANIFEST, SEAL)}:
         odd = sorted(sizes.keys() ^ (places.keys() - {MANIFEST, SEAL}))
         raise BackupError(
-            f"{path}: its manifest and its members differ: {', '.join(odd)}; the backup was modified by hand, so use "
-            "an unmodified copy"
+            f"{path}: the files in the backup differ from its manifest: {', '.join(odd)}; it was modified by hand, "
+            "so use an unmodified copy"
         )
     return Archive(path, manifest, places)
 

@@ -204,7 +204,9 @@ class Bucket:
                 self.ask("DELETE", name, {"uploadId": _text(item, "UploadId")})
 
     def ask(self, method: str, name: str, query: Mapping[str, str] | None = None, body: bytes = b"") -> httpx.Response:
-        """Send a request, with retries. `name` is empty for the bucket itself. Raises BackupError, SecretsError."""
+        """Send a signed S3 request for the object `name`, or for the bucket itself if `name` is empty. Transient
+        failures are retried. Raises BackupError or SecretsError.
+        """
         payload = hashlib.sha256(body).hexdigest()
         extra = {}
         if method == "PUT":  # required by buckets with Object Lock
@@ -273,7 +275,7 @@ class Bucket:
 
     def _unreachable(self, error: httpx.HTTPError, keys: Keys) -> BackupError:
         detail = "" if isinstance(error, httpx.ProtocolError) else f" {_redacted(str(error), keys)}"  # quotes headers
-        text = f"{self.place}: does not answer ({type(error).__name__}{detail})"
+        text = f"{self.place}: the storage service does not answer ({type(error).__name__}{detail})"
         return _TransientError(text, TRIES if self._has_answered else FIRST_CONTACT_TRIES)
 
 

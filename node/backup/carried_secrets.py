@@ -1,7 +1,7 @@
-"""The secrets that a restored cluster takes over from the old one. No backup contains them.
+"""Copies secrets from the old cluster to a restored one, because backups contain no secrets.
 
-Token keys and link certificates are generated anew. The sealing key, the S3 keys and the mail password cannot be:
-they are copied from the old secrets directory, and each one that is needed but missing is reported.
+Token keys and peer certificates are regenerated. The key that encrypts two-factor secrets, the S3 keys and the mail
+password cannot be. They are copied from the old secrets directory, and each one that is needed but missing is reported.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def read(directory: Path | None) -> dict[str, bytes]:
     except OSError as error:
         raise SecretsError(f"{directory}: cannot be read: {error.strerror or error}") from error
     return {
-        name: private_files.read(directory / name, "it was there a moment ago, so run the command again")
+        name: private_files.read(directory / name, "the file was just removed, so run the command again")
         for name in present
     }
 

@@ -1,4 +1,4 @@
-"""Restore drills: restore a scheduled backup into a scratch directory, as after a disaster."""
+"""Tests a scheduled backup by restoring it into a scratch directory, as one would after a disaster."""
 
 from __future__ import annotations
 

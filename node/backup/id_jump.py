@@ -43,7 +43,8 @@ NO_JUMP: Final = IdJump(0, 0)
 
 
 def skip_ids(machine: Machine, jump: IdJump) -> IdJump:
-    """Advance every id counter by `jump`, and return the amounts actually skipped. The state hash does not change.
+    """Advance every id counter of a restored state by `jump`, and return the amounts skipped. The state hash does not
+    change.
 
     A state without users is left unchanged, because the first leader initializes it like a new cluster.
     """

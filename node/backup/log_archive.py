@@ -1,8 +1,9 @@
-"""The shipped log: segments of committed entries in `log/` beside the scheduled backups.
+"""Storage layout of the Raft log that nodes upload for point-in-time recovery: segment files in `log/`, next to the
+scheduled backups.
 
-A segment is a sealed file in the backup format (`node.backup.archive`) that holds entries only. Its name gives the
-range of its entries and the time of the last one, so a listing shows what can be restored. Committed entries are the
-same on every node, so segments of different nodes may overlap. Everything here blocks.
+A segment is a file in the backup format (`node.backup.archive`) that holds only log entries. Its name gives the range
+of its entries and the time of the last one, so a listing shows what can be restored. Committed entries are the same on
+every node, so segments of different nodes may overlap. All functions block.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ def open_log_store(config: ClusterConfig) -> Store:
 
 
 def create_log_directory(config: ClusterConfig) -> None:
-    """Create the `log` directory, unless the store is a bucket. Raises BackupError.
+    """Create the `log` subdirectory of the backup directory, unless backups go to S3. Raises BackupError.
 
     The backup directory itself is never created, because it may be a mount point.
     """
@@ -64,7 +65,9 @@ def create_log_directory(config: ClusterConfig) -> None:
 
 
 def list_segments(config: ClusterConfig, store: Store) -> list[Segment]:
-    """Return this cluster's segments in log order. Raises BackupError."""
+    """Return the Raft log segments that this cluster has uploaded to the backup store, in log order. Raises
+    BackupError.
+    """
     if not config.backup.to.startswith(S3) and not (directory_of(config, config.backup) / DIRECTORY).exists():
         return []
     return sorted(filter(None, (parse_name(config.id, name) for name, _ in store.names())))
@@ -87,7 +90,10 @@ def parse_name(cluster: str, name: str) -> Segment | None:
 def pack_segment(
     cluster: str, node: str, pieces: Sequence[list[LogEntryRecord]], time_ns: int, state_hash: str
 ) -> tuple[str, bytes]:
-    """Return a segment's name and content. `state_hash` is the hash after its last entry, or empty if unknown."""
+    """Serialize Raft log entries as a segment file for the backup store, and return its name and content.
+
+    `state_hash` is the hash after the last entry, or empty if unknown.
+    """
     packer, first, last = Packer(), pieces[0][0], pieces[-1][-1]
     data = [packer.file(FORMAT_FILE, msgspec.json.encode(FormatFile(FORMAT, RELEASE))), *map(packer.entries, pieces)]
     manifest = Manifest(

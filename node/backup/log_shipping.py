@@ -93,7 +93,7 @@ class LogShipper:
         except (BackupError, SecretsError, ConsensusError) as error:
             self._count_failure()
             if str(error) != self._problem:
-                log.error("the log was not shipped", extra=fields(why=error))  # noqa: TRY400 (not a bug)
+                log.error("the Raft log was not shipped to the backup store", extra=fields(why=error))  # noqa: TRY400 (not a bug)
             self._problem = str(error)
         else:
             self._problem = ""
@@ -174,10 +174,10 @@ class LogShipper:
             raise
         if b"".join(store.read(name)) != data:
             store.delete(name)
-            raise BackupError(f"{store.place}: {name} was read back and differs from what was written; it is deleted")
+            raise BackupError(f"{store.place}: {name} differs from what was written, so it was deleted")
 
     def _clean(self, config: ClusterConfig, store: Store) -> None:
-        """Remove the uploads that a crash or a failure of this node interrupted."""
+        """Delete the partial log uploads that this node left in the backup store after a crash or failure."""
 
         def own(name: str) -> bool:
             segment = log_archive.parse_name(config.id, name)
@@ -219,7 +219,9 @@ def _first_needed(backups: Sequence[StoredBackup], since_ns: int) -> int:
 
 
 async def _read(held: PinnedLog, first: int, last: int) -> list[list[LogEntryRecord]]:
-    """Read the entries of one segment, starting at `first`, in chunks. Raises LogReplaced."""
+    """Read up to one upload's worth of Raft log entries, starting at index `first`. Reading is done in chunks so that
+    other tasks can run. Raises LogReplaced.
+    """
     pieces, size = [], 0
     while first <= last and size < SEGMENT_BYTES:
         found = held.entries(first, PIECE_BYTES)
@@ -231,5 +233,7 @@ async def _read(held: PinnedLog, first: int, last: int) -> list[list[LogEntryRec
 
 
 async def _in_thread(call: Callable[..., _Result], *arguments: Any) -> _Result:
-    """Run a store call in a thread that is abandoned on cancellation, so that shutdown does not wait for it."""
+    """Run a blocking call to the backup store in a thread. The thread is abandoned on cancellation, so that shutdown
+    does not wait for it.
+    """
     return await trio.to_thread.run_sync(call, *arguments, abandon_on_cancel=True)

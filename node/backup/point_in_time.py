@@ -1,4 +1,6 @@
-"""Point-in-time recovery: parses `--until` and extends a backup with the shipped log. All functions block."""
+"""Point-in-time recovery: parses `restore --until`, and extends a backup with the Raft log that was uploaded after it.
+All functions block.
+"""
 
 from __future__ import annotations
 
@@ -65,7 +67,7 @@ def shown(time_ns: int) -> str:
 
 
 class ContinuedBackup(BackupSource):
-    """A backup and the log segments that follow it."""
+    """A restore source that consists of a backup and the Raft log segments uploaded after it."""
 
     def __init__(self, archive: Archive) -> None:
         super().__init__(archive)
@@ -125,7 +127,7 @@ def fetch_backup(config: ClusterConfig, target: Target, scratch: Path) -> Path:
     store = open_store(config, config.backup)
     backups = backups_in(store, config.id)
     if not backups:
-        raise BackupError(f"{store.place}: no backup of {config.id} is there")
+        raise BackupError(f"{store.place}: no backup of {config.id} was found")
     # Names are cut to whole seconds, so a backup may have begun up to a second later than its name says.
     chosen = next((one for one in backups if not target.within(one.entry - 1, one.made_ns + 10**9)), backups[-1])
     fetch(store, chosen.name, scratch / chosen.name)
@@ -133,17 +135,19 @@ def fetch_backup(config: ClusterConfig, target: Target, scratch: Path) -> Path:
 
 
 def index_of(source: Source, target: Target) -> int:
-    """Return the target's log index. For a time, it is the last entry at or before it. Raises BackupError."""
+    """Return the log index to restore to. If the target is a time, that is the last entry at or before it. Raises
+    BackupError.
+    """
     if target.time_ns is None:
         index = source.last if target.index is None else target.index
         if index > source.last and (gap := gap_message(source)):
-            raise BackupError(f"entry {index} is out of reach: {gap}")
+            raise BackupError(f"cannot restore to entry {index}: {gap}")
         return index
     asked = shown(target.time_ns)
     last_ns = next((one.header.time_ns for one in source.snapshots if one.header.index == source.first), 0)
     if target.time_ns < last_ns:
         raise BackupError(
-            f"{asked} is out of reach: {source.path.name} begins at {shown(last_ns)}; choose a later time or an "
+            f"cannot restore to {asked}: {source.path.name} begins at {shown(last_ns)}; choose a later time or an "
             "older backup"
         )
     try:
@@ -153,7 +157,7 @@ def index_of(source: Source, target: Target) -> int:
             if time_ns > target.time_ns:
                 if not last_ns:
                     raise BackupError(
-                        f"{asked} is out of reach: {source.path.name} begins at {shown(time_ns)}; choose a later "
+                        f"cannot restore to {asked}: {source.path.name} begins at {shown(time_ns)}; choose a later "
                         "time or an older backup"
                     )
                 return item.index - 1
@@ -163,7 +167,7 @@ def index_of(source: Source, target: Target) -> int:
     if last_ns < target.time_ns:
         why = gap_message(source) or "later entries may exist that it does not have"
         raise BackupError(
-            f"{asked} is out of reach: the log ends with entry {source.last} of {shown(last_ns)}, and {why}. "
+            f"cannot restore to {asked}: the log ends with entry {source.last} of {shown(last_ns)}, and {why}. "
             f"`--until {source.last}` restores that entry"
         )
     return source.last

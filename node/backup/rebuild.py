@@ -85,7 +85,7 @@ class Rebuilt:
         return results
 
     def body(self) -> Iterator[bytes]:
-        """Serialize the state as a snapshot body."""
+        """Serialize the exchange's state and its derived market data in the snapshot format."""
         yield from snapshots_views.write(self.hub, self.tape, self.candles, self.quotes)
         yield from self.machine.snapshot()
 
@@ -114,14 +114,15 @@ class Step(NamedTuple):
 
 
 def replay(source: Source, to: int, *, whole: bool = False, tables: Lsm | None = None) -> Iterator[Step]:
-    """Like `rebuild`, but yield after every entry. Each step is valid only until the next one is requested.
+    """Replay the log of a backup or data directory up to entry `to`, yielding the state after every entry. Each yielded
+    state is valid only until the next one is requested.
 
-    Raises BackupError if `to` is out of range or a state hash differs from the source's.
+    Raises BackupError if `to` is out of range or a state hash differs from the recorded one.
     """
     if not source.first <= to <= source.last:
         reach = f"{source.first} to {source.last}"
         raise BackupError(
-            f"{source.path}: entry {to} is out of reach; it holds the states of {reach}, so choose a log index "
+            f"{source.path}: cannot replay to entry {to}; only entries {reach} are available, so choose a log index "
             "in that range"
         )
     rebuilt = Rebuilt(tables)

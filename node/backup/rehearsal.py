@@ -1,4 +1,5 @@
-"""Rehearses a rules upgrade: replays a stored log on two state machines and reports the differences.
+"""Previews an upgrade of the exchange's rules: replays a stored log under the original and the newest rules, and
+reports the differences.
 
 The first machine follows the rules that were in force and must reproduce the recorded state hashes. The second uses the
 newest rules from the start. If one accepts an order that the other rejects, all later order ids differ, so the ids in
@@ -32,7 +33,7 @@ FIGURES: Final = ("balance", "available", "margin", "commission", "close_profit"
 
 
 class Difference(msgspec.Struct, frozen=True):
-    """A request with a different outcome under the newest rules."""
+    """A logged request whose outcome would have been different under the newest version of the exchange's rules."""
 
     index: int  # log index of the request
     command: str
@@ -42,9 +43,10 @@ class Difference(msgspec.Struct, frozen=True):
 
 
 class AccountDifference(msgspec.Struct, frozen=True):
-    """The final amounts of an account that differ under the newest rules, as name -> (actual, under the newest rules).
+    """An account whose final balance, margin or other amounts would differ under the newest version of the exchange's
+    rules.
 
-    Amounts are in currency units.
+    `figures` maps the name of each amount to (actual, under the newest rules), in currency units.
     """
 
     account_id: str
@@ -52,8 +54,9 @@ class AccountDifference(msgspec.Struct, frozen=True):
 
 
 class Rehearsal(msgspec.Struct):
-    """The differences found by replaying a log under the newest rules. All are counted, but only the first are
-    listed.
+    """The differences found by replaying a log under the newest version of the exchange's rules.
+
+    All differences are counted, but at most `SHOWN_MAX` of each kind are listed.
     """
 
     cluster_id: str
@@ -145,7 +148,9 @@ def _apply(step: Step, second: Machine, numbers: _IdMap, found: Rehearsal) -> No
 
 
 def _outcome(events: Sequence[Event]) -> str:
-    """Summarize a command's outcome, so that any difference a user would notice changes the text."""
+    """Summarize a command's outcome as text for comparing two replays: the rejection, or the lots traded and the
+    fees.
+    """
     answer = events[0]
     if isinstance(answer, CommandRejected):
         return f"refused, {BY_CODE[answer.code].name}"

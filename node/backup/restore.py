@@ -112,19 +112,21 @@ def into_configured(source: Source, to: int, config: ClusterConfig, options: Opt
     return replace(_build_atomically(config.data_dir, build), config=config)
 
 
-def _make(source: Source, to: int, config: ClusterConfig, workshop: Path, options: Options) -> Restored:
-    """Create the data directories and secrets. `workshop` is a staging directory that is deleted afterwards."""
+def _make(source: Source, to: int, config: ClusterConfig, staging: Path, options: Options) -> Restored:
+    """Create the data directories and secrets of a restored cluster. `staging` is a staging directory that is deleted
+    afterwards.
+    """
     carried = carried_secrets.read(options.secrets_dir)
-    workshop.mkdir(mode=0o700)
+    staging.mkdir(mode=0o700)
     disk_identity.create_founders(config)
     directories = {node.name: config.node_dir(node.name) for node in config.founders}
     with ExitStack() as stack:
-        tables = stack.enter_context(closing(open_tables(source, workshop)))
+        tables = stack.enter_context(closing(open_tables(source, staging)))
         rebuilt = rebuild(source, to, tables=tables)
-        tables = stack.enter_context(closing(truncate_history(tables, workshop, to, rebuilt.open_day)))
-        history_gaps = gaps(tables, workshop)
-        copy_to_nodes(tables, workshop, list(directories.values()))
-    shutil.rmtree(workshop)
+        tables = stack.enter_context(closing(truncate_history(tables, staging, to, rebuilt.open_day)))
+        history_gaps = gaps(tables, staging)
+        copy_to_nodes(tables, staging, list(directories.values()))
+    shutil.rmtree(staging)
     if options.id_jump is None:
         jump = IdJump.for_age(SystemClock().wall_ns() - rebuilt.time_ns)
     else:

@@ -118,7 +118,7 @@ class BackupScheduler:
             return
         store = await self._open(settings)
         stored = await _in_thread(backups_in, store, self._config.id)
-        if await self._its_turn(settings, stored) and trio.current_time() >= self._again_at:
+        if await self._should_back_up(settings, stored) and trio.current_time() >= self._again_at:
             self._again_at = trio.current_time() + min(RETRY_S, settings.every_minutes * 60)
             await self._make(store, self._unverified(settings, stored))
             await self._expire(store, settings)
@@ -128,7 +128,7 @@ class BackupScheduler:
         newest_ns = self.now.newest_ns
         return newest_ns is None or self._now_ns() >= newest_ns + settings.every_minutes * MINUTE_NS
 
-    async def _its_turn(self, settings: BackupConfig, stored: Sequence[StoredBackup]) -> bool:
+    async def _should_back_up(self, settings: BackupConfig, stored: Sequence[StoredBackup]) -> bool:
         """Return whether no node knows of a recent enough backup, and this node is the one chosen to make the next."""
         assert self.now is not None
         others = [one for one in await self._ask_others() if one.backups is not None]
@@ -170,10 +170,12 @@ class BackupScheduler:
             self.now = structs.replace(self.now, running=False)
         self.now, self._again_at = ScheduledBackups(newest_ns=began_ns), 0.0
         took = round(trio.current_time() - began, 1)
-        log.info("made a backup, and read it back", extra=fields(name=name, megabytes=size >> 20, seconds=took))
+        log.info("made and verified a backup", extra=fields(name=name, megabytes=size >> 20, seconds=took))
 
     async def _verify(self, store: Store, name: str) -> None:
-        """Read a backup back and mark it as verified. A damaged one is deleted. Raises BackupError."""
+        """Download a stored backup, check its checksum and mark it as verified. If it is damaged, delete it and raise
+        BackupError.
+        """
         seal, pieces = SealCheck(), store.read(name)
         while (piece := await _in_thread(next, pieces, None)) is not None:
             await _in_thread(seal.feed, piece)
@@ -186,11 +188,11 @@ class BackupScheduler:
             await _in_thread(store.delete, name)
         except BackupError as error:
             raise BackupError(f"{problem}; it could not be deleted: {error}") from error
-        raise BackupError(f"{problem}; it is deleted")
+        raise BackupError(f"{problem}; the damaged backup was deleted")
 
     async def _expire(self, store: Store, settings: BackupConfig) -> None:
-        """Delete expired backups. If the store's retention lock forbids that for now, the backup still counts as
-        successful.
+        """Delete expired backups. A failed deletion, for example under an S3 retention lock, is only logged and does
+        not fail the new backup.
         """
         stored = await _in_thread(backups_in, store, self._config.id)
         try:
@@ -246,5 +248,7 @@ def _has_problem(one: MemberRules) -> bool:
 
 
 async def _in_thread(call: Callable[..., _Result], *arguments: Any) -> _Result:
-    """Run a store call in a thread that is abandoned on cancellation, so that shutdown does not wait for it."""
+    """Run a blocking call to the backup store in a thread. The thread is abandoned on cancellation, so that shutdown
+    does not wait for it.
+    """
     return await trio.to_thread.run_sync(call, *arguments, abandon_on_cancel=True)

@@ -24,7 +24,9 @@ _TRIES: Final = 3  # attempts to get a consistent copy from a running node
 
 
 class Source(Protocol):
-    """Something from which a state can be rebuilt: a set of snapshots, and the log entries after the oldest of them."""
+    """A backup or data directory from which the exchange's state can be rebuilt. It has snapshots, and the log entries
+    after the oldest of them.
+    """
 
     path: Path
     cluster: str
@@ -59,7 +61,7 @@ class BackupSource:
         self.archive = archive
         manifest = archive.manifest
         if manifest.log_first > 1 and not manifest.snapshots:
-            raise BackupError(f"{archive.path}: a log segment, not a backup; `qaexchange restore --until` reads those")
+            raise BackupError(f"{archive.path}: a log segment, not a backup; use `qaexchange restore --until`")
         self.path = archive.path
         self.cluster, self.node = manifest.cluster, manifest.node
         self.first = manifest.log_first - 1
@@ -94,7 +96,7 @@ class NodeSource:
         if self._scan.findings:
             finding = self._scan.findings[0]
             raise BackupError(
-                f"{finding.path}, offset {finding.offset}: {finding.reason}; `qaexchange wal verify {path}` says more"
+                f"{finding.path}, offset {finding.offset}: {finding.reason}; `qaexchange wal verify {path}` has details"
             )
         self.cluster, _, self.node = (self._scan.identity or "/").partition("/")
         self.last, self.committed = self._scan.last_index, self._scan.commit_index
@@ -116,7 +118,7 @@ class NodeSource:
         _copy_directory(self._directory / ARCHIVE, place / ARCHIVE, archived_days.NAME)
 
     def _valid_snapshots(self) -> list[Snapshot]:
-        """Return the valid snapshots from which the log continues."""
+        """Return the node's undamaged snapshots whose index lies within its log, so that replay can start from them."""
         found = []
         for path in self._snapshot_paths():
             try:

@@ -52,7 +52,9 @@ class Writer(Protocol):
 
 
 class Store(Protocol):
-    """A backup store. Every failure raises BackupError with a remedy."""
+    """The interface of a location for backups, such as a directory or an S3 bucket. Every failure raises a BackupError
+    that suggests a remedy.
+    """
 
     place: str  # the location, for messages
 
@@ -63,7 +65,7 @@ class Store(Protocol):
     def writer(self, name: str) -> Writer: ...
 
     def touch(self, name: str) -> None:
-        """Store an empty file durably."""
+        """Create an empty file in the backup store, durably."""
         ...
 
     def clean(self, own: Callable[[str], bool]) -> None:
@@ -157,7 +159,9 @@ def open_store(config: ClusterConfig, settings: BackupConfig) -> Store:
 
 
 def directory_of(config: ClusterConfig, settings: BackupConfig) -> Path:
-    """Return the backup directory, which is relative to the configuration file."""
+    """Return the path of the backup directory. A relative setting is resolved against the directory of
+    `cluster.toml`.
+    """
     return config.path.parent / settings.to
 
 

@@ -1,7 +1,7 @@
-"""Backs up and restores the history: the engine's tables and the archived days.
+"""Backs up and restores the trading history: the storage engine's tables and the archived files of older days.
 
-A node's tables lag behind its log and are copied before the end of the backup is fixed, so replaying the log produces
-the rows that they lack. Tables that reach beyond the restored index are truncated to it (`storage.truncation`).
+A node's tables lag behind its log, and are copied before the backup's last log index is chosen. Replaying the log
+therefore produces the rows that they lack. Rows after the restored index are removed (`storage.truncation`).
 """
 
 from __future__ import annotations
@@ -38,7 +38,9 @@ class HistoryPart:
     name = PART
 
     def __init__(self, lsm: Callable[[], Lsm], scratch: Path) -> None:
-        """Create the file set. `scratch` is a directory on the same file system, for hard links to the tables."""
+        """Set up the backup of the history tables. `scratch` is a directory on the same file system, for hard links to
+        the tables.
+        """
         self._lsm = lsm
         self._scratch = scratch
 
@@ -49,7 +51,7 @@ class HistoryPart:
 
 
 class ArchivePart:
-    """The history's archived days, as a set of files to include in a backup.
+    """The archived history of older trading days, as a set of files to include in a backup.
 
     Open it after `HistoryPart`: a day moves from the tables to the archive, so the other order could miss it in both.
     """
@@ -57,8 +59,8 @@ class ArchivePart:
     name = ARCHIVE
 
     def __init__(self, directory: Path, scratch: Path) -> None:
-        """Create the file set for the archive in `directory`. `scratch` is a directory on the same file system, for
-        hard links to its files.
+        """Set up the backup of the history archive in `directory`. `scratch` is a directory on the same file system,
+        for hard links to its files.
         """
         self._directory = directory
         self._scratch = scratch
@@ -133,7 +135,8 @@ def _log_damage(damage: DamagedHistory) -> None:
 
 
 def truncate_history(lsm: Lsm, place: Path, index: int, open_day: int) -> Lsm:
-    """Remove the rows of log entries after `index` from the history in the directory `place`, and return its engine.
+    """Remove the rows of log entries after `index` from the history in the directory `place`, and return the storage
+    engine that holds the result.
 
     That is `lsm` itself if it has no such rows, and a new engine otherwise. Blocks. Raises StorageError.
     """
@@ -153,7 +156,7 @@ def gaps(lsm: Lsm, place: Path) -> list[str]:
 
 
 def copy_to_nodes(lsm: Lsm, place: Path, targets: Sequence[Path]) -> None:
-    """Copy the tables and the archive durably into each node's data directory. Blocks. Raises StorageError, OSError.
+    """Copy the restored history durably into each node's data directory. Blocks. Raises StorageError or OSError.
 
     These are copies rather than hard links, so that one damaged block cannot affect all nodes.
     """

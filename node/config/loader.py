@@ -179,7 +179,9 @@ class ClusterConfig:
 
     @property
     def holidays(self) -> frozenset[date]:
-        """The configured market holidays, plus the shipped ones if `[market] published_holidays` is true."""
+        """The market holidays in `cluster.toml`, plus those bundled with this release if `[market] published_holidays`
+        is true.
+        """
         published = shipped().holidays if self.market.published_holidays else ()
         return frozenset((*self.market.holidays, *published))
 
@@ -198,7 +200,7 @@ class ClusterConfig:
 
 
 def find_config(path: Path | None = None, environ: Mapping[str, str] | None = None) -> Path:
-    """Return `path` if given, else QAEXCHANGE_CONFIG, else `cluster.toml` in the working directory."""
+    """Return the path of the configuration file: `path` if given, else $QAEXCHANGE_CONFIG, else `./cluster.toml`."""
     environ = os.environ if environ is None else environ
     if path is not None:
         return path

@@ -66,7 +66,7 @@ def _kinds(found: re.Match[str]) -> str:
 
 
 def _suggestion(where: str, name: str, tables: Tables) -> str:
-    """Return the end of a sentence that suggests a similar key, or lists the valid keys."""
+    """Return the hint for an unknown configuration key: a similar valid key, or the list of valid keys."""
     table = tables[""]
     for step in _STEP.finditer(where):
         if step[1]:
@@ -77,7 +77,9 @@ def _suggestion(where: str, name: str, tables: Tables) -> str:
 
 
 def without(raw: Any, where: str) -> Any:
-    """Return a copy of `raw` without the value at a dotted path, or `raw` itself if there is no such value."""
+    """Return a copy of the parsed TOML `raw` without the value at the dotted path `where`, or `raw` itself if there is
+    no such value.
+    """
     step = _STEP.match(where)
     if step is None:
         return raw

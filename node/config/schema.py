@@ -165,7 +165,10 @@ class DiskConfig(Section, frozen=True):
 
 
 class BackupConfig(Section, frozen=True):
-    """The `[backup]` table (`node.backup.scheduler`). A backup is kept if `keep_last` or `keep_days` covers it."""
+    """The `[backup]` table: the destination, schedule and retention of backups (`node.backup.scheduler`).
+
+    A backup is kept if it is one of the newest `keep_last`, or younger than `keep_days`.
+    """
 
     to: Annotated[str, msgspec.Meta(max_length=4_096)] = ""  # a directory or s3://BUCKET/PREFIX; empty: off
     every_minutes: Annotated[int, msgspec.Meta(ge=1, le=527_040)] = 1_440

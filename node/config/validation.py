@@ -225,7 +225,7 @@ def _check_mail(mail: MailSettings) -> None:
         raise TermError("mail.sender", repr(mail.sender), "must be an email address in lower case")
     if mail.tls == "none" and mail.host not in ("localhost", "127.0.0.1", "::1"):
         raise TermError(
-            "mail.tls", repr(mail.tls), "sends codes unencrypted, so it is allowed only for a server on this machine"
+            "mail.tls", repr(mail.tls), "sends emails unencrypted, so it is allowed only for a server on this machine"
         )
     if mail.pages and not _is_origin(_SUB_PATH.sub(r"\1", mail.pages)):
         problem = "must be like https://exchange.example.com or https://example.com/exchange"

@@ -38,13 +38,13 @@ def cluster_table(overview: Overview) -> Columns:
     forked = {node for disagreement in overview.disagreements for node, _ in disagreement.hashes}
     titles = ["node", "role", "term", "commit", "applied", "state hash", "orders/s", "commit ms p50/p99"]
     rows: list[list[str | Text]] = []
-    for sighting in overview.results:
-        view = sighting.view
-        if sighting.node.name in overview.non_members:
-            rows.append([sighting.node.name, "not a member", *[NOTHING] * 6])
+    for result in overview.results:
+        view = result.view
+        if result.node.name in overview.non_members:
+            rows.append([result.node.name, "not a member", *[NOTHING] * 6])
             continue
         if view is None:
-            rows.append([sighting.node.name, "down", *[NOTHING] * 6])
+            rows.append([result.node.name, "down", *[NOTHING] * 6])
             continue
         rows.append(
             [
@@ -59,15 +59,15 @@ def cluster_table(overview: Overview) -> Columns:
             ]
         )
     styles = [
-        "dim" if sighting.node.name in overview.non_members else "red" if sighting.view is None else ""
-        for sighting in overview.results
+        "dim" if result.node.name in overview.non_members else "red" if result.view is None else ""
+        for result in overview.results
     ]
     return Columns(titles, rows, right=(2, 3, 4, 6, 7), spare={3: 2, 6: 1, 7: 1}, styles=styles)
 
 
 def plain_line(overview: Overview, when: str, below: Sequence[str]) -> str:
     """Format the status as one line: `18:46:03Z n1 leader term=3 …; n2 follower …; n3 down (not running); <below>`."""
-    parts = [_plain_node(sighting) for sighting in overview.results]
+    parts = [_plain_node(result) for result in overview.results]
     parts += [f"ALARM: {disagreement}" for disagreement in overview.disagreements]
     parts += [line for view in overview.views for line in notes(view)]
     if not overview.can_commit:
@@ -80,10 +80,10 @@ def format_measurement(value: float | None) -> str:
     return NOTHING if value is None else f"{value:,.1f}"
 
 
-def _plain_node(sighting: PollResult) -> str:
-    view = sighting.view
+def _plain_node(result: PollResult) -> str:
+    view = result.view
     if view is None:
-        return f"{sighting.node.name} down ({sighting.problem})"
+        return f"{result.node.name} down ({result.problem})"
     text = (
         f"{view.node} {view.role} term={view.term} commit={view.commit_index} applied={view.applied_index} "
         f"hash={view.state_hash[:HASH_DIGITS]}"
@@ -101,14 +101,14 @@ def _latencies(view: NodeView) -> str:
 
 def _problems(overview: Overview, dead: Mapping[str, str]) -> list[Text]:
     lines = [Text(str(disagreement), style="bold red") for disagreement in overview.disagreements]
-    for sighting in overview.results:
-        if sighting.node.name in overview.non_members:
+    for result in overview.results:
+        if result.node.name in overview.non_members:
             continue
-        if sighting.view is None:
-            name = sighting.node.name
-            lines.append(Text(dead.get(name, f"{name} ({sighting.node.api_url}): {sighting.problem}"), style="red"))
+        if result.view is None:
+            name = result.node.name
+            lines.append(Text(dead.get(name, f"{name} ({result.node.api_url}): {result.problem}"), style="red"))
         else:
-            lines += [Text(line, style="yellow") for line in notes(sighting.view)]
+            lines += [Text(line, style="yellow") for line in notes(result.view)]
     return lines
 
 

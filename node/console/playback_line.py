@@ -1,4 +1,4 @@
-"""Describes the playback of a recording in one line."""
+"""Formats the progress of a playback of recorded market data as one status line."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def describe(playback: Playback) -> Text:
 
 
 class PlaybackWatcher:
-    """Keeps a line about the playback up to date, for the status display."""
+    """Polls the progress of the market data playback, and keeps a one-line summary for the status display."""
 
     def __init__(self, config: ClusterConfig) -> None:
         self._config = config

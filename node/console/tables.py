@@ -1,4 +1,4 @@
-"""Tables that adapt to the terminal: they drop optional columns, then fall back to one card per row.
+"""Tables that adapt to narrow terminals: they drop optional columns, then print each row as a block of fields.
 
     Columns(["order id", "price", "average price"], [["O0000000042", "69,990", "69,850"], …], right=(1, 2))
 
@@ -108,12 +108,14 @@ class Columns:
         count = len(self._titles)
         sizes = [cell_len(title) for title in self._titles]
 
-        def width(abreast: int) -> int:
-            return sum(_grid(sizes, abreast)) + sum(_grid(self._widest, abreast)) + (CARD_GAP + 1) * abreast - CARD_GAP
+        def width(per_line: int) -> int:
+            return (
+                sum(_grid(sizes, per_line)) + sum(_grid(self._widest, per_line)) + (CARD_GAP + 1) * per_line - CARD_GAP
+            )
 
-        abreast = next((number for number in range(count, 1, -1) if width(number) <= room), 1)
-        names, values = _grid(sizes, abreast), _grid(self._widest, abreast)
-        values[-1] = min(values[-1], max(room - names[-1] - 1, PROSE_MIN)) if abreast == 1 else values[-1]
+        per_line = next((number for number in range(count, 1, -1) if width(number) <= room), 1)
+        names, values = _grid(sizes, per_line), _grid(self._widest, per_line)
+        values[-1] = min(values[-1], max(room - names[-1] - 1, PROSE_MIN)) if per_line == 1 else values[-1]
         for number, row in enumerate(self._rows):
             style = self._styles[number] if self._styles else ""
             if number:
@@ -121,8 +123,8 @@ class Columns:
             if len(row) < count:
                 yield Text("  ", style).join(row)
                 continue
-            for first in range(0, count, abreast):
-                titles = self._titles[first : first + abreast]
+            for first in range(0, count, per_line):
+                titles = self._titles[first : first + per_line]
                 cells: list[list[Text]] = []
                 widths: list[int] = []
                 for title, cell, name, value in zip(titles, row[first:], names, values, strict=False):
@@ -164,9 +166,9 @@ def _lines(
         yield line
 
 
-def _grid(sizes: Sequence[int], abreast: int) -> list[int]:
-    """Return the column widths of a grid with `abreast` columns, filled row by row with cells of the widths `sizes`."""
-    return [max(sizes[column::abreast]) for column in range(abreast)]
+def _grid(sizes: Sequence[int], per_line: int) -> list[int]:
+    """Return the column widths of a grid with `per_line` columns, filled row by row with cells `sizes` wide."""
+    return [max(sizes[column::per_line]) for column in range(per_line)]
 
 
 def _text(cell: Cell) -> Text:

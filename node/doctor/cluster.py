@@ -12,7 +12,7 @@ from node.observability.cluster_status import NodeView, Overview, explain, newer
 
 
 def examine(config: ClusterConfig, overview: Overview) -> Iterator[Finding]:
-    """Yield the findings for a cluster that has been started before."""
+    """Yield the errors and warnings found in the status reports of a cluster that has been started before."""
     if not overview.views:
         how = "start one with `qaexchange serve --node NAME` on its machine, or all of them here with `qaexchange up`"
         yield Finding("cluster", f"no node responds; {how}. {problems(overview.results)}")
@@ -26,19 +26,19 @@ def examine(config: ClusterConfig, overview: Overview) -> Iterator[Finding]:
     if not overview.can_commit:
         yield Finding("cluster", explain(overview))
     names = {node.name for node in config.nodes}
-    for sighting in overview.results:
-        name = sighting.node.name
+    for result in overview.results:
+        name = result.node.name
         if name in overview.non_members:
             continue
-        if sighting.view is None:
-            text = f"{sighting.node.api_url}: {sighting.problem}"
-            if sighting.problem == "not running":
+        if result.view is None:
+            text = f"{result.node.api_url}: {result.problem}"
+            if result.problem == "not running":
                 text += f"; {how_to_start(name)}"
             yield Finding("cluster", text, (name,))
             continue
-        if sighting.view.removed:
-            yield Finding("cluster", sighting.view.removed, (name,))
-        for note in notes(sighting.view):
+        if result.view.removed:
+            yield Finding("cluster", result.view.removed, (name,))
+        for note in notes(result.view):
             about, _, text = note.partition(": ")
             yield Finding("cluster", text, (about,)) if about in names else Finding("cluster", note)
     if overview.leader is not None:

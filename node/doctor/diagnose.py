@@ -49,7 +49,7 @@ def _findings(config: ClusterConfig, overview: Overview) -> Iterator[Finding]:
     if overview.views or any(nodes.has_started(config, node.name) for node in here):
         # Do not also report a node as down if its startup problem was already reported.
         ill = {node.name for node, found in zip(here, local, strict=True) if any(one.wrong for one in found)}
-        silent = {sighting.node.name for sighting in overview.results if sighting.view is None}
+        silent = {result.node.name for result in overview.results if result.view is None}
         for one in cluster.examine(config, overview):
             if not one.nodes or not {*one.nodes} <= ill & silent:
                 yield one
@@ -70,8 +70,8 @@ def _summary(overview: Overview) -> str:
 
 def _look(config: ClusterConfig, timeout_s: float) -> Overview:
     async def ask() -> Overview:
-        async with StatusPoller(config, timeout_s=timeout_s) as observer:
-            return await observer.look()
+        async with StatusPoller(config, timeout_s=timeout_s) as poller:
+            return await poller.look()
 
     try:
         return trio.run(ask)

@@ -35,7 +35,7 @@ class Mount(NamedTuple):
 
 
 def examine(config: ClusterConfig, name: str) -> Iterator[Finding]:
-    """Yield the findings for one node's existing directory."""
+    """Yield the errors and warnings about a node's data directory: its file system, ownership and free space."""
     directory = config.node_dir(name)
     mount = mount_of(directory, MOUNTS.read_text("utf-8", "replace") if MOUNTS.exists() else "")
     if mount is not None and mount.read_only:
@@ -79,8 +79,8 @@ def kind_problem(mount: Mount) -> str:
             f"{mount.kind} is a network file system: each commit waits for it, and its locks and syncs may be "
             "unreliable; give the node a local disk"
         )
-    forgetful = _VOLATILE.get(mount.kind)
-    return f"{mount.kind} {forgetful}; use a disk (`data_dir` in cluster.toml)" if forgetful else ""
+    reason = _VOLATILE.get(mount.kind)
+    return f"{mount.kind} {reason}; use a disk (`data_dir` in cluster.toml)" if reason else ""
 
 
 def access_problem(config: ClusterConfig, name: str) -> str:
@@ -104,7 +104,7 @@ def access_problem(config: ClusterConfig, name: str) -> str:
 
 
 def _owner_above(path: Path) -> int:
-    """Return the owner of the nearest parent directory that can be inspected."""
+    """Return the user id of the owner of the nearest parent directory that this process may stat."""
     for parent in path.parents:
         try:
             return parent.stat().st_uid

@@ -10,7 +10,7 @@ Area = Literal["configuration", "machine", "disk", "secrets", "ports", "cluster"
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """One error or warning. The text includes the remedy."""
+    """One error or warning from `qaexchange doctor`. The text includes the remedy."""
 
     area: Area
     text: str
@@ -19,7 +19,7 @@ class Finding(msgspec.Struct, frozen=True):
 
 
 class Diagnosis(msgspec.Struct, frozen=True):
-    """All findings, as printed by `doctor --json`."""
+    """All errors and warnings from `qaexchange doctor`, in the form that `--json` prints."""
 
     healthy: bool  # no errors
     summary: str  # one line

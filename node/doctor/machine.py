@@ -28,7 +28,7 @@ _TIME_ERROR: Final = 5  # adjtimex(2): the clock is not synchronised
 
 
 def examine(config: ClusterConfig) -> Iterator[Finding]:
-    """Yield the findings for this machine."""
+    """Yield the errors and warnings about this machine's packages, CPU, resource limits and clock."""
     yield from packages()
     yield from checksums()
     yield from processor()
@@ -50,7 +50,9 @@ def examine(config: ClusterConfig) -> Iterator[Finding]:
 
 
 def checksums() -> Iterator[Finding]:
-    """Report the slow pure-Python fallback of google-crc32c, used where it has no wheel, as on Alpine."""
+    """Report an error if google-crc32c uses its slow pure-Python fallback, as it does on Alpine, where it has no
+    wheel.
+    """
     if google_crc32c.implementation != "c":
         text = (
             "google-crc32c runs in pure Python here, which makes every write to the log much slower; use a system with "

@@ -15,7 +15,7 @@ RESERVED: Final = Path("/proc/sys/net/ipv4/ip_local_reserved_ports")
 
 
 def examine(node: NodeConfig, *, runs: bool) -> Iterator[Finding]:
-    """Yield the findings for the ports of a local node."""
+    """Yield an error if a stopped node's port is unavailable, and a warning for each port in the ephemeral range."""
     if not runs and (problem := bind_problem(node)):
         port = problem.partition("'")[2].partition("'")[0].rpartition(":")[2]
         text = f"{problem}. Run `ss -ltnp 'sport = :{port}'` to find the process: another program, or a hung node"

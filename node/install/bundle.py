@@ -39,7 +39,7 @@ CLIENTS: Final = "clients"  # base name of the client bundle
 
 
 class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """The cluster and node that a bundle is for."""
+    """The metadata of an installation archive (bundle): the cluster and node that it is for."""
 
     format: Literal[1] = FORMAT
     cluster: str
@@ -48,7 +48,7 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Bundle:
-    """The validated contents of a bundle."""
+    """The validated contents of an installation archive (bundle): its manifest, configuration and secrets."""
 
     manifest: Manifest
     config: bytes
@@ -56,7 +56,8 @@ class Bundle:
 
 
 def write(config: ClusterConfig, node: str) -> Path:
-    """Write the bundle for `node`, or for clients if `node` is empty, replacing any existing one.
+    """Write the installation archive (bundle) for `node`, or for clients if `node` is empty, replacing any existing
+    one.
 
     Raises SecretsError if a required file is missing or the bundle cannot be written.
     """
@@ -91,7 +92,9 @@ def _packed(files: Mapping[str, bytes]) -> bytes:
 
 
 def read(path: Path) -> Bundle:
-    """Read a bundle. Raises SecretsError if it is invalid, or contains keys and is readable by other users."""
+    """Read an installation archive (bundle). Raises SecretsError if it is invalid, or contains keys and is readable by
+    other users.
+    """
     try:
         with path.open("rb") as file:
             mode = stat.S_IMODE(os.fstat(file.fileno()).st_mode)
@@ -135,7 +138,7 @@ def _unpacked(data: bytes) -> dict[str, bytes]:
 
 
 def _is_secret(name: str) -> bool:
-    """Return True if `name` is a secret file that a bundle may contain.
+    """Return True if `name` is a secret file that an installation archive (bundle) may contain.
 
     >>> _is_secret("secrets/tls/n1.key"), _is_secret("secrets/../n1.key"), _is_secret("secrets/tls/ca.key")
     (True, False, False)

@@ -31,8 +31,8 @@ class Host(NamedTuple):
 
     @property
     def everywhere(self) -> str:
-        """The wildcard address on which this node listens, so that it works with any local IP address of its host
-        name.
+        """The wildcard address on which this node listens: `0.0.0.0`, or `[::]` for IPv6. It works whichever local IP
+        address the node's host name resolves to.
         """
         return "[::]" if ":" in self.raft.host else "0.0.0.0"  # noqa: S104 (both listeners use TLS)
 

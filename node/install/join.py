@@ -1,4 +1,4 @@
-"""Installation of a bundle (`node.install.bundle`) into the directory of a node or client.
+"""Installs a node or client from its installation archive (`node.install.bundle`).
 
 All startup checks run first, against a private temporary copy. The files are then written, the configuration last.
 Existing files that differ are replaced only on request.
@@ -35,7 +35,9 @@ _LOADED: Final[tuple[Callable[[ClusterConfig, str], object], ...]] = (  # loaded
 
 
 def planned_config(bundle: Bundle, directory: Path) -> ClusterConfig:
-    """Return the bundle's configuration as if it were installed in `directory`. Raises ConfigError."""
+    """Return the configuration in an installation archive, with paths as if it were installed in `directory`. Raises
+    ConfigError.
+    """
     config = config_of(directory / "cluster.toml", bundle.config.decode())
     if config.id != bundle.manifest.cluster:
         raise ConfigError(
@@ -71,7 +73,9 @@ def has_disk(config: ClusterConfig, name: str) -> bool:
 
 @contextmanager
 def staged(bundle: Bundle, config: ClusterConfig) -> Iterator[ClusterConfig]:
-    """Yield a copy of `config` that uses the bundle's secrets from a private temporary directory."""
+    """Yield a copy of `config` that uses the installation archive's secrets, unpacked into a private temporary
+    directory.
+    """
     with tempfile.TemporaryDirectory(prefix="qaexchange-") as place:
         there = replace(config, data_dir=Path(place), jwt_keys_path=Path(place) / "secrets" / "jwt.json")
         _put_secrets(bundle, there)
@@ -79,7 +83,7 @@ def staged(bundle: Bundle, config: ClusterConfig) -> Iterator[ClusterConfig]:
 
 
 def _conflicts(bundle: Bundle, config: ClusterConfig) -> Iterator[str]:
-    """Report existing files that differ from those in the bundle."""
+    """Yield an error for each existing file that differs from its copy in the installation archive."""
     files: Mapping[Path, bytes] = {
         config.path: bundle.config,
         **{config.secrets_dir / name: data for name, data in bundle.secrets.items()},
@@ -137,7 +141,8 @@ def address_warning(node: NodeConfig) -> str:
 
 
 def install(bundle: Bundle, config: ClusterConfig, *, known: bool) -> bool:
-    """Write the bundle's files, and return True if a new disk identity was created.
+    """Write the files of an installation archive. Return True if the node also got a new identity file
+    (`identity.json`).
 
     Set `known` if the cluster already has a different disk id on record for this node; the node must then be
     readmitted. Raises SecretsError, IdentityError or ConfigError.
@@ -161,7 +166,7 @@ def install(bundle: Bundle, config: ClusterConfig, *, known: bool) -> bool:
 
 
 def _put_secrets(bundle: Bundle, config: ClusterConfig) -> None:
-    """Write the bundle's secrets into the configured directories. Raises OSError."""
+    """Write the secrets from an installation archive into the configured directories. Raises OSError."""
     for directory in (config.secrets_dir, config.tls_dir):
         prefix = "" if directory == config.secrets_dir else f"{directory.name}/"
         files = {

@@ -98,7 +98,7 @@ class ServiceError(OperatorError):
 
 
 def name_of(node: str) -> str:
-    """Return the name of a node's unit.
+    """Return the name of a node's systemd unit.
 
     >>> name_of("n1")
     'qaexchange-n1.service'
@@ -121,15 +121,13 @@ def text_of(config: ClusterConfig, node: str, user: str) -> str:
     table = config.node(node)
     directory = config.node_dir(node)
     program = _program()
-    told = {name: os.environ[name] for name in ENVIRONMENT[1:] if os.environ.get(name)}
+    overrides = {name: os.environ[name] for name in ENVIRONMENT[1:] if os.environ.get(name)}
     paths = {"QAEXCHANGE_DATA_DIR": str(config.data_dir), "QAEXCHANGE_JWT_KEYS": str(config.jwt_keys_path)}
-    environment = [f"Environment={_quoted(f'{name}={paths.get(name, value)}')}\n" for name, value in told.items()]
+    environment = [f"Environment={_quoted(f'{name}={paths.get(name, value)}')}\n" for name, value in overrides.items()]
     used = [*_read_by_all(config), directory, config.secrets_dir, config.jwt_keys_path]
     if config.api.shared_memory:
         used.append(Path(config.api.shared_memory))
-    at_home, passing = (
-        any(path.is_relative_to(one) for path in used for one in where) for where in (HOMES, _TEMPORARY)
-    )
+    at_home, in_tmp = (any(path.is_relative_to(one) for path in used for one in where) for where in (HOMES, _TEMPORARY))
     command = [*program, "serve", "--node", node, "--config", str(config.path)]
     return _UNIT.format(
         made_by=MADE_BY,
@@ -143,7 +141,7 @@ def text_of(config: ClusterConfig, node: str, user: str) -> str:
         command=" ".join([_quoted(command[0]), *(_quoted(word).replace("$", "$$") for word in command[1:])]),
         files=max(FILES_MIN, open_files.needed(config)),
         home="read-only" if at_home else "yes",
-        private_tmp="no" if passing else "yes",
+        private_tmp="no" if in_tmp else "yes",
         capabilities="CAP_NET_BIND_SERVICE"
         if min(one.port for one in (table.api_bind, table.raft_bind, table.fix_bind) if one) < LOW_PORT
         else "",
@@ -161,7 +159,9 @@ def _written(config: ClusterConfig, directory: Path) -> list[str]:
 
 
 def install(config: ClusterConfig, node: str, user: str, directory: Path, *, replace: bool) -> tuple[Path, bool]:
-    """Write a node's unit. Return its path, and True if it was written. Raises ConfigError or ServiceError."""
+    """Write a node's systemd unit file. Return its path, and False if it was already up to date. Raises ConfigError or
+    ServiceError.
+    """
     text = text_of(config, node, user)
     _check_user(user)
     path = directory / name_of(node)
@@ -206,7 +206,7 @@ def obstacles(config: ClusterConfig, node: str, user: str) -> list[str]:
     for part in dict.fromkeys(closed.values()):
         path = next(path for path in closed if closed[path] == part)
         found.append(
-            f"{user} cannot access {path}: {part} is closed to other users by its permissions; move it to a "
+            f"{user} cannot access {path}: {part} has permissions that exclude this user; move it to a "
             "world-readable location such as /opt"
         )
     return found

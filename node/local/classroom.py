@@ -28,7 +28,7 @@ def network_addresses() -> list[str]:
 
 
 def loopback_alias(client: str) -> str:
-    """Return the loopback address from which the proxy connects on behalf of a client.
+    """Return the loopback source address that the local proxy uses when it connects to a node on behalf of a client.
 
     Rate limits and login delays count by address, so each computer needs its own. No other computer gets 127.0.0.1.
 

@@ -67,7 +67,9 @@ class _Child:
 
 
 class LocalCluster:
-    """The node processes of one configuration. Not thread-safe; use it from one trio task at a time."""
+    """Starts, stops and signals the node processes of a cluster on this machine. Not thread-safe; use it from one trio
+    task at a time.
+    """
 
     def __init__(self, config: ClusterConfig) -> None:
         self.config = config
@@ -229,15 +231,15 @@ class LocalCluster:
                 message includes the end of the logs.
         """
         overview: Overview | None = None
-        async with StatusPoller(self.config) as observer:
+        async with StatusPoller(self.config) as poller:
             with trio.move_on_after(timeout_s):
                 while True:
                     self._check_alive()
-                    overview = await observer.look()
+                    overview = await poller.look()
                     leader = overview.leader
                     if leader is not None and self._all_follow(leader.node, overview):
                         node = self.config.node(leader.node)
-                        if overview.can_commit and await observer.is_ready(node):
+                        if overview.can_commit and await poller.is_ready(node):
                             return overview
                     await trio.sleep(POLL_S)
         summary = "no node was polled" if overview is None else explain(overview)

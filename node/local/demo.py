@@ -116,8 +116,8 @@ class DemoTraders:
     """The demo traders of one cluster, and their status lines for `qaexchange up`."""
 
     def __init__(self, config: ClusterConfig, *, generated: bool = False) -> None:
-        """Set up the demo traders. With `generated`, they wait for the generated market to start before placing
-        orders.
+        """Set up the demo trading bots. If `generated` is true, they wait for the simulated market to start before
+        placing orders.
         """
         self._config = config
         self._generated = generated
@@ -207,7 +207,7 @@ async def run_demo(
 
 @dataclass(slots=True)
 class _Market:
-    """One trader's state for one instrument."""
+    """One demo trading bot's state for one instrument: its order book, live orders and position."""
 
     instrument: Instrument
     reference: Decimal
@@ -327,7 +327,9 @@ class _Trader:
                 market.held = position
 
     async def _follow_listings(self, client: TrioClient, socket: TradingSocket) -> None:
-        """Make the trader use the first few instruments that are in continuous trading. If none are, change nothing."""
+        """Refresh the bot's instruments to the first few that are in continuous trading. If none are, keep the current
+        ones.
+        """
         listed = [
             each
             for each in await client.instruments()
@@ -386,7 +388,9 @@ class _Trader:
             self._failed(error)
 
     def _decide(self, market: _Market) -> NewOrder:
-        """Choose a quote near the best price or the trader's own fair price, or an order at the best opposite price."""
+        """Choose the bot's next order at random: a passive one near the best price or the bot's own fair price, or one
+        that takes the best opposite price.
+        """
         rng = self._rng
         market.drift = max(-TICKS_OF_DRIFT, min(TICKS_OF_DRIFT, market.drift + rng.choice((-1, 0, 0, 1))))
         side: Direction = rng.choice(("BUY", "SELL"))

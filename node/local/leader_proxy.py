@@ -65,9 +65,9 @@ class LocalLeaderProxy:
 
     async def _follow(self) -> None:
         """Choose the node to forward to. When a leader is found, close the connections to other nodes."""
-        async with StatusPoller(self._config) as observer:
+        async with StatusPoller(self._config) as poller:
             while True:
-                overview = await observer.look()
+                overview = await poller.look()
                 leader = overview.leader
                 if leader is not None:
                     self._target = overview.result_for(leader.node).node.api_url

@@ -31,7 +31,9 @@ INDEXES_REMEMBERED_MAX: Final = 4_096
 
 
 class MemberView(msgspec.Struct, frozen=True, kw_only=True):
-    """One member as the queried node sees it. Only a leader knows `match_index`, the member's last durable entry."""
+    """The status of one Raft member, as reported by the queried node. Only a leader knows `match_index`, the member's
+    last durable log entry.
+    """
 
     name: str
     raft: str
@@ -316,7 +318,9 @@ def _result(config: ClusterConfig, node: NodeConfig, status: int, body: bytes, p
     if view.cluster_id != config.id:
         return PollResult(node, None, f"belongs to another cluster, {view.cluster_id!r}")
     if view.node != node.name:
-        return PollResult(node, None, f"node {view.node!r} answers here; two configurations are in use")
+        return PollResult(
+            node, None, f"node {view.node!r} answers here; check that all nodes use the same cluster.toml"
+        )
     return PollResult(node, view)
 
 
@@ -337,7 +341,9 @@ def explain(overview: Overview) -> str:
 
 
 def releases(overview: Overview) -> str:
-    """Describe the running releases, the rules level and any upgrade step. Empty if no node responds."""
+    """Describe which qaexchange releases the nodes run, the active version of the exchange's rules, and any pending
+    upgrade step. Return an empty string if no node responds.
+    """
     views = overview.views
     if not views:
         return ""
@@ -346,7 +352,7 @@ def releases(overview: Overview) -> str:
 
 
 def compilation_status(overview: Overview) -> list[str]:
-    """Describe which nodes run the compiled exchange, and why the others do not."""
+    """Describe which nodes run the exchange as compiled native code, and why the others do not."""
     nodes: dict[str, list[str]] = {}
     for view in overview.views:
         if view.compiled is not None:

@@ -35,7 +35,9 @@ class OrderMeter:
         self.count(time_ns, EntrySummary(results))
 
     def count(self, time_ns: int, summary: EntrySummary) -> None:
-        """Like `observe`, for a caller that has already summarized the entry."""
+        """Count the accepted orders and rejected commands in the summary of an applied log entry. Entries that are
+        replayed at startup are skipped.
+        """
         if time_ns < self._started_wall_ns:
             return
         for code in summary.rejections:

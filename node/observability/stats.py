@@ -18,8 +18,8 @@ class NodeStats:
     """Statistics of one node since its process started."""
 
     def __init__(self, meter: OrderMeter, entries: EntryMeter, history: History, directory: Path, clock: Clock) -> None:
-        """Create the statistics. `directory` is the node's data directory, which must exist by the time `disk` is
-        called.
+        """Set up a node's statistics. `directory` is its data directory, which must exist before disk usage is
+        queried.
         """
         self._meter = meter
         self._entries = entries
@@ -41,8 +41,8 @@ class NodeStats:
 
     @property
     def mark(self) -> StateMark | None:
-        """Return the state hash saved at the first log entry of the latest minute, or None if none has been saved
-        yet.
+        """Return the log index and state hash that monitoring compares between nodes, or None if there is none yet.
+        They are saved at the first log entry of each minute.
         """
         return self._entries.mark
 

@@ -87,9 +87,9 @@ def parent_of(traceparent: str) -> tuple[int, int, bool] | None:
 
 
 class Tracer:
-    """The builder of one node's trace spans.
+    """Builds the OpenTelemetry spans of one node.
 
-    The callback `send` exports a span, and `tell` notifies the other nodes of a traced entry. Neither may block.
+    The callback `send` exports a span, and `tell` notifies the other nodes of a traced log entry. Neither may block.
     """
 
     def __init__(
@@ -350,7 +350,7 @@ def missing() -> bool:
 
 
 def share(one_in: int, environ: Mapping[str, str] = os.environ) -> int:
-    """Return N, where one in N requests starts a trace. OTEL_TRACES_SAMPLER overrides `one_in`.
+    """Return the trace sampling interval N: one in N requests starts a trace. OTEL_TRACES_SAMPLER overrides `one_in`.
 
     Kept for programs that import it. Nodes use the SDK's sampler.
 

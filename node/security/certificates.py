@@ -391,7 +391,7 @@ def _check_dates(path: Path, certificate: x509.Certificate, now: datetime, remed
     if now < certificate.not_valid_before_utc:
         begins = _day(certificate.not_valid_before_utc)
         raise SecretsError(
-            f"{path}: is not valid before {begins}, and this machine says {_day(now)}; set its clock to the "
+            f"{path}: is not valid before {begins}, but this machine's time is {_day(now)}; set its clock to the "
             "correct date"
         )
 

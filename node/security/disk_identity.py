@@ -1,4 +1,4 @@
-"""Disk identity, which ties a node's name to its data directory (hazard P22).
+"""Detects a lost or swapped data directory by giving each one a random disk id (hazard P22 in consensus/DESIGN.md).
 
 A node that loses its disk keeps its name but loses its votes and acknowledged entries. To detect this, each node
 directory gets a random id when it is created, in `<data_dir>/<node>/identity.json`:
@@ -34,7 +34,7 @@ FILE_BYTES_MAX: Final = 4_096
 
 
 class DiskIdentity(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """The content of `identity.json`."""
+    """The content of a node's `identity.json`, which ties its data directory to a cluster and a node name."""
 
     format: Literal[1] = FORMAT
     cluster: str
@@ -76,7 +76,7 @@ def only_local_node(config: ClusterConfig) -> str:
 
 
 def join(config: ClusterConfig, name: str) -> DiskIdentity:
-    """Create the identity of a node that will be added to a cluster, or that returns with a new disk.
+    """Create the `identity.json` file of a node that will be added to a cluster, or that rejoins with a new disk.
 
     Raises:
         IdentityError: the directory already has an identity or a log.

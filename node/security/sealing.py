@@ -49,7 +49,9 @@ def new() -> bytes:
 
 
 def make(config: ClusterConfig) -> None:
-    """Create the key file for a cluster whose secrets come from an older release. Raises SecretsError."""
+    """Create the file of encryption keys (`sealing.json`) for a cluster set up by an older release. Raises
+    SecretsError.
+    """
     path = path_of(config)
     try:
         private_files.write_new(path, new())
@@ -58,7 +60,9 @@ def make(config: ClusterConfig) -> None:
 
 
 def load(config: ClusterConfig) -> tuple[str, dict[str, bytes]]:
-    """Return the active key id and all keys, both empty if the file does not exist. Raises SecretsError."""
+    """Load the keys that encrypt users' secrets. Return the active key id and all keys by id, both empty if the key
+    file does not exist. Raises SecretsError.
+    """
     path = path_of(config)
     if not path.exists():
         return "", {}

@@ -45,7 +45,9 @@ NO_KEYS: Final = _KeysFile(active="", keys={})
 
 @dataclass(frozen=True, slots=True)
 class SigningKeys:
-    """Shared keys for access tokens, by key id. `active` signs and all keys verify. May be empty."""
+    """The cluster-wide keys for access tokens, by key id. The `active` key signs new tokens, and any key can verify
+    one. There are no keys if each node signs only with its own.
+    """
 
     active: str
     keys: dict[str, bytes] = field(repr=False)
@@ -106,9 +108,11 @@ def load_signing_keys(config: ClusterConfig) -> SigningKeys:
     if file == NO_KEYS:
         return SigningKeys("", {})
     if not 1 <= len(file.keys) <= KEYS_MAX:
-        raise SecretsError(f"{path}: keys holds {len(file.keys)} keys; 1 to {KEYS_MAX} are allowed")
+        raise SecretsError(f"{path}: has {len(file.keys)} signing keys; 1 to {KEYS_MAX} are allowed")
     if file.active not in file.keys:
-        raise SecretsError(f"{path}: active = {file.active!r} is not among keys ({', '.join(file.keys)})")
+        raise SecretsError(
+            f"{path}: active = {file.active!r} is not one of the file's key ids ({', '.join(file.keys)})"
+        )
     keys: dict[str, bytes] = {}
     for kid, text in file.keys.items():
         try:

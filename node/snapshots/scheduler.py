@@ -29,7 +29,9 @@ SLICE_S: Final = 0.005  # time slice for building rows
 
 
 class Applied(Protocol):
-    """The CPU time that replaying the log would take, and that taking a snapshot takes."""
+    """The CPU times from which the snapshot scheduler decides when a snapshot is due: that of a log replay, and that of
+    the last snapshot.
+    """
 
     @property
     def replay_s(self) -> float:

@@ -1,4 +1,5 @@
-"""Serializes the node's derived views, which precede the state machine's data in a snapshot.
+"""Serializes the node's derived data (views), such as recent trades and open K-line bars. In a snapshot, it precedes
+the state machine's data.
 
     length u32 | MessagePack        a block; the first holds the counters, the others trades; an empty one ends the list
 
@@ -27,7 +28,9 @@ _LENGTH_BYTES: Final = 4
 
 
 class Counters(msgspec.Struct, frozen=True):
-    """The sequence numbers of the event streams, and the market data state from which history rows are built."""
+    """The first block of a snapshot's derived data: event sequence numbers, recent state hashes, open K-line bars and
+    the times of the latest order book snapshots.
+    """
 
     event_seqs: dict[str, int]  # user -> sequence number of the newest private event
     versions: dict[str, int]  # instrument -> number of entries that changed its book
@@ -84,7 +87,7 @@ def restore(hub: Hub, tape: Tape, candles: Candles, quotes: Quotes, chunks: Iter
         while counters.has_fix is True and (data := source.block()):
             hub.fix.restore(data)
     except msgspec.MsgspecError as error:
-        raise ViewsError(f"the views in the snapshot cannot be read: {error}") from error
+        raise ViewsError(f"the market data in the snapshot cannot be decoded: {error}") from error
     return source.rest()
 
 
@@ -103,7 +106,7 @@ class _Source:
         length = int.from_bytes(self._take(_LENGTH_BYTES), "big")
         if length > BLOCK_BYTES_MAX:
             raise ViewsError(
-                f"a block of {length} bytes in the views of the snapshot is impossible; the snapshot is damaged"
+                f"the snapshot is damaged: a market data block has {length} bytes; the limit is {BLOCK_BYTES_MAX}"
             )
         return self._take(length)
 
@@ -117,7 +120,7 @@ class _Source:
             chunk = next(self._chunks, None)
             if chunk is None:
                 raise ViewsError(
-                    "the snapshot ends inside its views (the market data before the exchange state), so it is truncated"
+                    "the snapshot is truncated: it ends inside the market data that precedes the exchange state"
                 )
             self._buffer += chunk
         taken = bytes(self._buffer[:count])

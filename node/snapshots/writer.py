@@ -52,9 +52,9 @@ class SnapshotFailed(Exception):
 
 
 class Snapshotter:
-    """Writes snapshots, one at a time.
+    """Writes snapshots of the exchange's state from a forked child process, one at a time.
 
-    The child is killed if it writes nothing for `stall_s`, or runs for longer than `total_s`.
+    The child is killed if it writes nothing for `stall_s` seconds, or runs for longer than `total_s` seconds.
     """
 
     def __init__(self, *, stall_s: float, total_s: float) -> None:
@@ -112,7 +112,9 @@ class Snapshotter:
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
     async def _follow(self, reports: trio.socket.SocketType) -> Summary | str | None:
-        """Wait for the child. Return its summary, an error message, or None if it exited without reporting."""
+        """Wait for the child process that writes the snapshot. Return the snapshot's summary, an error message, or None
+        if the child exited without reporting.
+        """
         written = 0
         with trio.move_on_after(self._total_s):
             while True:
@@ -126,7 +128,7 @@ class Snapshotter:
                 if not isinstance(message, int):
                     return message
                 written = message
-        return f"it took longer than {self._total_s:g} s; {written} bytes were written"
+        return f"writing the snapshot took longer than {self._total_s:g} s; {written} bytes were written"
 
 
 async def _reap(pid: int) -> tuple[int, float]:
@@ -149,7 +151,7 @@ def _child(
     mask: Iterable[int],
     total_s: float,
 ) -> NoReturn:
-    """Run the child process. Never returns."""
+    """Write the snapshot in the forked child process, report the result to the parent, and exit."""
     status = 1
     try:
         gc.disable()

@@ -58,7 +58,7 @@ class ClockAdvancer:
         tick_due_ns: Callable[[], int] = lambda: 0,
         pulse: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
-        """Create the task.
+        """Create the task that advances the exchange's clock.
 
         * `clock` gives the timestamp of the next entry (`Replica.log_time_ns`).
         * `begun` returns True once bootstrap is complete. No trading day opens earlier, because the calendars determine
@@ -83,7 +83,7 @@ class ClockAdvancer:
         self._elected.set()
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Submit an AdvanceClock command whenever this node is the leader and a timer is due, until cancelled."""
         while True:
             if not self._replica.leads():
                 with trio.move_on_after(FOLLOWER_POLL_S):
@@ -99,7 +99,9 @@ class ClockAdvancer:
                 await trio.sleep(wait_s)
 
     def _wait_s(self) -> float:
-        """Return the seconds until the next check: 0 to propose AdvanceClock now, infinity if no deadline is near."""
+        """Return the seconds to wait before checking the exchange's timers again: 0 if one is due now, and infinity if
+        none is due soon.
+        """
         machine = self._machine
         due_ns = timers.due_ns(machine)
         real_time = not machine.playback.recorded_time  # otherwise only the player reaches the end of a K-line

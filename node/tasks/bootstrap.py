@@ -38,7 +38,8 @@ Market = Sequence[SetCalendar | ListInstrument | SetPriceBand]  # in submission 
 def missing(
     machine: Machine, market: Market, administrator: Administrator, rules: Rules | None = None
 ) -> list[Command]:
-    """Return the commands that create the configured items that the exchange's state does not have yet.
+    """Return the commands that create the configured calendars, instruments and administrator, if the exchange does not
+    have them yet.
 
     Skips instruments that cannot be listed under `rules`, which defaults to the active rules.
     """
@@ -71,7 +72,9 @@ def _is_known(machine: Machine, command: SetCalendar | ListInstrument | SetPrice
 
 
 def raise_rules_commands(machine: Machine, level: int) -> list[Command]:
-    """Return the commands that raise the rules from the active level to `level`."""
+    """Return the commands that upgrade the exchange's rules, one version (level) at a time, from the active one to
+    `level`.
+    """
     return [RaiseRules(rules.level, rules.release) for rules in LEVELS[machine.rules.level : level]]
 
 

@@ -55,7 +55,7 @@ class DailySettlement:
     """The task that settles each trading day when it is due. It runs on every node but acts only on the Raft leader."""
 
     def __init__(self, replica: Proposer, machine: Machine, clock: Clock, settle_at: str) -> None:
-        """Create the task. `clock` gives the timestamp of the next Raft log entry.
+        """Create the daily settlement task. `clock` gives the timestamp of the next Raft log entry.
 
         `settle_at` is the settlement time as HH:MM in Shanghai. If it is empty, an operator must settle each day.
         """
@@ -68,8 +68,8 @@ class DailySettlement:
     def _late_ns(self) -> int:
         """Return the nanoseconds since the current trading day became due for settlement.
 
-        The result is negative if the day is not due yet, is being settled, or belongs to a recording, whose player
-        settles it.
+        The result is negative if the day is not due yet or is being settled. It is also negative while the clock
+        follows recorded market data, because the playback task then settles each day.
         """
         machine = self._machine
         if not machine.trading_day or machine.settlements.running is not None or machine.playback.recorded_time:
@@ -93,7 +93,7 @@ class DailySettlement:
         return f"{text}{cause}; run `qaexchange settle {day}`"
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Settle each trading day when it is due and this node is the leader, until cancelled."""
         if self._settle_at is None:
             await trio.sleep_forever()
         retry_at = 0.0

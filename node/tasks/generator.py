@@ -1,8 +1,8 @@
-"""Leader task that runs the generated market: it imports a generated price history for new contracts, and then proposes
-market snapshots.
+"""Leader task that runs the generated (simulated) market: it imports a price history for new contracts, and then
+proposes snapshots of their quotes and trades.
 
-All settings are in the replicated state, so a new leader continues where the old one stopped. Each snapshot carries the
-next number of its instrument, so one with an unknown outcome cannot be played twice.
+All settings are in the replicated state, so a new leader continues where the old one stopped. Each snapshot carries its
+instrument's next sequence number, so a snapshot with an unknown outcome cannot be applied twice.
 """
 
 from __future__ import annotations
@@ -47,7 +47,9 @@ def demo_settings(demo: DemoConfig, *, classroom: bool) -> DemoConfig:
 
 
 class MarketGenerator:
-    """The task that proposes the generated market. It runs on every node but acts only on the leader."""
+    """The task that submits the simulated market's quotes and trades to Raft. It runs on every node but acts only on
+    the leader.
+    """
 
     def __init__(
         self,
@@ -58,7 +60,7 @@ class MarketGenerator:
         demo: DemoConfig,
         demo_run: Callable[[], str],
     ) -> None:
-        """Create the task.
+        """Create the task that runs the simulated market.
 
         * `clock` gives the timestamp of the next log entry.
         * `can_play` returns False before the bootstrap is complete, and while the disk is full.
@@ -84,10 +86,12 @@ class MarketGenerator:
             try:
                 await self.step()
             except ConsensusError as error:
-                log.debug("could not play the generated market", extra=fields(why=error))
+                log.debug("could not submit the generated market's commands", extra=fields(why=error))
 
     async def step(self) -> None:
-        """Propose the generated market's commands that are due now. Raises ConsensusError."""
+        """Submit the simulated market's commands that are due now, if this node is the leader. Raises
+        ConsensusError.
+        """
         machine, settings = self._machine, self._machine.generator
         if not (self._replica.leads() and machine.rules.has_market):
             self._market = None
@@ -110,7 +114,9 @@ class MarketGenerator:
         await self._submit(self._market.step(machine, self._clock.wall_ns()))
 
     async def _follow_demo(self) -> None:
-        """Start the generator once for each run of `qaexchange up`, and stop it when that run has ended."""
+        """Start the simulated market when a `qaexchange up` process asks for it (once per process), and stop it when
+        that process exits.
+        """
         settings, run = self._machine.generator, self._demo_run()
         if settings.running and not settings.is_demo:  # an administrator started it, and may also stop it
             self._overruled = run
@@ -120,7 +126,9 @@ class MarketGenerator:
             await self._submit([SetGenerator(False)])
 
     def _withdrawals(self) -> list[PlaySnapshot]:
-        """Return the empty snapshots that remove the generator's orders from the books."""
+        """Return the commands that remove the simulated market's orders from the order books. Each is an empty market
+        snapshot.
+        """
         machine = self._machine
         return [
             PlaySnapshot(name, market_data.next_number(machine, name), [], [], [], played.open_interest)

@@ -1,4 +1,5 @@
-"""Queries to the other members for their release and supported rules level.
+"""Asks the other cluster members which release they run, and which version of the exchange's rules (rules level) they
+support.
 
 Raising the rules level is irreversible, so every member is asked first, through `GET /api/cluster`. Release 0.1.0 omits
 the field and supports only level 1.
@@ -47,14 +48,18 @@ _decode: Final = msgspec.json.Decoder(_Response).decode
 
 
 class MemberVersions:
-    """HTTP client that queries the other members. `trust` verifies their certificates if they use TLS."""
+    """An HTTP client that asks the other cluster members for their release and status. `trust` verifies their
+    certificates if they use TLS.
+    """
 
     def __init__(self, others: Callable[[], Sequence[Member]], trust: ssl.SSLContext) -> None:
         self._others = others
         self._trust = trust
 
     async def ask(self) -> list[MemberRules]:
-        """Return the response of every other member, including learners, in membership order."""
+        """Query the status of every other Raft member, including learners, and return the results in membership
+        order.
+        """
         others = list(self._others())
         if not others:
             return []
@@ -93,7 +98,7 @@ async def _ask(http: httpx.AsyncClient, member: Member) -> MemberRules:
     try:
         response = await http.get(f"{member.api_url}/api/cluster")
         if response.status_code != 200:
-            return MemberRules(member.name, problem=f"answers {response.status_code}")
+            return MemberRules(member.name, problem=f"responds with HTTP status {response.status_code}")
         data = _decode(response.content).data
     except httpx.HTTPError as error:
         return MemberRules(member.name, problem=f"does not answer ({type(error).__name__})")

@@ -78,7 +78,7 @@ def due(
 
 
 def trading_day(machine: Machine, now_ns: int) -> date:
-    """Return the trading day that determines which months should be listed."""
+    """Return the trading day to use when deciding which contract months should be listed."""
     calendars = machine.calendars.values()
     if machine.trading_day == 0:
         return date_of(trading_day_at(calendars, now_ns))
@@ -168,7 +168,7 @@ def holiday_warning(known: Mapping[str, Collection[date]], today: date, remedy: 
 
 
 class Rollover:
-    """Task that runs on every node and lists contract months only on the leader."""
+    """The task that lists new contract months when they are due. It runs on every node but acts only on the leader."""
 
     def __init__(
         self,
@@ -179,7 +179,7 @@ class Rollover:
         contracts: Sequence[ContractsConfig],
         holidays: frozenset[date],
     ) -> None:
-        """Create the task. `clock` gives the timestamp of the next Raft log entry.
+        """Create the task that lists contract months. `clock` gives the timestamp of the next Raft log entry.
 
         `begun` returns True once the cluster's initial market and administrator have been set up.
         """
@@ -225,7 +225,7 @@ class Rollover:
         return trading_day(self._machine, self._clock.wall_ns())
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """List new contract months whenever they are due and this node is the leader, until cancelled."""
         logged: list[str] = []
         seen: tuple[object, ...] = ()  # the last inputs for which nothing was due
         while True:

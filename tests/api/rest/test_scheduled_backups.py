@@ -150,7 +150,7 @@ async def test_a_backup_corrupted_in_storage_does_not_count(shift: Shift, monkey
 
     monkeypatch.setattr(DirectoryStore, "read", rotten)
     assert await shift.look() == []
-    assert "read back and differs from what was written; it is deleted" in str(
+    assert "read back and differs from what was written; the damaged backup was deleted" in str(
         [one.now for one in shift.keepers.values()]
     )
 

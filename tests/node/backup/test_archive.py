@@ -55,7 +55,7 @@ def test_a_backup_is_a_standard_tar_and_its_log_reads_in_order(tmp_path: Path) -
     archive = open_archive(path)
     assert list(archive.entries(1, 30)) == entries(1, 30)
     assert list(archive.entries(19, 22)) == entries(19, 22)
-    with pytest.raises(BackupError, match="its log ends with entry 30; 31 was requested"):
+    with pytest.raises(BackupError, match="the backup's log ends with entry 30; 31 was requested"):
         list(archive.entries(30, 31))
 
 
@@ -119,5 +119,5 @@ def test_a_repacked_backup_is_rejected_even_with_intact_members(tmp_path: Path) 
     with tarfile.open(path) as tar, tarfile.open(made, "w", format=tarfile.PAX_FORMAT) as other:
         for member in tar:
             other.addfile(member, tar.extractfile(member))
-    with pytest.raises(BackupError, match="bytes between its members, or of its manifest or seal, were changed"):
+    with pytest.raises(BackupError, match="the backup's tar headers, padding, manifest or checksum were changed"):
         open_archive(made)

@@ -129,7 +129,7 @@ def test_until_goes_back_to_the_state_of_an_index(
     assert main([*words, "--to", str(tmp_path / "b"), "--until", "0"]) == 1
     assert "nothing was logged before entry 1" in capsys.readouterr().err
     assert main([*words, "--to", str(tmp_path / "c"), "--until", "41"]) == 1
-    assert "entry 41 is out of reach; it holds the states of 0 to 40" in capsys.readouterr().err
+    assert "cannot replay to entry 41; only entries 0 to 40 are available" in capsys.readouterr().err
     assert not (tmp_path / "c").exists()
 
 

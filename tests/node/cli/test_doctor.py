@@ -210,7 +210,7 @@ def test_fatal_exit_is_reported_with_the_right_start_command(
 ) -> None:
     log = load_config().log_path("n2")
     log.parent.mkdir()
-    line = '2026-12-20T08:29:48.710Z CRITICAL n2 stops why="data/n2: No space left on device"'
+    line = '2026-12-20T08:29:48.710Z CRITICAL n2 stopping after a fatal error why="data/n2: No space left on device"'
     log.write_text(f"2026-12-20T08:29:48.685Z INFO    n2 lost the link to n3\n{line}\n    | a traceback\n")
     (found,) = errors(capsys)
     assert found.startswith("error: n2: exited with `") and line in found and "`qaexchange serve --node n2`" in found

@@ -79,7 +79,7 @@ def test_snapshots_replaced_during_verify_are_picked_up(tmp_path: Path, monkeypa
 def test_index_out_of_range_is_rejected(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     written(tmp_path)
     assert main(["verify", str(tmp_path), "--to", "61"]) == 1
-    assert "entry 61 is out of reach; it holds the states of 0 to 60" in capsys.readouterr().err
+    assert "cannot replay to entry 61; only entries 0 to 60 are available" in capsys.readouterr().err
     assert main(["verify", str(tmp_path / "nothing")]) == 1
     assert "cannot be read: No such file" in capsys.readouterr().err
 

@@ -90,7 +90,7 @@ def test_files_that_the_user_cannot_access_are_reported(cluster: Path, capsys: p
         os.chown(path, pwd.getpwnam(ME).pw_uid, -1)
     cluster.chmod(0o700)
     found = systemd_unit.obstacles(load_config(), "n1", ME)
-    assert [text for text in found if "cluster.toml: " in text and "is closed to other users" in text]
+    assert [text for text in found if "cluster.toml: " in text and "has permissions that exclude this user" in text]
     assert not [text for text in found if "chown" in text]
 
 

@@ -220,7 +220,7 @@ def test_certificate_from_another_ca_is_rejected(config, refusal, tmp_path):
     ("days", "said"),
     [
         (731, "expired on 2026-10-04 00:00Z. Run `qaexchange init --node n1`"),
-        (-2, "is not valid before 2024-10-03 00:00Z, and this machine says 2024-10-02 00:00Z; set its clock"),
+        (-2, "is not valid before 2024-10-03 00:00Z, but this machine's time is 2024-10-02 00:00Z; set its clock"),
     ],
 )
 def test_expired_or_not_yet_valid_certificate_is_rejected_with_the_date(refusal, days, said):

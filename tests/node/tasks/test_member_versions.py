@@ -54,14 +54,16 @@ async def test_every_member_is_queried_and_each_failure_is_reported() -> None:
     assert said[:3] == [
         MemberRules("old", "0.1.0", 1),
         MemberRules("new", "9.8.7", 7),
-        MemberRules("busy", problem="answers 503"),
+        MemberRules("busy", problem="responds with HTTP status 503"),
     ]
     assert (said[3].known, said[3].problem) == (0, "does not answer (ConnectError)")
     check(LEVELS[1], said[1:2])
     with pytest.raises(ApiError) as refused:
         check(LEVELS[1], said)
     text = str(refused.value)
-    assert "old runs 0.1.0, which supports up to level 1; busy answers 503; gone does not answer" in text
+    assert (
+        "old runs 0.1.0, which supports up to level 1; busy responds with HTTP status 503; gone does not answer" in text
+    )
     assert "new runs" not in text
 
 
