@@ -18,7 +18,9 @@ _LATER: Final = "later"
 
 
 def added_field(default: Any) -> Any:
-    """Declare a dataclass field that earlier releases did not have."""
+    """Declare a dataclass field that earlier releases did not have. It is left out of the JSON while it has its default
+    value, so that those releases can still read it.
+    """
     return field(default=default, metadata={_LATER: True})
 
 
@@ -37,8 +39,8 @@ def serialized_fields(value: DataclassInstance, *, first: bool = False) -> dict[
     return found
 
 
-def known_fields(kind: type[DataclassInstance], said: Mapping[str, Any]) -> dict[str, Any]:
-    """Filter the mapping `said` down to the fields of the dataclass `kind`, dropping keys that a later release
+def known_fields(kind: type[DataclassInstance], values: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the items of a mapping that are fields of the dataclass `kind`, dropping keys that a later release
     added.
     """
-    return {one.name: said[one.name] for one in fields(kind) if one.name in said}
+    return {one.name: values[one.name] for one in fields(kind) if one.name in values}

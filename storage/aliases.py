@@ -57,7 +57,7 @@ class _MovedModule:
         sys.modules[module.__name__] = import_module(new)
 
     def get_code(self, name: str) -> CodeType:
-        """Support `python -m old.name`."""
+        """Return code that runs a moved module under its new name, so that `python -m old.name` still works."""
         return compile(f"import runpy; runpy.run_module({MODULES[name]!r}, run_name='__main__')", name, "exec")
 
 
@@ -131,7 +131,9 @@ def _with_old_keywords(function: Callable[..., Any], renamed: dict[str, str]) ->
 
 
 class _RenamedMember:
-    """Forwards the old name of a method or attribute to the new one."""
+    """A descriptor that forwards the old name of a renamed method or attribute to its new name, with a deprecation
+    warning.
+    """
 
     def __init__(self, old: str, new: str) -> None:
         self._old, self._new = old, new

@@ -1,4 +1,5 @@
-"""The archive: Parquet files of settled days, and a manifest that lists them and is replaced atomically.
+"""The history archive: one Parquet file per table and settled trading day, and a manifest that lists the files and is
+replaced atomically.
 
     archive/manifest.json                    format, checksum, and a `Day` per table and day; null if pruned
     archive/manifest.json.twin               a copy, used if the manifest is damaged
@@ -56,7 +57,7 @@ def matches_digest(path: Path, digest: str) -> bool:
 
 
 class Day(msgspec.Struct, frozen=True):
-    """One archived day of one table."""
+    """The archive manifest's entry for one Parquet file, which holds one trading day of one history table."""
 
     rows: int
     bytes: int
@@ -70,7 +71,7 @@ Days = dict[str, dict[int, Day | None]]  # table -> trading day -> entry; None i
 
 
 class File(NamedTuple):
-    """The path and digest of an archived day."""
+    """The path and checksum of the Parquet file that holds an archived trading day."""
 
     path: str
     digest: str
@@ -94,7 +95,7 @@ class _Manifest(msgspec.Struct, frozen=True):
 
 
 class Archive:
-    """The archive in one directory. Thread-safe."""
+    """Manages a directory of Parquet files that hold the history of settled trading days. Thread-safe."""
 
     def __init__(self, directory: Path, *, on_damage: Callable[[DamagedHistory], None] | None = None) -> None:
         """Open the archive. If `on_damage` is given, a damaged manifest is restored from its backup copy, and
@@ -120,17 +121,21 @@ class Archive:
             on_damage(damage)
 
     def path(self, table: str, trading_day: int) -> Path:
-        """Return the path of a day's file, creating its directory if needed."""
+        """Return the path of the Parquet file for one trading day of a table, creating its directory if needed."""
         directory = self.directory / table
         make_directory(directory)
         return directory / file_name(trading_day)
 
     def files(self, tables: Collection[str] | None = None) -> dict[str, dict[int, File | None]]:
-        """Return the files of `tables` (default: all) by table and trading day. Pruned or damaged days map to None."""
+        """Return the archived Parquet files of `tables` (default: all), by table and trading day. Pruned or damaged
+        days map to None.
+        """
         return {table: dict(days) for table, days in self._listing().files.items() if tables is None or table in tables}
 
     def _listing(self) -> _Listing:
-        """Return the listing of the current manifest. Every query needs it, so it is built once per change."""
+        """Return the lookup tables of archived, pruned and damaged trading days. Every query needs them, so they are
+        rebuilt only when the archive manifest changes.
+        """
         listing, tables = self._listed, self._tables
         if listing is None or listing.of is not tables:
             listing = _Listing(tables, {}, {}, [])
@@ -150,7 +155,7 @@ class Archive:
         return dict(self._tables.get(table, {}))
 
     def pruned(self) -> dict[str, list[int]]:
-        """Return the pruned days of each table that has any."""
+        """Return the trading days that were pruned (deleted) from the archive, by table."""
         return {table: list(days) for table, days in self._listing().pruned.items()}
 
     def refresh(self) -> None:
@@ -165,11 +170,13 @@ class Archive:
                     self._loaded = found
 
     def damaged(self) -> list[tuple[str, int, Day]]:
-        """Return the table, trading day and entry of every damaged file."""
+        """Return the table name, trading day and manifest entry of every damaged file in the archive."""
         return list(self._listing().damaged)
 
     def add(self, table: str, trading_day: int, day: Day) -> None:
-        """Register a day whose file is complete and synced. A day pruned meanwhile stays pruned. Raises WriteFailed."""
+        """Add a trading day's complete, synced Parquet file to the archive manifest. If that day was pruned in the
+        meantime, delete the file instead. Raises WriteFailed.
+        """
         with self._locked():
             if self.days(table).get(trading_day, day) is None:
                 remove(self.path(table, trading_day))
@@ -195,8 +202,8 @@ class Archive:
                 self._remove(days)
 
     def forget(self, table: str, trading_day: int) -> None:
-        """Remove a day from the archive without marking it as pruned, so that it can get rows again. Raises
-        WriteFailed.
+        """Remove a trading day from the archive without marking it as pruned, so that new history rows for that day are
+        visible to queries. Raises WriteFailed.
         """
         with self._locked():
             tables = {name: dict(days) for name, days in self._tables.items()}
@@ -235,8 +242,8 @@ class Archive:
                 os.close(descriptor)
 
     def _reload(self) -> None:
-        """Merge the manifest on disk into the one in memory. Entries on disk win, because every change is written there
-        first.
+        """Merge the archive manifest on disk into the copy in memory. Entries on disk win, because every change is
+        written there first.
         """
         try:
             stored = load(self.directory / NAME)
@@ -267,7 +274,9 @@ class Archive:
 
 
 def load(path: Path) -> Days:
-    """Read a manifest. A missing file counts as empty. Raises DamagedHistory, UnknownFormat."""
+    """Read the archive manifest, which lists the archived trading days of each table. A missing file counts as empty.
+    Raises DamagedHistory, UnknownFormat.
+    """
     try:
         data = path.read_bytes()
     except FileNotFoundError:
@@ -278,7 +287,9 @@ def load(path: Path) -> Days:
 
 
 def parse(path: Path, data: bytes) -> Days:
-    """Parse `data`, the content of the manifest at `path`. Raises DamagedHistory, UnknownFormat."""
+    """Parse the bytes of an archive manifest. `path` is used only in error messages. Raises DamagedHistory,
+    UnknownFormat.
+    """
     try:
         manifest = msgspec.json.decode(data, type=_Manifest)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:

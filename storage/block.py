@@ -38,7 +38,7 @@ ABSENT: Final = Absent.ABSENT
 
 
 class BlockBuilder:
-    """Builds a block from rows in key order."""
+    """Builds an SSTable data block from key-value rows that are added in key order."""
 
     __slots__ = ("_data", "_last", "_restarts", "_shared", "rows")
 
@@ -51,7 +51,7 @@ class BlockBuilder:
 
     @property
     def size(self) -> int:
-        """The size of the block that `finish` would return."""
+        """The size in bytes that the data block would have if it were finished now."""
         return len(self._data) + 4 * len(self._restarts) + 4
 
     def extend(self, rows: Rows, start: int, full: int) -> int:
@@ -87,7 +87,7 @@ class BlockBuilder:
         return at + 1
 
     def finish(self) -> bytes:
-        """Return the block and reset the builder."""
+        """Return the encoded SSTable data block, and reset the builder for the next one."""
         count = len(self._restarts)
         block = bytes(self._data) + struct.pack(f"<{count}II", *self._restarts, count)
         self._data = bytearray()
@@ -97,9 +97,11 @@ class BlockBuilder:
 
 
 def encode(keys: list[bytes], values: Sequence[bytes]) -> bytes:
-    """Return a block of rows without tombstones, in half the time that `BlockBuilder` takes.
+    """Encode sorted keys and values, without tombstones, as an SSTable data block. This takes half the time of
+    `BlockBuilder`.
 
-    It runs no Python code per row. For that, all rows omit the same prefix: the one that the whole block shares.
+    It runs no Python code per row. To make that possible, all keys omit the same prefix: the one that the whole block
+    shares.
     """
     count, restarts = len(keys), keys[::RESTART_ROWS]
     shared = _common(keys[0], keys[-1])
@@ -121,7 +123,7 @@ def _common(one: bytes, other: bytes) -> int:
 
 
 def find(data: bytes, start: int, end: int, key: bytes) -> bytes | Absent | None:
-    """Look up `key` in the block at data[start:end]."""
+    """Look up `key` in the SSTable data block at data[start:end]. Return its value, None for a tombstone, or ABSENT."""
     (count,) = _U32.unpack_from(data, end - 4)
     restarts = end - 4 - 4 * count
     low, high = 0, count - 1
@@ -154,7 +156,9 @@ def first_key(data: bytes) -> bytes:
 
 
 def count(data: bytes) -> int:
-    """Return the number of rows in a block without tombstones. Only those after the last restart point are read."""
+    """Return the number of rows in an SSTable data block, which must contain no tombstones. Only the last few rows,
+    after the last restart point, have to be read.
+    """
     last, restart_count = struct.unpack_from("<II", data, len(data) - 8)
     found: int = (restart_count - 1) * RESTART_ROWS
     while last < len(data) - 4 - 4 * restart_count:
@@ -165,7 +169,9 @@ def count(data: bytes) -> int:
 
 
 def keys(data: bytes) -> tuple[list[bytes], int]:
-    """Return the keys of a block without tombstones, and the total size of its values."""
+    """Return the keys of an SSTable data block and the total size of its values. The block must contain no
+    tombstones.
+    """
     (count,) = _U32.unpack_from(data, len(data) - 4)
     restarts = len(data) - 4 - 4 * count
     found: list[bytes] = []
@@ -182,7 +188,7 @@ def keys(data: bytes) -> tuple[list[bytes], int]:
 
 
 def rows(data: bytes, start: int, end: int) -> Rows:
-    """Return all rows of the block at data[start:end]."""
+    """Decode the SSTable data block at data[start:end] into (key, value) pairs."""
     (count,) = _U32.unpack_from(data, end - 4)
     restarts = end - 4 - 4 * count
     found: Rows = []

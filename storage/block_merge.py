@@ -20,8 +20,8 @@ _low = attrgetter("low")
 
 
 class _Input:
-    """One input of a merge, and its current block or list of rows. The keys of that block that are still to be merged
-    lie in [low, high].
+    """One sorted input of an SSTable merge, with its current block. The keys of that block that are not merged yet lie
+    in [low, high].
     """
 
     __slots__ = ("_source", "high", "low", "piece")
@@ -52,7 +52,8 @@ class _Input:
 
 
 def merge_blocks(sources: Sequence[Iterator[Piece]]) -> Iterator[Piece]:
-    """Yield the newest version of every key in order, including tombstones. Raises DamagedHistory.
+    """Merge sorted SSTable inputs and yield the newest version of every key in order, including tombstones. A block
+    that overlaps no other input is yielded without being decoded. Raises DamagedHistory.
 
     `sources` are sorted, listed newest first, and never yield an empty list.
     """

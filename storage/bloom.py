@@ -26,7 +26,9 @@ PARAMETERS_BYTES = _PARAMETERS.size
 
 
 def build(keys: Sequence[bytes], pause: Callable[[int], None]) -> bytes:
-    """Return the serialized filter for `keys`, preceded by its parameters. Calls `pause(0)` between chunks."""
+    """Build and serialize a Bloom filter for `keys`, preceded by its parameters. Calls `pause(0)` between chunks of
+    keys, so that other threads can run.
+    """
     bloom = Bloom(max(1, len(keys)), FALSE_POSITIVES, xxh3_64_intdigest)
     for start in range(0, len(keys), _ADD_ROWS):
         bloom.update(keys[start : start + _ADD_ROWS])
@@ -42,7 +44,7 @@ def build_open() -> bytes:
 
 
 def load(data: bytes) -> Bloom:
-    """Deserialize a filter. Raises ValueError if this version does not support it."""
+    """Deserialize a Bloom filter. Raises ValueError if this version does not support it."""
     if len(data) <= _PARAMETERS.size:
         raise ValueError(f"the Bloom filter is too short: it has only {len(data)} bytes")
     layout, hash_id, seed, _ = _PARAMETERS.unpack_from(data)

@@ -11,7 +11,9 @@ V = TypeVar("V")
 
 
 class Cache(Generic[K, V]):
-    """Holds values up to a total cost of `capacity`. A single value that costs more is not kept."""
+    """A thread-safe LRU cache in which each value has a cost, such as its size. The total cost is limited to
+    `capacity`, so a value that costs more than that is not kept.
+    """
 
     def __init__(self, capacity: int) -> None:
         self._capacity = capacity

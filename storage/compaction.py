@@ -43,7 +43,7 @@ class Task:
 
     @property
     def removed(self) -> tuple[tuple[int, int], ...]:
-        """The input tables as (level, number) pairs for a manifest edit."""
+        """The SSTables that this compaction replaces, as (level, table number) pairs."""
         return tuple((self.level, info.number) for info in self.upper) + tuple(
             (self.level + 1, info.number) for info in self.lower
         )
@@ -59,7 +59,7 @@ class _Head:
 
 
 def merge(sources: Sequence[Iterator[Rows]], *, reverse: bool = False) -> Iterator[Rows]:
-    """Yield the newest version of every key in order, including tombstones.
+    """Merge sorted streams of rows and yield the newest version of every key in order, including tombstones.
 
     `sources` are sorted, listed newest first, and never yield an empty list. One batch per source is held at a time,
     and all rows up to the earliest batch end can be merged. Python's stable sort detects the sorted runs and merges
@@ -94,7 +94,7 @@ def merge(sources: Sequence[Iterator[Rows]], *, reverse: bool = False) -> Iterat
 
 
 def _count(rows: Rows, bound: bytes, start: int, *, reverse: bool) -> int:
-    """Return the number of rows up to and including `bound` in scan order."""
+    """Return how many of the sorted rows have a key up to and including `bound`, or down to it if `reverse` is set."""
     if reverse:
         return bisect_left(rows, True, start, key=lambda row: row[0] < bound)
     return bisect_right(rows, bound, start, key=_key)
@@ -135,7 +135,9 @@ def trivial(task: Task, options: Options) -> bool:
 def compact(
     task: Task, state: State, options: Options, tables: Tables, new_table: Callable[[], TableWriter]
 ) -> list[TableInfo]:
-    """Merge the task's tables into new ones, and return those. Raises WriteFailed, DamagedHistory."""
+    """Run a compaction: merge its input SSTables into new ones, and return the metadata of the new tables. Raises
+    WriteFailed, DamagedHistory.
+    """
 
     def pieces(level: int, infos: Sequence[TableInfo]) -> Iterator[Piece]:
         for info in infos:
@@ -152,7 +154,7 @@ def compact(
 
 
 class Run:
-    """One running compaction. `outputs` lists the tables written so far."""
+    """Writes the output SSTables of one compaction. `outputs` lists those written so far."""
 
     def __init__(self, task: Task, state: State, options: Options) -> None:
         self._task = task
@@ -183,7 +185,7 @@ class Run:
                     piece = [row for row in piece if row[1] is not None or self._shadows(row[0])]
                     if not piece:
                         continue
-                passed = self._passed(piece.low if isinstance(piece, StoredBlock) else piece[0][0])
+                passed = self._advance_grandparents(piece.low if isinstance(piece, StoredBlock) else piece[0][0])
                 if writer is not None:
                     overlap += passed
                     if writer.size >= size_max or overlap > overlap_max:
@@ -208,9 +210,9 @@ class Run:
         """
         return any(overlapping(level, key, key) for level in self._deeper)
 
-    def _passed(self, key: bytes) -> int:
-        """Return the total size of the tables two levels below the compacted level that end before `key`. Each table is
-        counted by only one call.
+    def _advance_grandparents(self, key: bytes) -> int:
+        """Advance through the "grandparent" SSTables (one level below the compaction's output) up to `key`, and return
+        the total size of those passed. The caller uses this to limit how much data one output table overlaps.
         """
         size = 0
         while self._grandparent is not None and self._grandparent.max_key < key:

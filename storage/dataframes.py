@@ -68,12 +68,14 @@ NAMES: Final = (*history.BY_NAME, *UNIONS)
 
 
 def tables_of(name: str) -> tuple[Table, ...]:
-    """Return the tables behind a table or union name. Raises KeyError."""
+    """Return the history tables that a name in a query refers to: one table, or several for a union such as `ticks`.
+    Raises KeyError.
+    """
     return UNIONS.get(name) or (history.BY_NAME[name],)
 
 
 def schema_of(name: str) -> dict[str, pl.DataType]:
-    """Return the columns of a table or union. Raises KeyError."""
+    """Return the column names and polars types of a history table, or of a union of tables. Raises KeyError."""
     return {column.name: DTYPES[column.kind] for table in tables_of(name) for column in table.columns}
 
 
@@ -82,7 +84,7 @@ def _decimal(units: pl.Expr) -> pl.Expr:
 
 
 def display_column(column: Column, *, exact: bool = False) -> pl.Expr:
-    """Return the expression that converts a stored column to its result type.
+    """Return the polars expression that converts a stored column to the type that query results use.
 
     Prices are converted to floats via decimals. Polars divides by a constant by multiplying with its inverse, which
     would turn 3800.2 into 3800.2000000000003.
@@ -105,7 +107,9 @@ def decode_rows(table: Table, stored: Iterable[Row]) -> Iterator[list[Any]]:
 
 
 def to_frame(table: Table, rows: Iterable[list[Any]], *, exact: bool = False) -> pl.DataFrame:
-    """Convert rows of one table to a frame with result types. With `exact`, prices are decimals too."""
+    """Convert rows of one history table to a polars data frame with the column types of query results. With `exact`,
+    prices are decimals instead of floats.
+    """
     chunks = []
     rows = iter(rows)
     expressions = [display_column(column, exact=exact) for column in table.columns]
@@ -131,21 +135,21 @@ def _column(column: Column, values: list[Any]) -> pl.Series:
 
 
 class Source(Protocol):
-    """A source of rows from any tables, sorted by key."""
+    """The interface through which queries read stored history rows in key order, from an SSTable or from memory."""
 
     @property
     def id(self) -> Any:
-        """The cache key for frames built from this source, or None if they must not be cached."""
+        """The key under which data frames built from these rows are cached, or None if they must not be cached."""
 
     def scan(self, start: bytes, end: bytes) -> Iterable[Row]: ...
 
     def size(self, start: bytes, end: bytes) -> int:
-        """Estimate the bytes of keys and values in [start, end)."""
+        """Estimate the total size in bytes of the rows whose keys are in [start, end)."""
         ...
 
 
 class MemoryRows:
-    """The unflushed rows, in key order."""
+    """The history rows that are still in memory and not yet flushed to an SSTable, in key order."""
 
     id = None
 
@@ -219,7 +223,8 @@ class FrameCache(_Lru):
         self._schemas: dict[Any, Any] = {}  # so that footers share equal schemas
 
     def check(self, file: File) -> _Footer:
-        """Verify a file's digest on first use, because Parquet readers miss some bit flips. Return its footer.
+        """Verify an archived Parquet file's checksum on first use, because Parquet readers miss some bit flips. Return
+        its footer.
 
         Raises DamagedHistory.
         """
@@ -234,7 +239,9 @@ class FrameCache(_Lru):
 
 
 def _statistics(path: Path) -> dict[str, Span]:
-    """Return the ranges of a Parquet file's `RANGED` columns. A column without statistics may have any value."""
+    """Read the minimum and maximum of a Parquet file's day, time and id columns (`RANGED`) from its statistics. A
+    column without statistics may have any value.
+    """
     metadata = pq.read_metadata(path)
     spans: dict[str, Span] = {}
     for place in range(metadata.num_columns):
@@ -251,7 +258,7 @@ def _statistics(path: Path) -> dict[str, Span]:
 
 
 class TooLarge(ValueError):
-    """A query's input rows need more memory than its limit."""
+    """Raised when the rows that a query has to read would exceed the query memory limit."""
 
 
 class TableScan(NamedTuple):
@@ -273,8 +280,8 @@ class TableScan(NamedTuple):
         return schema_of(self.name)
 
     def narrows(self, table: Table) -> frozenset[str] | None:
-        """Return the account or instrument ids that this scan needs from the table's first key column, or None for
-        all.
+        """Return the account or instrument ids to which this scan is restricted, if the table is sorted by that column,
+        so that only their key ranges are read. Otherwise return None.
         """
         leading = table.key[0] if table.key else ""
         return self.only if leading == ("account_id" if self.accounts else "instrument_id") else None
@@ -322,7 +329,9 @@ class _StoredSegment:
         return self._decoded if self.id is None else self._history.cache.get(self.id)
 
     def need(self) -> int:
-        """Estimate the memory needed to decode the rows."""
+        """Estimate the bytes of memory needed to decode these history rows into a data frame; 0 if it is already
+        cached.
+        """
         if self._cached() is not None:
             return 0
         return MEMORY_PER_BYTE * sum(self._source.size(start, end) for start, end in self._ranges)
@@ -339,7 +348,7 @@ class _StoredSegment:
     def frame(self) -> pl.LazyFrame:
         frame = self._cached()
         if frame is None:
-            self._history.check_room([self])
+            self._history.check_memory([self])
             stored = chain.from_iterable(self._source.scan(start, end) for start, end in self._ranges)
             frame = to_frame(self.table, decode_rows(self.table, stored))
             if self.id is None:
@@ -376,48 +385,48 @@ class HistoryFrames:
         self._memory_bytes = memory_bytes
 
     def frames(self, asked: Sequence[TableScan]) -> list[pl.LazyFrame]:
-        """Return one frame per scan, sorted by key within each source.
+        """Return one polars frame for each requested table scan. The rows from each file or memtable are sorted by key.
 
         Raises TooLarge, KeyError, UnreadableRow, DamagedHistory.
         """
         chosen = [self.segments(one) for one in asked]
-        self.check_room([segment for segments in chosen for segment in segments])
+        self.check_memory([segment for segments in chosen for segment in segments])
         return [self._frame(one, segments) for one, segments in zip(asked, chosen, strict=True)]
 
-    def top(self, asked: TableScan, top: Top, matching: Callable[[pl.LazyFrame], pl.LazyFrame]) -> pl.LazyFrame:
-        """Return a frame for a query that needs only its first rows, as described by `top`, reading as little as
-        possible.
+    def top(self, scan: TableScan, top: Top, matching: Callable[[pl.LazyFrame], pl.LazyFrame]) -> pl.LazyFrame:
+        """Return a polars frame for a query with a row limit, reading as little of the history as possible.
 
-        The frame holds at least the first rows that pass the filter `matching`. Raises the same errors as `frames`.
+        `top` gives the limit and the sort order. The frame holds at least that many of the first rows that pass the
+        filter `matching`. Raises the same errors as `frames`.
         """
 
         def read(segments: list[Segment]) -> pl.LazyFrame:
-            self.check_room(segments)
-            return self._frame(asked, segments)
+            self.check_memory(segments)
+            return self._frame(scan, segments)
 
-        return read(leading(self.segments(asked), top, lambda segments: matching(read(segments))))
+        return read(leading(self.segments(scan), top, lambda segments: matching(read(segments))))
 
-    def segments(self, asked: TableScan) -> list[Segment]:
-        """Return the segments (one table and day each) that a scan may need, and record notices about pruned or
-        withheld rows.
+    def segments(self, scan: TableScan) -> list[Segment]:
+        """Return the segments (the rows of one table and trading day) that a table scan may need. Also record notices
+        for the user about pruned days and about rows that the user may not see.
 
-        Segments may hold rows that the caller may not see: `asked.only` and `asked.settled` still have to be applied.
+        The segments are not filtered by permission: the caller must still apply `scan.only` and `scan.settled`.
         """
         found: list[Segment] = []
-        for table in tables_of(asked.name):
-            self.omissions.note_pruned(table, self._pruned.get(table.name, ()), asked.days)
-            if asked.settled is not None:
-                self.omissions.note_withheld(table, asked.settled, asked.only, asked.days)
+        for table in tables_of(scan.name):
+            self.omissions.note_pruned(table, self._pruned.get(table.name, ()), scan.days)
+            if scan.settled is not None:
+                self.omissions.note_withheld(table, scan.settled, scan.only, scan.days)
             archived = self._archived.get(table.name, {})
             found += [_ArchivedSegment(table, day, file, self.cache) for day, file in archived.items() if file]
             for source in self._sources:
                 days = [day for day in self._days(table, source) if day not in archived]
-                found += [_StoredSegment(table, day, source, asked.narrows(table), self) for day in days]
-        return within(found, asked.bounds)
+                found += [_StoredSegment(table, day, source, scan.narrows(table), self) for day in days]
+        return within(found, scan.bounds)
 
     def remember(self, segments: Iterable[Segment], what: Hashable, compute: Callable[[], T]) -> T:
-        """Return the result of `compute()`, cached under the ids of `segments` and the key `what`. The result must be
-        small and depend on nothing else.
+        """Return the result of `compute()`, cached per `what` and per set of history segments that it is computed from.
+        The result must be small and depend on nothing else.
         """
         key = (what, *[segment.id for segment in segments])
         return compute() if None in key else self._summary(key, compute)
@@ -434,8 +443,10 @@ class HistoryFrames:
             return list(table.days(source.scan))
         return self._summary(("days", source.id, table.number), lambda: list(table.days(source.scan)))
 
-    def check_room(self, segments: Sequence[Segment]) -> None:
-        """Make sure that the segments can be decoded within the memory limit. Raises TooLarge if they cannot."""
+    def check_memory(self, segments: Sequence[Segment]) -> None:
+        """Check that decoding the given history rows would fit in the query memory limit, clearing caches if needed.
+        Raises TooLarge if it would not.
+        """
         stored = [segment for segment in segments if isinstance(segment, _StoredSegment)]
         room = self._memory_bytes - self.cache.summaries.bytes
         need = sum(segment.need() for segment in stored)
@@ -451,42 +462,46 @@ class HistoryFrames:
                 f"{self._memory_bytes // MEGABYTE} MiB; filter by account or instrument"
             )
 
-    def _frame(self, asked: TableScan, segments: Sequence[Segment]) -> pl.LazyFrame:
+    def _frame(self, scan: TableScan, segments: Sequence[Segment]) -> pl.LazyFrame:
         frames = [
-            self._of(table, asked, [segment for segment in segments if segment.table is table])
-            for table in tables_of(asked.name)
+            self._of(table, scan, [segment for segment in segments if segment.table is table])
+            for table in tables_of(scan.name)
         ]
         return frames[0] if len(frames) == 1 else pl.concat(frames, how="diagonal")
 
-    def _of(self, table: Table, asked: TableScan, segments: Sequence[Segment]) -> pl.LazyFrame:
+    def _of(self, table: Table, scan: TableScan, segments: Sequence[Segment]) -> pl.LazyFrame:
         files = [segment.id for segment in segments if isinstance(segment, _ArchivedSegment)]
         alike = groupby(files, lambda file: self.cache.check(file).schema)
         parts = [_parquet(table, list(group), schema) for schema, group in alike]
         parts += [segment.frame() for segment in segments if not isinstance(segment, _ArchivedSegment)]
         present = pl.concat(parts) if parts else pl.LazyFrame(schema=schema_of(table.name))
-        if asked.only is not None:
-            column = "account_id" if asked.accounts else "instrument_id"
-            present = present.filter(pl.col(column).is_in(list(asked.only)))
-        return present if asked.settled is None else _settled_only(table, present, asked.settled)
+        if scan.only is not None:
+            column = "account_id" if scan.accounts else "instrument_id"
+            present = present.filter(pl.col(column).is_in(list(scan.only)))
+        return present if scan.settled is None else _settled_only(table, present, scan.settled)
 
 
 def _settled_only(table: Table, frame: pl.LazyFrame, settled: Settled) -> pl.LazyFrame:
-    """Keep only the rows of settled days and of the caller's own accounts.
+    """Filter a frame to what a restricted user may see: all rows of their own accounts, and other accounts' rows only
+    for settled trading days.
 
-    A live multi-day order would reveal another user's intentions, so only its trades are visible until it ends.
+    Another user's open multi-day order would reveal that user's intentions, so only its trades are visible until it
+    ends.
     """
     own = pl.col("account_id").is_in(settled.own)
     frame = frame.filter(own | ((pl.col("trading_day") <= settled.until) & pl.lit(settled.until > 0)))
     if table not in (history.ORDERS, history.FILLS):
         return frame
-    lives_on = ~own & pl.col("time_condition").is_in(MULTI_DAY_CONDITIONS) & ~pl.col("state").is_in(ENDED)
+    still_open = ~own & pl.col("time_condition").is_in(MULTI_DAY_CONDITIONS) & ~pl.col("state").is_in(ENDED)
     if table is history.ORDERS:
-        return frame.filter(~lives_on)
-    return frame.with_columns(pl.when(~lives_on).then(pl.col(name)).alias(name) for name in ORDER_INTENT_COLUMNS)
+        return frame.filter(~still_open)
+    return frame.with_columns(pl.when(~still_open).then(pl.col(name)).alias(name) for name in ORDER_INTENT_COLUMNS)
 
 
 def _parquet(table: Table, files: Sequence[File], schema: Iterable[tuple[str, pl.DataType]]) -> pl.LazyFrame:
-    """Scan archived days that have the same schema, filling in defaults for columns that were added later."""
+    """Lazily read archived Parquet files that have the same schema, filling in defaults for columns that were added
+    later.
+    """
     have = dict(schema)
     frame = pl.scan_parquet([file.path for file in files], glob=False, hive_partitioning=False, schema=have)
     changed = [

@@ -33,7 +33,7 @@ class DirectoryInUse(StorageError):
 
 
 class Damaged(StorageError):
-    """A file is corrupt in a way that a torn write cannot explain."""
+    """Raised when a file is corrupt, and the damage cannot be explained by a write that a crash interrupted."""
 
     advice = (
         "Do not edit or delete the file: records after this offset may have been acknowledged. Keep a copy, move "
@@ -79,7 +79,9 @@ class DamagedHistory(Damaged):
 
 
 class ViewExpired(StorageError):
-    """The view was closed or held for too long, and its files have been released."""
+    """Raised when a read view of the history is used after it was closed or has expired. Its files may be gone by
+    then.
+    """
 
     def __init__(self, index: int, seconds: float) -> None:
         super().__init__(
@@ -89,7 +91,9 @@ class ViewExpired(StorageError):
 
 
 class TooManyViews(StorageError):
-    """The limit of open views is reached. Each view pins files on disk and row versions in memory."""
+    """Raised when too many read views of the history are open. Each view pins files on disk and row versions in
+    memory.
+    """
 
     def __init__(self, limit: int) -> None:
         super().__init__(f"the limit of {limit} open history views is reached; try again when a query has finished")

@@ -84,8 +84,8 @@ class AppendFile:
             raise self._fail("fdatasync", error) from error
 
     def finish(self, size: int, seal: bytes) -> None:
-        """Complete the file: write the closing bytes `seal` at offset `size`, free the preallocated space after them,
-        and sync.
+        """Finish an append-only file: write the end marker `seal` at offset `size`, free the preallocated space after
+        it, and sync.
         """
         self._check()
         try:

@@ -50,7 +50,9 @@ def _code(name: str, codes: dict[int, str], *, null: bool = False) -> Column:
 
 
 def _imported(since: int) -> Column:
-    """Return the column that says where an imported row came from. It is null in the exchange's own rows."""
+    """Define the `imported` column, which says whether an imported history row was recorded or simulated. It is null in
+    rows that this exchange produced itself.
+    """
     return Column("imported", Kind.CODE, True, IMPORTED, since)
 
 

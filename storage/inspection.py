@@ -13,7 +13,8 @@ from storage.sstable import TableInfo, TableReader
 
 
 def read_state(directory: Path) -> tuple[State, list[DamagedHistory]]:
-    """Return the state from the manifest or its backup copy, and any damage found in the manifest.
+    """Read the list of SSTables from the history's manifest, or from its backup copy if the manifest is damaged. Return
+    it with any damage found.
 
     Raises DamagedHistory if both copies are damaged; also UnknownFormat, WriteFailed.
     """
@@ -27,7 +28,9 @@ def read_state(directory: Path) -> tuple[State, list[DamagedHistory]]:
 
 
 def damaged_blocks(directory: Path, state: State) -> Iterator[DamagedHistory]:
-    """Yield all damage in the tables. Tables that a running node compacts away meanwhile are skipped."""
+    """Verify every SSTable and yield an error for each damaged block or file. Tables that a running node removes by
+    compaction in the meantime are skipped.
+    """
     for info in state.tables():
         for damage in _of_table(directory, info):
             if info in read_state(directory)[0].tables():

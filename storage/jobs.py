@@ -27,7 +27,7 @@ Kind = Literal["", "bad", "forbidden", "too_much", "failed", "damaged"]
 
 
 class Export(msgspec.Struct, frozen=True, kw_only=True):
-    """A job that writes one day of one table to a Parquet file."""
+    """A job for the query worker process: write one trading day of one history table to a Parquet file."""
 
     table: str
     trading_day: int
@@ -46,8 +46,8 @@ class RowRange(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Settled(msgspec.Struct, frozen=True):
-    """Query permissions that show all rows of the caller's `own` accounts, but other accounts' rows only up to the
-    settled trading day `until`.
+    """A restricted query permission: the user sees all rows of their `own` accounts, but other accounts' rows only up
+    to the settled trading day `until`.
 
     `of`, if set, restricts the query to the listed accounts. The prices and sizes of other accounts' live orders are
     hidden.
@@ -76,7 +76,9 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Header(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of a job. If `refusal` is set, there is no body and `text` gives the reason."""
+    """The first message of the query worker's response to a job. If the job failed, `refusal` gives the kind of error,
+    `text` gives the reason, and no body follows.
+    """
 
     refusal: Kind = ""
     text: str = ""

@@ -20,12 +20,16 @@ TAIL_BYTES: Final = _TAIL.size
 
 
 def u32(value: int) -> bytes:
-    """Encode an unsigned integer. Raises struct.error if it is out of range."""
+    """Encode an integer as 4 big-endian bytes, so that keys sort numerically. Raises struct.error if it is out of
+    range.
+    """
     return _U32.pack(value)
 
 
 def u64(value: int) -> bytes:
-    """Encode an unsigned integer. Raises struct.error if it is out of range."""
+    """Encode an integer as 8 big-endian bytes, so that keys sort numerically. Raises struct.error if it is out of
+    range.
+    """
     return _U64.pack(value)
 
 
@@ -46,7 +50,9 @@ def tail(index: int, sequence: int) -> bytes:
 
 
 def tail_of(key: bytes) -> tuple[int, int]:
-    """Return the log index and sequence number of a key. This is the inverse of `tail`."""
+    """Decode the end of a history key: the index of the log entry that wrote the row, and the row's sequence number
+    within that entry.
+    """
     index, sequence = _TAIL.unpack_from(key, len(key) - TAIL_BYTES)
     return index, sequence
 

@@ -40,7 +40,8 @@ _WORDS: Final = {  # code column -> normalized name -> stored name
 
 
 def parse_int_literal(column: str, text: str) -> int | None:
-    """Parse a string literal for the integer column `column`. Return None if it has no meaning there.
+    """Convert a string in a query, such as an order id, a date or "5m", to the integer that `column` stores. Return
+    None if the string is not valid for that column.
 
     >>> parse_int_literal("order_id", "O0000000042"), parse_int_literal("trading_day", "2026/12/21")
     (42, 20261221)
@@ -57,7 +58,9 @@ def parse_int_literal(column: str, text: str) -> int | None:
 
 
 class NameResolver:
-    """Resolves instrument names and codes in a query to their stored form. `notes` lists the unknown ones."""
+    """Converts the instrument names and enum values (such as "buy") in a query to their stored spelling. `notes` lists
+    the unknown ones.
+    """
 
     def __init__(self, instruments: Mapping[str, str]) -> None:
         """Create a resolver. `instruments` maps short or lowercase instrument names to instrument ids. If it is empty,

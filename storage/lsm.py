@@ -49,7 +49,7 @@ COMPACTION_NICENESS = 5
 
 
 class Lsm:
-    """An open history engine in one directory."""
+    """The storage engine for a node's history: a log-structured merge tree (LSM tree) in one directory."""
 
     def __init__(self, directory: Path, options: Options, lock: DirectoryLock, state: State, tables: Tables) -> None:
         """Do not call this constructor directly; use `Lsm.open`."""
@@ -69,10 +69,10 @@ class Lsm:
         self._frozen: deque[MemTable] = deque()  # oldest first
         self._next_number = state.next_number
         self._readers = Readers(options.views_max)
-        self._unsure: list[int] = []  # tables of failed commits; obsolete after the next successful commit
+        self._maybe_committed: list[int] = []  # tables of failed commits; obsolete after the next successful commit
         self._counters = Counters()
         # The last state and options that needed no compaction; saves scanning every table again.
-        self._settled: tuple[State | None, Options | None] = (None, None)
+        self._nothing_to_compact: tuple[State | None, Options | None] = (None, None)
         self._deferring = replace(options, level0_tables=max(options.level0_tables, options.level0_tables_max // 4))
         self._flush_worker = TableWorker(directory, 0)
         self._compaction_worker = TableWorker(directory, COMPACTION_NICENESS)
@@ -155,7 +155,8 @@ class Lsm:
             self.on_frozen()
 
     def skip(self, index: int) -> None:
-        """Jump to log entry `index` without the rows of the entries in between, and record those rows as `missing`.
+        """Advance the history to log entry `index` without applying the entries in between, and record their rows as
+        missing.
 
         Blocks, and must not run concurrently with `apply`. Raises WriteFailed.
         """
@@ -170,7 +171,7 @@ class Lsm:
                 self._active = MemTable(self._lock, index)
 
     def backlog(self) -> bool:
-        """Return whether the disk has fallen behind, so that the owner should reject new work."""
+        """Return whether flushes or compactions have fallen so far behind that the node should reject new work."""
         return (
             len(self._frozen) >= self._options.memtables_max
             or len(self._state.levels[0]) >= self._options.level0_tables_max
@@ -186,7 +187,9 @@ class Lsm:
 
     @property
     def durable_index(self) -> int:
-        """The last entry whose rows survive a crash. The owner replays the entries after it."""
+        """The index of the last log entry whose history rows are safely on disk. After a crash, the node replays the
+        entries after it.
+        """
         return self._state.durable_index
 
     @property
@@ -217,7 +220,9 @@ class Lsm:
                 counters.filter_false += search.false
 
     def view(self) -> View:
-        """Return a consistent view at `last_index`, which the caller must close. Raises TooManyViews."""
+        """Open a consistent read view of the history as of the last applied log entry. The caller must close it. Raises
+        TooManyViews.
+        """
         now, seconds = time.monotonic(), self._options.view_seconds
         with self._lock:
             self._readers.release_old(now)
@@ -281,11 +286,11 @@ class Lsm:
         """
         with self._compacting:
             state, limits = self._state, self._deferring if hurry else self._options
-            if state is self._settled[0] and limits is self._settled[1]:
+            if state is self._nothing_to_compact[0] and limits is self._nothing_to_compact[1]:
                 return False
             task = compaction.pick(state, limits)
             if task is None:
-                self._settled = (state, limits)
+                self._nothing_to_compact = (state, limits)
                 return False
             if compaction.trivial(task, self._options):
                 moved = tuple((task.level + 1, info) for info in task.upper)
@@ -300,7 +305,8 @@ class Lsm:
             return True
 
     def delete_range(self, start: bytes, end: bytes) -> int:
-        """Erase the rows applied so far in [start, end), and return the number of tables dropped entirely.
+        """Delete all existing rows with keys in [start, end), and return the number of SSTables that were dropped
+        entirely.
 
         Compaction reclaims the remaining space later. Existing views still see the rows, and later writes are
         unaffected. Raises ValueError for an empty range, and WriteFailed.
@@ -325,8 +331,8 @@ class Lsm:
             return len(gone)
 
     def repair(self, damage: DamagedHistory) -> None:
-        """Discard damaged data. A table's intact blocks are rewritten and the others recorded as `missing`; a manifest
-        is rewritten. Does nothing if the file is no longer part of the history.
+        """Repair a damaged history file. For an SSTable, copy its intact blocks to a new table and record the other
+        rows as missing. For the manifest, rewrite it. Does nothing if the file is no longer part of the history.
 
         This is safe only for keys that are written once; otherwise an older version may reappear. Raises WriteFailed.
         """
@@ -395,7 +401,9 @@ class Lsm:
         return state
 
     def sweep(self) -> None:
-        """Close expired views, end idle workers and delete the tables that no reader can see. Raises WriteFailed."""
+        """Clean up: close expired read views, stop idle worker processes, and delete obsolete SSTables that no reader
+        uses any more. Raises WriteFailed.
+        """
         self._flush_worker.stop_if_idle()
         self._compaction_worker.stop_if_idle()
         now = time.monotonic()
@@ -428,7 +436,9 @@ class Lsm:
                 yield reader.verify(block)
 
     def close(self) -> None:
-        """Release the directory. The owner must replay unflushed entries after reopening. Idempotent."""
+        """Close the storage engine without flushing, and unlock its directory. After reopening, the caller must replay
+        the log entries that were not flushed. Idempotent.
+        """
         if self._closed:
             return
         self._closed = True
@@ -453,15 +463,17 @@ class Lsm:
             first, last, outputs = memtable.first_index + 1, memtable.last_index, None
             if len(memtable) >= self._options.worker_rows_min:
                 job = Flush(self._options, *memtable.unsorted(), first, last)
-                outputs = self._write_in(self._flush_worker, job, pace)
+                outputs = self._write_in_worker(self._flush_worker, job, pace)
             info = outputs[0] if outputs else self._write_table(0, memtable.scan(b"", None, last), first, last, pace)
             added = ((0, info),)
             self._counters.flushed_bytes += info.size
             self._counters.flushes += 1
         self._commit(Edit(memtable.last_index, self._next_number, added=added), flushed=True)
 
-    def _write_in(self, worker: TableWorker, job: Flush | Compact, pace: Pace) -> list[TableInfo] | None:
-        """Have a worker process write new durable tables. Return None, leaving no files, if the worker failed."""
+    def _write_in_worker(self, worker: TableWorker, job: Flush | Compact, pace: Pace) -> list[TableInfo] | None:
+        """Run a flush or compaction in a worker process, and return the new, synced SSTables. If the worker fails,
+        delete its output and return None.
+        """
         numbers: list[int] = []
 
         def new_number() -> int:
@@ -472,7 +484,7 @@ class Lsm:
             outputs = worker.run(job, new_number, pace)
             sync_directory(self._directory)
         except WorkerFailed as error:
-            log.warning("the process that writes history tables failed (%s); this node does its job instead", error)
+            log.warning("the worker process that writes history files failed (%s); the node writes them itself", error)
             self._discard(numbers)
             return None
         except BaseException:
@@ -483,7 +495,7 @@ class Lsm:
     def _write_table(
         self, level: int, batches: Iterable[Rows], min_index: int, max_index: int, pace: Pace
     ) -> TableInfo:
-        """Write the rows, of which there must be at least one, to a new durable table."""
+        """Write sorted rows to a new SSTable and sync it to disk. There must be at least one row."""
         writer = self._new_table(level, pace)
         try:
             for rows in batches:
@@ -532,7 +544,7 @@ class Lsm:
     def _merge(self, task: compaction.Task, state: State, pace: Pace) -> list[TableInfo]:
         outputs = None
         if sum(info.rows for info in task.inputs) >= self._options.worker_rows_min:
-            outputs = self._write_in(self._compaction_worker, Compact(self._options, task, state), pace)
+            outputs = self._write_in_worker(self._compaction_worker, Compact(self._options, task, state), pace)
         if outputs is None:
             outputs = self._merge_here(task, state, pace)
         added = tuple((task.level + 1, info) for info in outputs)
@@ -602,15 +614,15 @@ class Lsm:
                 # The edit may or may not survive a crash, so both its added and its removed tables must stay until a
                 # later commit has rewritten the manifest.
                 with self._lock:
-                    self._unsure += [info.number for _, info in edit.added]
+                    self._maybe_committed += [info.number for _, info in edit.added]
                 raise
             moved = {info.number for _, info in edit.added}
             with self._lock:
                 self._state = state
                 self._readers.committed(
-                    [number for _, number in edit.removed if number not in moved], unseen=self._unsure
+                    [number for _, number in edit.removed if number not in moved], unseen=self._maybe_committed
                 )
-                self._unsure.clear()
+                self._maybe_committed.clear()
                 if flushed:
                     self._frozen.popleft()
 
@@ -620,7 +632,9 @@ class Lsm:
 
 
 def _load(directory: Path) -> State:
-    """Load the state from the manifest. Raises DamagedHistory, UnknownFormat, WriteFailed."""
+    """Load the list of SSTables from the manifest, or return an empty state for a new directory. Raises DamagedHistory,
+    UnknownFormat, WriteFailed.
+    """
     state = manifest.load(directory / manifest.NAME)
     if state is None:
         if found := next(directory.glob("*.sst"), None):
@@ -631,14 +645,14 @@ def _load(directory: Path) -> State:
 
 
 def _deepest(state: State, min_key: bytes, max_key: bytes) -> int:
-    """Return the deepest level in which no table overlaps this key range."""
+    """Return the deepest LSM level in which no SSTable overlaps the given key range."""
     return next(
         (level for level in range(LEVELS - 1, 0, -1) if not overlapping(state.levels[level], min_key, max_key)), 0
     )
 
 
 def _size(index: int, keys: Sequence[bytes], values: Sequence[bytes | None]) -> int:
-    """Return the total size of the rows. Raises ValueError for an oversized key or value."""
+    """Return the total size in bytes of the given keys and values. Raises ValueError for an oversized key or value."""
     sizes = tuple(map(len, keys))
     if sizes and not 0 < min(sizes) <= max(sizes) <= KEY_BYTES_MAX:
         wrong = next(size for size in sizes if not 0 < size <= KEY_BYTES_MAX)

@@ -64,7 +64,7 @@ class RateLimiter:
 
 
 class Maintenance:
-    """The maintenance thread of one engine."""
+    """The background thread that flushes, compacts and verifies the files of one history storage engine."""
 
     def __init__(
         self,
@@ -105,12 +105,12 @@ class Maintenance:
         self._thread.start()
 
     def request_flush(self) -> None:
-        """Schedule a flush of everything applied so far."""
+        """Ask the background thread to flush all history rows that are still in memory to disk."""
         self._flush_all = True
         self._event.set()
 
     def stop(self) -> None:
-        """Stop the thread and wait for it. A running compaction is aborted."""
+        """Stop the maintenance thread and wait for it to exit. A running compaction is aborted."""
         self._stopping.set()
         self._event.set()
         if self._thread.is_alive():
@@ -128,7 +128,7 @@ class Maintenance:
                         raise
                     wait = _RETRY_S[min(self._failures, len(_RETRY_S) - 1)]
                     self._failures += 1
-                    log.warning("%s; nothing is lost, trying again in %g s", error, wait)
+                    log.warning("%s; no history is lost, and the write is retried in %g s", error, wait)
                     self._stopping.wait(wait)
                     continue
                 if not busy:
@@ -150,7 +150,9 @@ class Maintenance:
             return True
 
     def _step(self) -> bool:
-        """Do the most urgent piece of work. Return False if the thread should wait."""
+        """Run the next step of flushing, compaction or checksum verification, in that order of priority. Return False
+        if the maintenance thread should sleep before the next step.
+        """
         self._flush()
         busy = time.monotonic() < self._busy_until
         if self._lsm.compact_once(pace=self._pace_compaction, hurry=busy):

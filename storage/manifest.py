@@ -69,12 +69,12 @@ class Missing:
     last_index: int
 
     def meets(self, start: bytes, end: bytes | None) -> bool:
-        """Return whether this range overlaps the keys [start, end)."""
+        """Return whether this range of missing history rows overlaps the key range [start, end)."""
         return (end is None or self.start < end) and (self.end is None or start < self.end)
 
     def divided(self, by: Missing) -> list[Missing]:
-        """Split this range into the parts outside the range `by`, followed by the part inside it. The two ranges must
-        overlap.
+        """Split this range of missing history rows into the parts outside the range `by`, followed by the part inside
+        it. The two ranges must overlap.
         """
         start, end, first, last = self.start, self.end, self.first_index, self.last_index
         parts = []
@@ -94,7 +94,9 @@ class Missing:
 
 
 def coalesce_missing(missing: Iterable[Missing]) -> tuple[Missing, ...]:
-    """Sort ranges by key. More than `MISSING_MAX` ranges are replaced by one that covers them all."""
+    """Sort ranges of missing history rows by key. More than `MISSING_MAX` ranges are replaced by one that covers them
+    all.
+    """
     ordered = sorted(missing, key=lambda one: (one.start, one.first_index))
     if len(ordered) <= MISSING_MAX:
         return tuple(ordered)
@@ -111,7 +113,9 @@ def coalesce_missing(missing: Iterable[Missing]) -> tuple[Missing, ...]:
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """An immutable version of the engine's tables. Level 0 is ordered newest first, the other levels by key."""
+    """An immutable record of the storage engine's SSTables, by level. Level 0 is ordered newest first, the other levels
+    by key.
+    """
 
     durable_index: int = 0
     next_number: int = 1
@@ -128,11 +132,15 @@ class State:
         return tuple(erasure for erasure in self.erasures if erasure.hides(info))
 
     def apply(self, edit: Edit) -> State:
-        """Return the state after an edit. Raises ValueError if the edit is inconsistent with this state."""
+        """Return the new list of SSTables that results from one manifest edit. Raises ValueError if the edit is
+        inconsistent with this state.
+        """
         return self.fold((edit,))
 
     def fold(self, edits: Iterable[Edit]) -> State:
-        """Apply edits in order, sorting and checking the result only once. Raises ValueError."""
+        """Apply several manifest edits in order and return the new state, which is sorted and checked only once. Raises
+        ValueError.
+        """
         levels: dict[int, dict[int, TableInfo]] = {}  # changed levels only: level → number → table
         durable_index, next_number = self.durable_index, self.next_number
         erasures, missing = self.erasures, self.missing
@@ -178,7 +186,9 @@ def _in_order(level: int, tables: Iterable[TableInfo]) -> tuple[TableInfo, ...]:
 
 @dataclass(frozen=True, slots=True)
 class Edit:
-    """One change to the manifest."""
+    """One atomic change to the manifest of the history, such as the SSTables that a flush or compaction adds and
+    removes.
+    """
 
     durable_index: int
     next_number: int
@@ -209,7 +219,7 @@ class Edit:
 
     @classmethod
     def unpack(cls, data: bytes) -> Edit:
-        """Decode an edit. Raises ValueError."""
+        """Decode a manifest edit from its stored bytes. Raises ValueError."""
         try:
             durable_index, next_number, removed_count, added_count, erasure_count = _HEAD.unpack_from(data)
             at = _HEAD.size
@@ -252,7 +262,7 @@ class Edit:
 
 
 class Manifest:
-    """The open manifest of a directory. The caller must serialize commits."""
+    """Writes the manifest, the file that lists the SSTables of the history. The caller must serialize commits."""
 
     def __init__(self, directory: Path, state: State) -> None:
         """Write `state` to the manifest and to its backup copy, replacing both. Raises WriteFailed."""
@@ -262,7 +272,7 @@ class Manifest:
         self.renew()
 
     def commit(self, edit: Edit) -> State:
-        """Make an edit durable and return the new state.
+        """Write one edit to the manifest, sync it, and return the new state.
 
         Raises WriteFailed. The edit may or may not be on disk then; the next commit settles that by rewriting both
         files.
@@ -285,7 +295,7 @@ class Manifest:
 
     @property
     def failed(self) -> bool:
-        """True if the last commit failed, so that the state on disk is uncertain."""
+        """True if the last write to the manifest failed, so that its content on disk is uncertain."""
         return not self._open
 
     @property
@@ -321,7 +331,7 @@ class Manifest:
 
 
 def pack_state(state: State) -> bytes:
-    """Encode a state as a complete manifest file."""
+    """Encode the storage engine's list of SSTables as a complete manifest file."""
     added = [(level, info) for level, tables in enumerate(state.levels) for info in tables]
     edit = Edit(state.durable_index, state.next_number, erasures=state.erasures, missing=state.missing)
     starts = range(0, max(1, len(added)), _ADDED_PER_EDIT)
@@ -333,7 +343,7 @@ def pack_state(state: State) -> bytes:
 
 
 def load(path: Path) -> State | None:
-    """Read the state from a manifest without changing the file. Return None if it does not exist.
+    """Read the list of SSTables from a manifest file without changing the file. Return None if it does not exist.
 
     A torn last edit is ignored, because it was never acknowledged. Raises DamagedHistory, UnknownFormat, WriteFailed.
     """

@@ -37,7 +37,9 @@ Version = tuple[int, bytes | None, "Version | None"]
 
 
 class MemTable:
-    """The rows of the log entries after `first_index`, up to `last_index`. It is frozen once writes go to a new one."""
+    """An in-memory table of the history rows written by the log entries after `first_index`, up to `last_index`. It
+    becomes read-only ("frozen") when a new memtable takes over the writes.
+    """
 
     def __init__(self, lock: threading.Lock, first_index: int) -> None:
         """Create an empty memtable. `lock` is the storage engine's lock, and `first_index` is the last log entry that
@@ -55,8 +57,8 @@ class MemTable:
         return len(self._rows)
 
     def apply(self, index: int, keys: Sequence[bytes], values: Sequence[bytes | None], size: int, pinned: int) -> None:
-        """Add the rows of one log entry, which total `size` bytes. `pinned` is the index of the newest open view. The
-        caller holds the lock.
+        """Add the rows of one log entry, which total `size` bytes, to the memtable. `pinned` is the log index of the
+        newest open read view; older versions that a view can see are kept. The caller holds the lock.
         """
         table = self._rows
         if table.keys().isdisjoint(keys):  # always true for keys that are written once
@@ -95,8 +97,8 @@ class MemTable:
             return self._as_of(key, index)
 
     def scan(self, start: bytes, end: bytes | None, index: int, *, reverse: bool = False) -> Iterator[Rows]:
-        """Yield the rows in [start, end) as of `index`, including tombstones. An `end` of None is unbounded.
-        Thread-safe.
+        """Yield the memtable's rows with keys in [start, end) as of log entry `index`, including tombstones. An `end`
+        of None is unbounded. Thread-safe.
         """
         ordered = self._ordered()  # keys added after this are newer than `index`
         first = bisect_left(ordered, start)
@@ -117,7 +119,9 @@ class MemTable:
                 yield rows
 
     def unsorted(self) -> tuple[list[bytes], list[bytes | None]]:
-        """Return all keys and their newest values. The memtable must be frozen, so no lock is needed."""
+        """Return all keys of the memtable and their newest values, unsorted. The memtable must be read-only (frozen),
+        so no lock is needed.
+        """
         return list(self._rows), list(map(itemgetter(1), self._rows.values()))
 
     def _ordered(self) -> list[bytes]:

@@ -1,4 +1,5 @@
-"""Notices about rows that a query did not see: pruned days, and rows that the caller's roles withhold.
+"""Tells a user which rows a query left out: trading days pruned from the archive, and rows that the user's roles do not
+allow.
 
 Both are derived from the query and the caller's scope, never from the rows: a notice must not reveal whether other
 users have traded.

@@ -9,7 +9,7 @@ _MIB = 1024 * 1024
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """The engine's limits. Sizes are in bytes."""
+    """The size limits and tuning options of the history storage engine. Sizes are in bytes."""
 
     memtable_bytes: int = 8 * _MIB  # memory, including Python overhead, at which a memtable is frozen
     memtables_max: int = 4  # frozen memtables at which new work is rejected; after that the writer blocks
@@ -45,24 +45,24 @@ class Options:
             raise ValueError(f"level_factor is {self.level_factor}; it must be 2 or more")
 
     def level_bytes(self, level: int) -> int:
-        """Return the size limit of level 1 or a deeper level."""
+        """Return the size in bytes above which an LSM level (1 or deeper) is compacted."""
         return self.level1_bytes * int(self.level_factor ** (level - 1))
 
     def level_zstd(self, level: int) -> int:
         return self.zstd_levels[min(level, len(self.zstd_levels) - 1)] if self.zstd_levels else 0
 
     def zstd(self, level: int, key: bytes) -> int:
-        """Return the zstd level for a block in `level` that starts with `key`."""
+        """Return the zstd compression level for a data block, given its LSM level and its first key."""
         if level:
-            for prefix, hardness in self.zstd_by_prefix:
+            for prefix, zstd_level in self.zstd_by_prefix:
                 if key.startswith(prefix):
-                    return hardness
+                    return zstd_level
         return self.level_zstd(level)
 
 
 @dataclass(slots=True)
 class Counters:
-    """Counters since the engine was opened."""
+    """Counts the flushes, compactions, written bytes and Bloom filter checks since the storage engine was opened."""
 
     applied_bytes: int = 0  # keys and values applied
     flushed_bytes: int = 0  # table files written by flushes
@@ -97,7 +97,9 @@ class Stats:
 
     @property
     def write_amplification(self) -> float:
-        """Bytes of table files written per byte flushed."""
+        """The write amplification: bytes written by flushes and compactions, divided by bytes written by flushes
+        alone.
+        """
         flushed = self.counters.flushed_bytes
         return (flushed + self.counters.compacted_bytes) / flushed if flushed else 0.0
 

@@ -35,7 +35,7 @@ _ORDER_COLUMNS: Final = (
 
 
 class Match(msgspec.Struct, frozen=True):
-    """A filter: one of `columns` has one of `values`."""
+    """A filter for a history list: a row matches if any of `columns` has any of `values`."""
 
     columns: tuple[str, ...]
     values: tuple[str | int, ...]
@@ -52,7 +52,8 @@ class PageRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """A request for one page of a history table. These requests are built by the API routes, never by clients.
 
     The view "orders" (of the table `order_states`) has each order's latest state, and "trades" (of `fills`) has both
-    sides of each trade. In a trade with the market account, the `taker_` columns always have the user's side.
+    sides of each trade. If a user traded with the simulated or recorded market, the `taker_` columns always hold the
+    user's side.
     """
 
     table: str
@@ -66,7 +67,9 @@ class PageRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class _OnePerTrade(Match, frozen=True):
-    """Selects one fill of each trade: the taker's, or the only one if the other side is the market account."""
+    """A filter that keeps one fill per trade: the taker's, or the user's if the counterparty is the simulated or
+    recorded market, which has no fill rows.
+    """
 
     def expression(self) -> pl.Expr:
         return (pl.col("role") == "TAKER") | pl.col("counterparty").is_not_null()
@@ -78,8 +81,8 @@ _TRADE: Final = _OnePerTrade(("role", "counterparty"), ())
 
 
 class _Extent(NamedTuple):
-    """A summary of one segment's rows in a list: their count, and the ranges of their first key column and their
-    timestamps.
+    """Summarizes the rows that one table and trading day contribute to a paginated list: their count, and the ranges of
+    their sort keys and timestamps.
     """
 
     rows: int
@@ -88,7 +91,9 @@ class _Extent(NamedTuple):
 
 
 class _Part(NamedTuple):
-    """The rows that one segment contributes to a list. Their frame is built only if the page needs it."""
+    """The rows that one history segment (one table and trading day) contributes to a paginated list. Their data frame
+    is built only if the requested page needs it.
+    """
 
     rows: int
     keys: Span
@@ -97,8 +102,8 @@ class _Part(NamedTuple):
 
 
 def read_page(body: bytes, history: HistoryFrames, scope: Scope) -> tuple[pl.DataFrame, int]:
-    """Run a JSON `PageRequest`. Return the page's rows and the total number of rows on all pages. Raises BadQuery,
-    Forbidden, TooLarge.
+    """Read one page of a history list, as described by a JSON-encoded `PageRequest`. Return the page's rows and the
+    total number of rows on all pages. Raises BadQuery, Forbidden, TooLarge.
     """
     try:
         request = _decode(body)
@@ -127,7 +132,7 @@ class _Reader:
         self._segments = history.segments(scan)
 
     def rows(self) -> tuple[pl.DataFrame, int]:
-        """Read a page of a table's rows, or of trades."""
+        """Return one page of a history table or of the trade list, and the total number of rows on all pages."""
         request = self._request
         parts = self._parts(self._segments, _TRADE if request.view == "trades" else None, request.matches, request.time)
         keys = self._keys(parts)
@@ -144,8 +149,8 @@ class _Reader:
         return found.sort(LOG_ORDER, descending=True), sum(part.rows for part in parts)
 
     def orders(self) -> tuple[pl.DataFrame, int]:
-        """Read a page of orders. An order's place in the list comes from the row that records its acceptance or, if the
-        request filters by state, from the row that records its end.
+        """Return one page of the order history, newest order first, and the total number of matching orders. Orders are
+        found by their acceptance rows or, if the request filters by state, by the rows that record their end.
         """
         request = self._request
         placed = [segment for segment in self._segments if segment.table is ORDERS]
@@ -169,7 +174,9 @@ class _Reader:
     def _parts(
         self, segments: Sequence[Segment], kind: Match | None, matches: tuple[Match, ...], time: Span, keys: Span = ANY
     ) -> list[_Part]:
-        """Count each segment's rows of this `kind` that pass the filters and lie inside `time` and `keys`."""
+        """Count the rows in each history segment (one table and trading day) that pass the filters and lie in the time
+        and key ranges. Return the segments that have any, with their counts.
+        """
         bounds = {} if time == ANY else {"timestamp": time}
         for match in matches:
             if len(match.columns) == 1 and match.columns[0] in RANGED and not match.negated:
@@ -199,8 +206,8 @@ class _Reader:
 
     def _extent(self, segment: Segment, kind: Match | None) -> _Extent:
         key, time = pl.col(self._key[0]), pl.col("timestamp")
-        figures = _of_kind(segment, kind).select(pl.len(), a=key.min(), b=key.max(), c=time.min(), d=time.max())
-        rows, low, high, first, last = figures.collect().row(0)
+        summary = _of_kind(segment, kind).select(pl.len(), a=key.min(), b=key.max(), c=time.min(), d=time.max())
+        rows, low, high, first, last = summary.collect().row(0)
         return _Extent(rows, Span(low, high), Span(first, last)) if rows else _Extent(0, EMPTY, EMPTY)
 
     def _matching(
@@ -232,7 +239,9 @@ class _Reader:
         return found.slice(skip)
 
     def _rows_with(self, segments: Sequence[Segment], column: str, values: Sequence[int]) -> pl.DataFrame:
-        """Read the rows whose `column` has one of the sorted `values`, one segment at a time."""
+        """Read the history rows whose `column` has one of the sorted `values`, skipping files that cannot contain
+        them.
+        """
         frames = []
         for segment in segments if values else ():
             low, high = segment.span(column)
@@ -262,11 +271,11 @@ class _Reader:
         return Span(min(end[0] for end in ends), max(end[1] for end in ends))
 
     def _open_orders(self, ids: Span) -> _Part:
-        """Return the matching orders that have not ended."""
+        """Return the orders that match the request's filters and are still open."""
         days: defaultdict[int, list[Segment]] = defaultdict(list)
         for segment in self._segments:
             days[segment.day].append(segment)
-        carried = [self._history.remember(day, "carried", partial(_carried, day)) for day in days.values()]
+        carried = [self._history.remember(day, "carried", partial(_multi_day_orders, day)) for day in days.values()]
         if not (carried := [frame for frame in carried if frame.height]):
             return _Part(0, EMPTY, 0, partial(pl.LazyFrame, schema={"order_id": pl.Int64}))
         conditions = [match.expression() for match in self._request.matches]
@@ -278,7 +287,9 @@ class _Reader:
         return _Part(found.height, Span(*_ends(found["order_id"])), 0, partial(found.lazy))
 
     def _latest(self, ids: Sequence[int], days: set[int]) -> pl.DataFrame:
-        """Return the latest state of each order. Days other than `days` are read only for orders that span them."""
+        """Return the latest state of each of the given orders. Trading days outside `days` are read only for orders
+        that were not both placed and ended within `days`.
+        """
         steps = self._rows_with([one for one in self._segments if one.day in days], "order_id", ids)
         placed = set(steps.filter(_PLACED.expression())["order_id"])
         complete = placed & set(steps.filter(pl.col("state").is_in(ENDED))["order_id"])
@@ -308,14 +319,16 @@ def _count(frame: partial[pl.LazyFrame]) -> int:
 
 
 def _by_account(segment: Segment, kind: Match | None) -> tuple[tuple[str, ...], array[int]]:
-    """Return a segment's sorted account ids and their row counts. Segments share the id strings."""
+    """Count the rows of one history segment per account. Return the sorted account ids and their counts. The ids are
+    interned, so that cached results share them.
+    """
     counted = _of_kind(segment, kind).group_by("account_id").len().sort("account_id").collect()
     return tuple(map(sys.intern, counted["account_id"].to_list())), array("I", counted["len"].to_list())
 
 
-def _carried(day: Sequence[Segment]) -> pl.DataFrame:
-    """Return a trading day's last row for each order that was placed on an earlier day or is still open at the end of
-    this one.
+def _multi_day_orders(day: Sequence[Segment]) -> pl.DataFrame:
+    """Find the orders that span more than one trading day, and return the last history row of each on the given day.
+    These orders were placed on an earlier day or are still open at the end of this one.
     """
     frames = [
         segment.frame()
@@ -332,8 +345,8 @@ def _carried(day: Sequence[Segment]) -> pl.DataFrame:
 
 
 def _skipped(parts: Sequence[_Part], skip: int) -> tuple[int, int]:
-    """Apply a page's row offset to the sorted parts of a list. Return how many parts to skip entirely, and how many
-    rows to skip in the next.
+    """Work out where a page starts in a list that is stored as several sorted chunks. Return how many chunks its row
+    offset skips entirely, and how many rows remain to be skipped.
     """
     found, rows, low = (0, skip), 0, ANY.high
     for place, part in enumerate(parts, start=1):
@@ -346,6 +359,8 @@ def _skipped(parts: Sequence[_Part], skip: int) -> tuple[int, int]:
 
 
 def _before(key: Sequence[str], values: Sequence[int]) -> pl.Expr:
-    """Return the condition that a row's key is smaller than `values`."""
+    """Return a polars condition for cursor pagination: a row's sort key, compared column by column, is less than
+    `values`.
+    """
     smaller = pl.col(key[0]) < values[0]
     return smaller if len(key) == 1 else smaller | ((pl.col(key[0]) == values[0]) & _before(key[1:], values[1:]))

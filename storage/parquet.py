@@ -91,7 +91,9 @@ def write(table: Table, trading_day: int, sources: Sequence[Source], path: Path)
 
 
 def _write(table: Table, rows: Iterator[list[Any]], file: AppendFile) -> tuple[int, int, int, int]:
-    """Write the rows. Return their count, their checksum, and their first and last log index."""
+    """Write history rows to a file in Parquet format. Return their count, their checksum, and their first and last log
+    index.
+    """
     schema = to_frame(table, (), exact=True).to_arrow().schema
     count = checksum = 0
     indexes: list[int] = []

@@ -15,7 +15,7 @@ from storage.history import TABLES
 from storage.literals import TIMES
 from storage.schema import Kind
 
-_WHOLE: Final = frozenset(
+_INTEGER_COLUMNS: Final = frozenset(
     column.name for table in TABLES for column in table.columns if column.kind in (Kind.INT, Kind.TIME, Kind.DAY)
 )
 _ARITHMETIC: Final = (exp.Column, exp.Identifier, exp.Literal, exp.Paren, exp.Neg, exp.Add, exp.Sub, exp.Mul, exp.Mod)
@@ -23,7 +23,7 @@ _WIDE: Final = exp.DataType.build("DECIMAL(38, 0)")
 
 
 def _log(self: Any, node: exp.Log) -> str:
-    """Translate LOG. PostgreSQL takes the base first and defaults to base 10."""
+    """Translate the SQL function LOG for polars. PostgreSQL takes the base first and defaults to base 10."""
     if node.expression is None:
         return str(self.func("LOG10", node.this))
     return str(self.func("LOG", node.expression, node.this))
@@ -47,14 +47,14 @@ class PolarsDialect(Postgres):
 def to_polars_sql(tree: exp.Expr) -> str:
     """Return the SQL text that polars runs for a validated statement."""
     for node in list(tree.find_all(exp.StddevPop)):
-        _take_root(node)
+        _rewrite_stddev_pop(node)
     for total in list(tree.find_all(exp.Sum)):
-        if _is_large(total.this):
+        if _may_overflow(total.this):
             total.set("this", exp.Cast(this=total.this.copy(), to=_WIDE.copy()))
     return tree.sql(dialect=PolarsDialect)
 
 
-def _take_root(node: exp.StddevPop) -> None:
+def _rewrite_stddev_pop(node: exp.StddevPop) -> None:
     """Rewrite STDDEV_POP, which polars lacks, as the square root of the variance, applied outside FILTER and OVER."""
     whole: exp.Expr = node.replace(exp.VariancePop(this=node.this.copy()))
     while isinstance(whole.parent, exp.Filter | exp.Window) and whole.parent.this is whole:
@@ -62,11 +62,11 @@ def _take_root(node: exp.StddevPop) -> None:
     whole.replace(exp.Sqrt(this=whole.copy()))
 
 
-def _is_large(value: exp.Expr) -> bool:
+def _may_overflow(value: exp.Expr) -> bool:
     """Return whether `value` is an integer expression over timestamps. A sum of six of them overflows 64 bits."""
     nodes = list(value.walk())
     columns = {node.name for node in nodes if isinstance(node, exp.Column)}
     whole = all(
         isinstance(node, _ARITHMETIC) and not (isinstance(node, exp.Literal) and not node.is_int) for node in nodes
     )
-    return whole and columns <= _WHOLE and not columns.isdisjoint(TIMES)
+    return whole and columns <= _INTEGER_COLUMNS and not columns.isdisjoint(TIMES)

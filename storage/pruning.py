@@ -21,7 +21,9 @@ class ArchivedDay(NamedTuple):
 
 
 def days_before(archive: Archive, tables: Collection[str], before: int) -> list[ArchivedDay]:
-    """The archived days of `tables` that are earlier than `before` and not pruned yet. Imported rows stay."""
+    """Return the archived trading days of `tables` that are earlier than `before` and not pruned yet. Imported history
+    is never included.
+    """
     return [
         ArchivedDay(table, day, entry)
         for table in tables
@@ -31,8 +33,9 @@ def days_before(archive: Archive, tables: Collection[str], before: int) -> list[
 
 
 def export(archive: Archive, day: ArchivedDay, directory: Path) -> None:
-    """Copy a day durably to `directory`/TABLE/DAY.parquet and verify the copy. An identical file there is accepted,
-    and a different one is never overwritten. Raises StorageError."""
+    """Copy the Parquet file of an archived trading day to `directory`/TABLE/DAY.parquet, then sync and verify the copy.
+    An identical file there is accepted, and a different one is never overwritten. Raises StorageError.
+    """
     source = archive.directory / day.table / file_name(day.trading_day)
     target = directory / day.table / source.name
     temporary = target.with_name(f".{target.name}.{os.getpid()}.part")
@@ -45,7 +48,7 @@ def export(archive: Archive, day: ArchivedDay, directory: Path) -> None:
             return
         if not matches_digest(source, day.entry.digest):
             raise StorageError(
-                f"{source}: is damaged or missing, so it cannot be exported; let the node repair it, or use --no-export"
+                f"cannot export {source}: the file is damaged or missing; let the node repair it, or use --no-export"
             )
         make_directory(target.parent)
         try:

@@ -55,7 +55,7 @@ Int64 = Annotated[int, Meta(ge=-INT64_MAX - 1, le=INT64_MAX)]
 
 
 class BadQuery(ValueError):
-    """The query is invalid. The message names the field and the value."""
+    """Raised when a history query is invalid. The message names the field and the value."""
 
 
 class Forbidden(ValueError):
@@ -84,7 +84,7 @@ class TimeSeriesQuery(Part, frozen=True, kw_only=True):
 
 
 class QueryType(Part, frozen=True, kw_only=True):
-    """The query. Exactly one field must be set."""
+    """The body of a history query: SQL, structured or time series. Exactly one field must be set."""
 
     Sql: SqlQuery | None = None
     Structured: StructuredQuery | None = None
@@ -97,7 +97,7 @@ class TimeRange(Part, frozen=True, kw_only=True):
 
 
 class Value(Part, frozen=True, kw_only=True):
-    """A filter value. Exactly one field must be set."""
+    """The value that a query filter compares a column with. Exactly one field must be set."""
 
     Int: Int64 | None = None
     Float: float | None = None
@@ -164,24 +164,24 @@ _NUMBERS: Final = ("Count", "Min", "Max", "First", "Last")  # aggregations that 
 
 
 def parse(body: bytes) -> QueryRequest:
-    """Parse and validate a JSON request. Raises BadQuery."""
+    """Parse and validate the JSON body of a history query. Raises BadQuery."""
     try:
         try:
             request = _decode(body)
         except msgspec.ValidationError as error:
-            request = _decode(msgspec.json.encode(_respelled(msgspec.json.decode(body), error)))
+            request = _decode(msgspec.json.encode(_fix_enum_case(msgspec.json.decode(body), error)))
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
         raise BadQuery(str(error)) from None
     check(request)
     return request
 
 
-def _respelled(value: Any, error: msgspec.ValidationError) -> Any:
+def _fix_enum_case(value: Any, error: msgspec.ValidationError) -> Any:
     """Fix the letter case of enum values in a request that failed validation. Raises ValidationError, listing the
     allowed values, for an unknown one.
     """
     if isinstance(value, list):
-        return [_respelled(each, error) for each in value]
+        return [_fix_enum_case(each, error) for each in value]
     if not isinstance(value, dict):
         return value
     read = {}
@@ -193,12 +193,14 @@ def _respelled(value: Any, error: msgspec.ValidationError) -> Any:
                 raise msgspec.ValidationError(f"{error}: {name} {each[:40]!r} is not one of {', '.join(words)}")
             read[name] = found
         else:
-            read[name] = _respelled(each, error)
+            read[name] = _fix_enum_case(each, error)
     return read
 
 
 def check(request: QueryRequest) -> None:
-    """Validate the constraints that span several fields. Raises BadQuery."""
+    """Validate the rules of a history query that involve several fields, such as that `group_by` needs aggregations.
+    Raises BadQuery.
+    """
     kinds = [name for name in QueryType.__struct_fields__ if getattr(request.query_type, name) is not None]
     if len(kinds) != 1:
         raise BadQuery(
@@ -223,7 +225,9 @@ def check(request: QueryRequest) -> None:
 
 
 def _value(value: Value) -> tuple[str, Any]:
-    """Return the name and content of the one field that is set. Raises BadQuery."""
+    """Return the type name (such as "Int") and the content of a filter value. Raises BadQuery unless exactly one type
+    is set.
+    """
     given = [(name, getattr(value, name)) for name in Value.__struct_fields__ if getattr(value, name) is not None]
     if len(given) != 1:
         names = ", ".join(name for name, _ in given) or "nothing"
@@ -260,7 +264,9 @@ def plan(request: QueryRequest, history: HistoryFrames, scope: Scope, rows: int 
 
 
 def _resolve_names(condition: Filter, names: NameResolver) -> Filter:
-    """Return the filter with instrument names and codes in their stored form."""
+    """Return a query filter with its instrument names and enum values (such as "buy") converted to their stored
+    spelling.
+    """
     value = condition.value
     if value.String is not None:
         return msgspec.structs.replace(condition, value=Value(String=names.read(condition.column, value.String)))
@@ -275,8 +281,8 @@ def _first_line(error: Exception) -> str:
 
 
 def visible(scope: Scope, name: str) -> tuple[frozenset[str] | None, bool]:
-    """Return the accounts whose rows are visible in a table or union (None for all), and whether it is visible at
-    all.
+    """Check a user's access to a history table. Return the accounts whose rows the user may see (None for all), and
+    whether the user may read the table at all.
     """
     only: frozenset[str] | None = None
     for table in tables_of(name):
@@ -296,7 +302,7 @@ def _folded(name: str) -> str:
 
 
 def table_scan(scope: Scope, where: str, name: str, filters: Sequence[Filter] = ()) -> TableScan:
-    """Return the scan of a table or union, restricted to the rows that `scope` allows."""
+    """Build the request to read a history table, restricted to the rows that the user's permissions (`scope`) allow."""
     if name not in NAMES:
         raise BadQuery(f"{where}: unknown table {name!r}; the tables are {', '.join(sorted(NAMES))}")
     only, seen = visible(scope, name)
@@ -307,9 +313,9 @@ def table_scan(scope: Scope, where: str, name: str, filters: Sequence[Filter] = 
     if only is not None:
         return TableScan(name, only, accounts=True, settled=settled, days=days)
     if tables_of(name)[0].access is Access.ACCOUNT:
-        return TableScan(name, _named(filters, "account_id"), accounts=True, settled=settled, days=days)
+        return TableScan(name, _key_values(filters, "account_id"), accounts=True, settled=settled, days=days)
     columns = schema_of(name)
-    return TableScan(name, _named(filters, "instrument_id") if "instrument_id" in columns else None, days=days)
+    return TableScan(name, _key_values(filters, "instrument_id") if "instrument_id" in columns else None, days=days)
 
 
 def _days(filters: Iterable[Filter]) -> DayRange:
@@ -327,7 +333,7 @@ def _days(filters: Iterable[Filter]) -> DayRange:
 
 
 def _bounds(request: QueryRequest, name: str) -> Bounds:
-    """Return the ranges of values that pass a request's filters on the table or union `name`."""
+    """Return, for each day, time or id column of the table `name`, the range of values that a query's filters allow."""
     bounds, schema = dict[str, Span](), schema_of(name)
     if request.time_range is not None:
         bounds["timestamp"] = Span(request.time_range.start, request.time_range.end)
@@ -355,7 +361,7 @@ def _top(request: QueryRequest, rows: int | None) -> Top | None:
     return Top(rows, first.column, first.descending != last) if first.column in SORTABLE else None
 
 
-def _named(filters: Iterable[Filter], column: str) -> frozenset[str] | None:
+def _key_values(filters: Iterable[Filter], column: str) -> frozenset[str] | None:
     """Return the values that a query's filters allow for a key column, such as `account_id`, so that only rows with
     those keys are read.
     """
@@ -375,16 +381,16 @@ def _sql(query: SqlQuery, history: HistoryFrames, scope: Scope, rows: int | None
     except sql.BadSql as error:
         raise BadQuery(f"query_type.Sql.query: {error}") from None
     text = to_polars_sql(tree)
-    asked = [table_scan(scope, "FROM", name)._replace(bounds=sql_bounds.bounds_of(tree, name)) for name in used]
-    if history.has_pruned_days or any(one.settled is not None for one in asked):  # saves parsing the text again
+    scans = [table_scan(scope, "FROM", name)._replace(bounds=sql_bounds.bounds_of(tree, name)) for name in used]
+    if history.has_pruned_days or any(one.settled is not None for one in scans):  # saves parsing the text again
         days = days_of_sql(text)
-        asked = [one._replace(days=days) for one in asked]
+        scans = [one._replace(days=days) for one in scans]
     try:
         if used and (listing := sql_bounds.top_of(tree, rows)) is not None:
             top, matching = listing
-            frames = [history.top(asked[0], top, lambda frame: pl.SQLContext({used[0]: frame}).execute(matching))]
+            frames = [history.top(scans[0], top, lambda frame: pl.SQLContext({used[0]: frame}).execute(matching))]
         else:
-            frames = history.frames(asked)
+            frames = history.frames(scans)
         return pl.SQLContext(dict(zip(used, frames, strict=True))).execute(text)
     except pl.exceptions.PolarsError as error:
         raise BadQuery(f"query_type.Sql.query: {_first_line(error)}") from None
@@ -560,8 +566,8 @@ def _ordered(frame: pl.LazyFrame, order_by: Sequence[OrderBy], schema: Mapping[s
 
 
 def run(request: QueryRequest, history: HistoryFrames, scope: Scope, rows_max: int) -> tuple[pl.DataFrame, bool]:
-    """Run a query. Return the result and whether `rows_max` truncated it. If the request sets `keep`, truncation by its
-    own limit counts too.
+    """Run a history query. Return the result, and whether it was truncated to `rows_max` rows. If the request sets
+    `keep`, truncation by the request's own limit is reported too.
 
     Raises BadQuery, Forbidden, TooLarge.
     """

@@ -32,7 +32,7 @@ class Readers:
 
     @property
     def obsolete_count(self) -> int:
-        """The number of dropped tables that are still on disk."""
+        """The number of obsolete SSTables that have not been deleted from disk yet."""
         return len(self._obsolete)
 
     def pin(self) -> int:
@@ -47,17 +47,17 @@ class Readers:
             self._pins[pin] = left
 
     def check_room(self) -> None:
-        """Raise TooManyViews if no more views may be opened."""
+        """Raise TooManyViews if the limit of open read views of the history is reached."""
         if len(self._views) >= self._views_max:
             raise TooManyViews(self._views_max)
 
     def add(self, view: View, end: float) -> None:
-        """Register a view of the current state that expires at `end`."""
+        """Register a new read view of the history, which expires at the monotonic time `end`."""
         self._views[view] = (end, self.pin())
         self.newest_index = view.index  # views are created in index order
 
     def release(self, view: View) -> None:
-        """Close a view. Idempotent."""
+        """Close a read view, so that it no longer keeps obsolete SSTables on disk. Idempotent."""
         held = self._views.pop(view, None)
         if held is not None:
             view.closed = True
@@ -65,7 +65,7 @@ class Readers:
             self.newest_index = max((other.index for other in self._views), default=-1)
 
     def release_old(self, now: float) -> None:
-        """Close the expired views."""
+        """Close the read views of the history that have been open for too long."""
         for view in [view for view, (end, _) in self._views.items() if end <= now]:
             self.release(view)
 

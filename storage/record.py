@@ -37,7 +37,9 @@ class Record(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """The first offset in a file at which no valid record starts."""
+    """Describes the first invalid record in a file: its offset, the reason, and whether it looks like a write that a
+    crash interrupted.
+    """
 
     offset: int
     torn: bool  # the bytes look like a write that a crash cut short
@@ -45,7 +47,9 @@ class Fault:
 
 
 def frame(position: int, kind: int, payload: bytes) -> bytes:
-    """Encode one record to be written at `position`. `kind` is 0–255."""
+    """Encode one log record, with its header and checksums, to be written at byte `position` of the log. `kind` is
+    0–255.
+    """
     length = len(payload)
     if length > PAYLOAD_BYTES_MAX:
         raise ValueError(f"a record of {length} bytes is too large to write; the limit is {PAYLOAD_BYTES_MAX} bytes")
@@ -67,7 +71,8 @@ def written_bytes(data: bytes) -> int:
 
 
 def scan(data: bytes, base: int, offset: int = 0) -> tuple[list[Record], Fault | None]:
-    """Parse the records from `offset` on. Return them, and the fault that stopped the scan early, if any.
+    """Parse the log records in `data` from `offset` on. Return them, and a description of the first invalid record, if
+    any.
 
     `base` is the log position of the first byte of `data`, which may be part of a file if it starts at a sector
     boundary (a multiple of 512 bytes). Zeros after the last record are not a fault.
@@ -92,7 +97,7 @@ def scan(data: bytes, base: int, offset: int = 0) -> tuple[list[Record], Fault |
         payload = data[start : start + length]
         syndrome = google_crc32c.value(payload) ^ checksum
         if syndrome or data[end - 1 : end] != END_MARK:
-            torn = _payload_never_written(data, offset, end) and not _one_bit_from_whole(
+            torn = _payload_never_written(data, offset, end) and not _one_bit_from_valid(
                 syndrome, length, data[end - 1]
             )
             return records, Fault(offset, torn, f"the checksum of a record of {length} bytes is wrong")
@@ -112,7 +117,7 @@ def _header_valid(header_checksum: int, position: int, length: int, checksum: in
 
 
 def _header_never_written(data: bytes, start: int, base: int) -> bool:
-    """Return whether a crash can explain this invalid header, because a sector holding part of it was not written.
+    """Return whether an invalid record header can be explained by a crash that left one of its disk sectors unwritten.
 
     Only the header's own sectors count. Later zeros prove nothing: they may be the payload of a later record, and
     accepting them would silently drop every record after a flipped bit.
@@ -141,9 +146,11 @@ def _one_bit_off(header: bytes, position: int) -> bool:
 
 
 def _payload_never_written(data: bytes, start: int, end: int) -> bool:
-    """Return whether a crash can explain the bad payload after a valid header, because a sector was not written.
+    """Return whether a record with a valid header but a bad payload can be explained by a crash that left one of its
+    disk sectors unwritten (all zeros).
 
-    The last part includes the end mark, so zeros there are proof however short that part is.
+    The record's last sector includes the non-zero end mark, so zeros there are proof even if only a few bytes of the
+    record lie in it.
     """
     sector = (start // SECTOR + 1) * SECTOR
     while sector < end:
@@ -154,7 +161,7 @@ def _payload_never_written(data: bytes, start: int, end: int) -> bool:
     return False
 
 
-def _one_bit_from_whole(syndrome: int, length: int, mark: int) -> bool:
+def _one_bit_from_valid(syndrome: int, length: int, mark: int) -> bool:
     """Return whether a single flipped bit in the payload or the end mark explains the invalid record. If so, its
     all-zero sectors are real content. `syndrome` is the computed checksum XOR the stored one.
 

@@ -10,7 +10,7 @@ RELEASE: Final = "0.10.0"
 
 
 def release_order(release: str) -> list[tuple[int, str]]:
-    """Sort key for release numbers, which do not sort as text.
+    """Return a sort key for a release number, so that "0.10.0" sorts after "0.9.0".
 
     >>> sorted(["0.10.0", "0.9.0", "0.1.0"], key=release_order)
     ['0.1.0', '0.9.0', '0.10.0']

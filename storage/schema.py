@@ -41,12 +41,14 @@ _decode: Final = msgspec.msgpack.Decoder(list).decode
 
 
 def is_import_part(key_day: int) -> bool:
-    """Return True if the day in a key or an archive manifest is the number of an import part, not a date."""
+    """Return whether the trading-day field of a history key holds a batch number of imported history (1, 2, 3 and so
+    on) instead of a date.
+    """
     return 0 < key_day < FIRST_DAY
 
 
 class Kind(Enum):
-    """The type of a column."""
+    """The data type of a column in a history table."""
 
     INT = auto()  # a count, a number of lots, an id
     TIME = auto()  # ns since the epoch
@@ -70,7 +72,9 @@ class Access(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Column:
-    """One column. `codes` maps the numbers of a CODE column to names. `since` is the version that added the column."""
+    """The definition of one column of a history table. For an enum (CODE) column, `codes` maps the stored numbers to
+    names. `since` is the schema version that added the column.
+    """
 
     name: str
     kind: Kind
@@ -93,7 +97,9 @@ class UnreadableRow(StorageError):
 
 
 class Table:
-    """One history table. `number` is the first byte of its keys and is never reused."""
+    """The definition of one history table, with the encoding of its keys and rows. `number` is the first byte of its
+    keys and is never reused.
+    """
 
     def __init__(
         self,
@@ -132,7 +138,9 @@ class Table:
         return f"Table({self.name!r}, {self.number})"
 
     def shape_at(self, level: int) -> tuple[int, int]:
-        """Return the version and column count of the rows written at a rules level."""
+        """Return the schema version and column count that this table's rows are written with at a rules level (the
+        version of the exchange rules that the cluster runs).
+        """
         version = max(v for v in self._lengths if self.written_from.get(v, 1) <= level)
         return version, self._lengths[version]
 
@@ -140,7 +148,9 @@ class Table:
         return next((column for column in self.columns if column.name == name), None)
 
     def prefix(self, trading_day: int | None = None, *parts: int | str) -> bytes:
-        """Return the key prefix for a day and optional leading key columns. An INT takes 4 bytes, a TIME 8."""
+        """Return the key prefix of this table's rows for a trading day and, optionally, for values of its first key
+        columns. An INT value takes 4 bytes, and a TIME value 8.
+        """
         out = self._prefix
         if trading_day is None:
             return out
@@ -153,7 +163,9 @@ class Table:
         return out
 
     def days(self, scan: Callable[[bytes, bytes], Iterable[tuple[bytes, Any]]]) -> Iterator[int]:
-        """Yield the trading days for which a sorted source has rows, in ascending order, with one seek per day."""
+        """Yield the trading days on which this table has rows, in ascending order. It calls the range scan `scan` once
+        per day.
+        """
         start, end = self.prefix(), keys.after(self.prefix())
         while True:
             first = next(iter(scan(start, end)), None)
@@ -164,7 +176,9 @@ class Table:
             start = keys.after(self.prefix(day))
 
     def encode(self, values: Sequence[Value]) -> bytes:
-        """Encode a row's column values, including the common ones. Fewer values make a row of an earlier version."""
+        """Encode the column values of a history row, including the columns that all tables share. If there are fewer
+        values than columns, the row is written with the earlier schema version that has that many.
+        """
         return _encode((self._versions.get(len(values), self.version), *values))
 
     def decode(self, value: bytes) -> list[list[Any]]:
@@ -183,8 +197,8 @@ class Table:
         expected = self._lengths.get(version)
         if expected is None:
             raise UnreadableRow(
-                f"table {self.name}: a row of schema version {version!r}; this program knows up to {self.version}. "
-                "Start the version of qaexchange that wrote it"
+                f"table {self.name}: cannot read a row of schema version {version!r}; this release supports versions "
+                f"up to {self.version}. Start the version of qaexchange that wrote it"
             )
         if len(row) != expected:
             raise UnreadableRow(

@@ -10,7 +10,9 @@ if TYPE_CHECKING:
 
 
 class Scrubber:
-    """Verifies an engine's tables block by block. `rounds` counts the completed passes."""
+    """Verifies the checksums of the history's SSTables in the background, one block at a time. `rounds` counts the
+    completed passes.
+    """
 
     def __init__(self, lsm: Lsm) -> None:
         self._lsm = lsm
@@ -18,7 +20,8 @@ class Scrubber:
         self.rounds = 0
 
     def step(self) -> int:
-        """Verify the next block or the manifest. Return its size, or 0 at the end of a round.
+        """Verify the next SSTable block or the manifest. Return the number of bytes checked, or 0 when a full pass over
+        the history is complete.
 
         Raises DamagedHistory, or WriteFailed if the disk cannot be read.
         """

@@ -49,7 +49,9 @@ UNBOUNDED: Final[Bounds] = {}
 
 
 class Segment(Protocol):
-    """Rows of one table and one trading day, or one import part (`storage.schema`)."""
+    """A unit of history that a query reads or skips as a whole: rows of one table from one trading day, or from one
+    batch of imported history.
+    """
 
     table: Table
     day: int
@@ -59,7 +61,9 @@ class Segment(Protocol):
         """A cache key that identifies the segment's content, or None if its rows may still change."""
 
     def span(self, column: str) -> Span:
-        """Return a range that holds all values of a `RANGED` column. It may be too wide."""
+        """Return a range that contains all values that a day, time or id column (`RANGED`) has in these rows. It may be
+        wider than necessary.
+        """
         ...
 
     def frame(self) -> pl.LazyFrame: ...
@@ -82,7 +86,9 @@ def span_of(segment: Segment, column: str) -> Span:
 
 
 def within(segments: Sequence[Segment], bounds: Bounds) -> list[Segment]:
-    """Return the segments that may have rows inside `bounds`. Those of other days are not opened."""
+    """Return the history segments (one table and trading day each) whose value ranges overlap a query's `bounds`. The
+    day is checked first, so that files of other days are not opened.
+    """
     found = list(segments)
     for column in sorted(bounds, key=lambda column: column != DAY):
         found = [segment for segment in found if span_of(segment, column).meets(bounds[column])]
@@ -90,8 +96,8 @@ def within(segments: Sequence[Segment], bounds: Bounds) -> list[Segment]:
 
 
 def leading(segments: Sequence[Segment], top: Top, matching: Callable[[list[Segment]], pl.LazyFrame]) -> list[Segment]:
-    """For a query with ORDER BY and LIMIT, return only the segments that can hold its result rows, in their given
-    order.
+    """For a query with ORDER BY and LIMIT, return only the history segments (one table and trading day each) that can
+    hold its result rows, in their given order.
 
     `matching` returns the rows of some segments that pass the query's filter. Segments are tried best first, in batches
     that double, until no other can contribute a row.

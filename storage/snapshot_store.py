@@ -56,8 +56,8 @@ class InsufficientSpace(StorageError):
 
     def __init__(self, path: Path, size: int, free: int) -> None:
         super().__init__(
-            f"{path}: a snapshot of {size} bytes plus a reserve of {SPARE_BYTES} bytes are needed, {free} bytes are "
-            "free; make room on this disk"
+            f"{path}: not enough disk space to receive a snapshot: it needs {size} bytes plus a reserve of "
+            f"{SPARE_BYTES}, but only {free} bytes are free; make room on this disk"
         )
         self.path = path
 
@@ -90,11 +90,13 @@ class Snapshot:
 
     @property
     def size(self) -> int:
-        """The total size in bytes."""
+        """The size of the snapshot in bytes, including its header and trailer."""
         return self.body_end + _TRAILER.size - self.start
 
     def body(self) -> Iterator[bytes]:
-        """Yield the body in chunks. Raises WriteFailed if the disk cannot be read."""
+        """Yield the snapshot's content, without its header and trailer, in chunks. Raises WriteFailed if the disk
+        cannot be read.
+        """
         try:
             with self.path.open("rb") as file:
                 file.seek(self.body_start)
@@ -107,7 +109,9 @@ class Snapshot:
 
 
 class Draft:
-    """A snapshot being written. `fd` is positioned at the start of the body. End it with `finish` or `abort`."""
+    """A snapshot file that is being written under a temporary name. The descriptor `fd` is positioned just after the
+    header. The caller must call `finish` or `abort`.
+    """
 
     def __init__(self, path: Path, header: Header) -> None:
         """Open the snapshot file. Raises WriteFailed."""
@@ -124,7 +128,7 @@ class Draft:
             raise WriteFailed(self._temporary, "write", error) from error
 
     def write(self, data: bytes) -> None:
-        """Append to the body. Raises WriteFailed."""
+        """Append data to the snapshot file that is being written. Raises WriteFailed."""
         view = memoryview(data)
         try:
             while view:
@@ -133,7 +137,9 @@ class Draft:
             raise WriteFailed(self._temporary, "write", error) from error
 
     def finish(self) -> Path:
-        """Sync the file and give it its final name. Blocks. Raises WriteFailed."""
+        """Append the checksum to the snapshot file, sync it, and rename it to its final name. Blocks. Raises
+        WriteFailed.
+        """
         try:
             digest, size = blake2b(digest_size=32), 0
             while chunk := os.pread(self.fd, CHUNK_BYTES, size):
@@ -150,7 +156,7 @@ class Draft:
         return self._path
 
     def abort(self) -> None:
-        """Delete the temporary file. Does nothing after `finish`."""
+        """Discard an unfinished snapshot by deleting its temporary file. Does nothing after `finish`."""
         if self.fd >= 0:
             os.close(self.fd)
             self.fd = -1
@@ -185,8 +191,8 @@ class Incoming:
     """A snapshot file being received from a peer. All methods block, and keep raising WriteFailed after a failure."""
 
     def __init__(self, path: Path, header: Header, size: int, digest: bytes) -> None:
-        """Create and preallocate the file, so that a full disk is detected early. Raises InsufficientSpace,
-        WriteFailed.
+        """Create and preallocate the file for a snapshot that a peer will send, so that a full disk is detected early.
+        Raises InsufficientSpace, WriteFailed.
         """
         self._path = path
         self._header, self._size, self._digest = header, size, digest
@@ -202,16 +208,16 @@ class Incoming:
         self._file.preallocate(size)
 
     def write(self, data: bytes) -> None:
-        """Append the next chunk."""
+        """Append the next chunk received from the peer to the snapshot file."""
         self._file.write(data)
         if self._file.size - self._synced >= SYNC_BYTES:
             self._file.datasync()
             self._synced = self._file.size
 
     def finish(self) -> Snapshot:
-        """Sync and verify the file, then rename it durably.
+        """Sync and verify a received snapshot file, then rename it durably to its final name.
 
-        Raises DamagedSnapshot, without renaming, if it is not the announced snapshot.
+        Raises DamagedSnapshot, without renaming, if it is not the snapshot that the sender announced.
         """
         self._file.datasync()
         found = verify(self._file.path, self._path.name)
@@ -226,7 +232,7 @@ class Incoming:
         return replace(found, path=self._path)
 
     def abort(self) -> None:
-        """Delete the temporary file. Does nothing after `finish`."""
+        """Discard a partly received snapshot by deleting its temporary file. Does nothing after `finish`."""
         if not self._closed:
             self._close()
             remove(self._file.path)
@@ -272,7 +278,8 @@ class SnapshotStore:
         return Incoming(self._directory / _name(header), header, size, digest)
 
     def complete(self, draft: Draft) -> Snapshot:
-        """Make a draft durable, verify it, and delete the snapshots that it supersedes. Blocks.
+        """Finish a newly written snapshot: sync it, verify it, and delete the older snapshots that are no longer
+        needed. Blocks.
 
         Raises WriteFailed, or DamagedSnapshot if verification fails, in which case the other snapshots are kept.
         """
@@ -366,12 +373,14 @@ def verify(path: Path, name: str | None = None, *, start: int = 0, size: int | N
 
 
 def encode_header(header: Header) -> bytes:
-    """Encode a header, as stored in the file and as announced to a peer."""
+    """Encode a snapshot's header as JSON, for the snapshot file and for announcing the snapshot to a peer."""
     return json.dumps({"format": FORMAT, **serialized_fields(header)}, sort_keys=True).encode()
 
 
 def decode_header(text: bytes) -> Header:
-    """Decode a header, ignoring unknown keys. Raises LaterFormat for a newer format, or ValueError if it is invalid."""
+    """Decode a snapshot's JSON header, ignoring unknown keys. Raises LaterFormat for a newer format, or ValueError if
+    it is invalid.
+    """
     try:
         fields: dict[str, Any] = json.loads(text)
         found = fields.pop("format")

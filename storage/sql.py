@@ -56,11 +56,11 @@ _KNOWN: Final = frozenset((*BY_NAME, *UNIONS, *(name for table in TABLES for nam
 
 
 class BadSql(ValueError):
-    """The statement is invalid or not allowed. The message names the offending part."""
+    """Raised when a SQL statement is invalid or not allowed. The message names the offending part."""
 
 
 def validate_sql(text: str, tables: Collection[str], names: NameResolver | None = None) -> tuple[str, list[str]]:
-    """Validate a statement. Return the SQL to run and which of `tables` it reads.
+    """Validate a user's SQL statement. Return the SQL text to run, and which of `tables` it reads.
 
     `names` resolves the string literals that columns are compared with. Raises BadSql.
     """
@@ -69,13 +69,13 @@ def validate_sql(text: str, tables: Collection[str], names: NameResolver | None 
 
 
 def validated_tree(text: str, tables: Collection[str], names: NameResolver | None = None) -> tuple[exp.Expr, list[str]]:
-    """Like `validate_sql`, but return the statement's syntax tree."""
+    """Validate a user's SQL statement. Return its syntax tree, and which of `tables` it reads. Raises BadSql."""
     if len(text) > TEXT_MAX:
         raise BadSql(f"the SQL text has {len(text)} characters; at most {TEXT_MAX} are allowed")
     try:
         statements = sqlglot.parse(text, dialect=DIALECT)
     except (SqlglotError, RecursionError) as error:
-        raise BadSql(f"the query is not SQL that can be parsed: {str(error).splitlines()[0]}") from None
+        raise BadSql(f"the query is not valid SQL: {str(error).splitlines()[0]}") from None
     if len(statements) != 1 or statements[0] is None:
         raise BadSql(f"the SQL text has {len(statements)} statements; one SELECT is allowed per query")
     tree = statements[0]
@@ -112,7 +112,7 @@ def validated_tree(text: str, tables: Collection[str], names: NameResolver | Non
         )
     for node in nodes:
         if isinstance(node, _COMPARES):
-            _read_texts(node, names or NameResolver({}), made)
+            _convert_literals(node, names or NameResolver({}), made)
     return tree, sorted(set(used))
 
 
@@ -123,7 +123,7 @@ def _fold(name: exp.Identifier, made: Collection[str]) -> None:
         name.set("this", small)
 
 
-def _read_texts(node: exp.Expr, names: NameResolver, made: Collection[str]) -> None:
+def _convert_literals(node: exp.Expr, names: NameResolver, made: Collection[str]) -> None:
     """Convert the string literals in a comparison to the form in which the column stores them, as in `order_id =
     'O0000000042'`.
 
@@ -151,7 +151,9 @@ def _check_node(node: exp.Expr) -> None:
 
 
 def _table(node: exp.Table, tables: Collection[str], own: Collection[str]) -> str | None:
-    """Return the name of the referenced history table, or None for a CTE."""
+    """Validate a table reference in a SQL statement. Return the history table's name, or None if it refers to a WITH
+    subquery.
+    """
     if not isinstance(node.this, exp.Identifier):
         raise BadSql(
             f"FROM {node.sql(dialect=DIALECT)[:60]}: only names of tables are allowed here, not functions or "

@@ -68,9 +68,10 @@ def _aliases(select: exp.Select) -> set[str]:
 
 
 def top_of(tree: exp.Expr, rows_max: int | None) -> tuple[Top, str] | None:
-    """If the statement only lists rows of one table, return how many it needs and a SELECT of all matching rows.
+    """Work out whether a SQL statement needs only the first rows of one table, so that the rest need not be read.
 
-    `rows_max` is the number of rows that the caller takes from the start of the result; None for all.
+    If so, return the row count and sort order, and a SELECT of all rows that pass its WHERE clause. Otherwise return
+    None. `rows_max` is the number of rows that the caller takes from the start of the result; None for all.
     """
     tables = list(tree.find_all(exp.Table))
     if not isinstance(tree, exp.Select) or len(tables) != 1 or _only_reader(tables[0]) is not tree:

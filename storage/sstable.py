@@ -44,7 +44,7 @@ _INDEX_ROW = struct.Struct("<IH")
 FOOTER_BYTES = _FOOTER.size + _CRC.size
 _WRITE_BYTES = 256 * 1024
 # A block is stored uncompressed unless it shrinks below this percentage, which saves decompressing it.
-_WORTH_PERCENT = 88
+_COMPRESSED_PERCENT_MAX = 88
 
 Pace = Callable[[int], None]  # called with the bytes read or written; may sleep, or raise to abort
 Blocks = Cache[tuple[int, int], bytes]  # (table, block) → decompressed block
@@ -56,7 +56,7 @@ def unthrottled(size: int) -> None:
 
 @dataclass(frozen=True, slots=True)
 class TableInfo:
-    """A table's metadata, as stored in the manifest."""
+    """An SSTable's metadata, as stored in the manifest."""
 
     number: int
     size: int  # file size in bytes
@@ -74,7 +74,7 @@ def table_path(directory: Path, number: int) -> Path:
 
 
 class TableFile(Protocol):
-    """The part of `AppendFile` that a table is written through."""
+    """The file interface that an SSTable writer needs: write, sync and close."""
 
     size: int
 
@@ -87,7 +87,9 @@ class TableFile(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class StoredBlock:
-    """A data block without tombstones that has not been read yet. Its keys are in [low, high]."""
+    """A reference to an SSTable data block that has not been read from disk yet. It contains no tombstones, and its
+    keys are in [low, high].
+    """
 
     reader: TableReader
     number: int
@@ -96,13 +98,13 @@ class StoredBlock:
     zstd_level: Callable[[bytes], int]  # the one that its table was written with
 
     def rows(self) -> Rows:
-        """Read and decode the block. Raises DamagedHistory."""
+        """Read this SSTable data block from disk and decode its rows. Raises DamagedHistory."""
         data, _ = self.reader.read_block(self.number)
         return block.rows(data, 0, len(data))
 
 
 class TableWriter:
-    """Writes one table. End it with `finish` or `abort`."""
+    """Writes one SSTable file. The caller must call `finish` or `abort` at the end."""
 
     def __init__(
         self,
@@ -114,7 +116,7 @@ class TableWriter:
         pace: Pace = unthrottled,
         file: TableFile | None = None,
     ) -> None:
-        """Create the file, unless `file` is given.
+        """Start a new SSTable. It is written to `file` if given, and otherwise to a new file in `directory`.
 
         `zstd_level` maps a block's first key to its compression level; 0 disables compression.
         """
@@ -135,7 +137,7 @@ class TableWriter:
 
     @property
     def size(self) -> int:
-        """The size of the data blocks so far, counting the current block uncompressed."""
+        """The size in bytes of the SSTable data written so far, counting the unfinished block as uncompressed."""
         return self._offset + self._block.size
 
     @property
@@ -167,7 +169,9 @@ class TableWriter:
             at = self._fill_block(rows, at)
 
     def _fill_block(self, rows: Rows, start: int) -> int:
-        """Add rows from `start` to the current block, and end it if it is full. Return the index of the next row."""
+        """Add `rows[start:]` to the current data block until it is full, and write the block if so. Return the index of
+        the next row.
+        """
         if not self._block.rows:
             self._first_of_block = rows[start][0]
         end = self._block.extend(rows, start, self._block_bytes)
@@ -177,10 +181,11 @@ class TableWriter:
         return end
 
     def copy(self, stored: StoredBlock, *, filtered: bool = True) -> None:
-        """Add a block of another table, whose keys follow those added so far. Raises WriteFailed, DamagedHistory.
+        """Copy a data block from another SSTable. Its keys must be greater than all keys added so far. Raises
+        WriteFailed, DamagedHistory.
 
-        Most of the cost is in decoding the keys for the Bloom filter. Without `filtered` that is skipped: the table's
-        filter then lets every key through, and its `raw_bytes` is an estimate.
+        Most of the cost is in decoding the keys for the Bloom filter. `filtered=False` skips that: the new table's
+        filter then reports every key as possibly present, and its `raw_bytes` is an estimate.
         """
         data, packed = stored.reader.read_block(stored.number)
         # Small blocks are joined with their neighbours, or they would accumulate.
@@ -205,7 +210,9 @@ class TableWriter:
             self._add_block(*self._compress(data, first_key))
 
     def finish(self, min_index: int, max_index: int) -> TableInfo:
-        """Finish and sync the file, but not its directory. At least one row must have been added."""
+        """Write the SSTable's Bloom filter, index and footer, and sync the file but not its directory. At least one row
+        must have been added.
+        """
         if self._block.rows:
             self._end_block()
         low, high = self._min_key, self._last_key
@@ -223,7 +230,7 @@ class TableWriter:
         return replace(info, size=self._file.size)
 
     def abort(self) -> None:
-        """Close the file. Its content is invalid unless `finish` has returned."""
+        """Close the SSTable file. Its content is invalid unless `finish` has returned."""
         if not self._closed:
             self._closed = True
             self._file.close()
@@ -232,13 +239,15 @@ class TableWriter:
         self._add_block(*self._compress(self._block.finish(), self._first_of_block))
 
     def _compress(self, data: bytes, first_key: bytes) -> tuple[bytes, int]:
-        """Return the bytes to store for a block, and their codec."""
+        """Compress a data block if that is enabled and saves enough space. Return the bytes to store and their
+        codec.
+        """
         level = self._zstd_level(first_key)
         if level:
             if level not in self._compressors:
                 self._compressors[level] = zstandard.ZstdCompressor(level=level)
             packed = self._compressors[level].compress(data)
-            if len(packed) * 100 < len(data) * _WORTH_PERCENT:
+            if len(packed) * 100 < len(data) * _COMPRESSED_PERCENT_MAX:
                 return packed, _ZSTD
         return data, _RAW
 
@@ -251,7 +260,9 @@ class TableWriter:
         self._pace(length)
 
     def _write(self, data: bytes, codec: int) -> tuple[int, int]:
-        """Append a block. Returns its offset and its length without the trailer."""
+        """Append a block and its checksum trailer to the SSTable. Returns its offset and its length without the
+        trailer.
+        """
         offset = self._offset
         self._buffer += data
         self._buffer += _TRAILER.pack(codec, _checksum(data, codec, self.number, offset))
@@ -270,10 +281,12 @@ def _pack_properties(info: TableInfo) -> bytes:
 
 
 class TableReader:
-    """An open table. It is thread-safe and stays readable after the file is unlinked."""
+    """Reads one SSTable file. It is thread-safe and stays readable after the file is unlinked."""
 
     def __init__(self, directory: Path, info: TableInfo, blocks: Blocks) -> None:
-        """Open the file and check everything but its data blocks. Raises DamagedHistory, UnknownFormat, WriteFailed."""
+        """Open an SSTable file and verify everything except its data blocks. Raises DamagedHistory, UnknownFormat,
+        WriteFailed.
+        """
         self.path = table_path(directory, info.number)
         self.info = info
         self.filter: Container[bytes]  # Bloom filter of the keys
@@ -297,7 +310,7 @@ class TableReader:
             raise WriteFailed(self.path, "read", error) from error
         places = self._footer()
         if self._meta(places[2]) != _pack_properties(info):
-            raise self._damaged(places[2][0], "the table does not match its manifest entry")
+            raise self._damaged(places[2][0], "the SSTable's metadata does not match its entry in the manifest")
         self._lasts, self._starts = self._read_index(self._meta(places[1]), places)
         self._verified = bytearray(len(self._lasts))  # per block: 0, or codec + 1 once its checksum is verified
         try:
@@ -337,16 +350,18 @@ class TableReader:
                 yield rows
 
     def size(self, start: bytes, end: bytes) -> int:
-        """Estimate the bytes of keys and values in [start, end), in whole blocks."""
+        """Estimate the total size in bytes of the rows with keys in [start, end), rounded to whole blocks."""
         first, last = bisect_left(self._lasts, start), min(bisect_left(self._lasts, end), len(self._lasts) - 1)
         return self.info.raw_bytes * max(0, last + 1 - first) // len(self._lasts)
 
     def rows(self, number: int) -> Rows:
-        """Return all rows of a block. Raises DamagedHistory."""
+        """Return all rows of one SSTable data block. Raises DamagedHistory."""
         return block.rows(*self._block(number))
 
     def stored_blocks(self, zstd_level: Callable[[bytes], int]) -> Iterator[StoredBlock]:
-        """Yield the blocks of a table without tombstones, unread."""
+        """Yield a reference to each data block of this SSTable, without reading the blocks. The table must contain no
+        tombstones.
+        """
         assert not self.info.deletions
         low = self.info.min_key
         for number, last in enumerate(self._lasts):
@@ -386,7 +401,9 @@ class TableReader:
         return len(packed or data)
 
     def _block(self, number: int) -> tuple[bytes, int, int]:
-        """Return a buffer with the verified, decompressed block, and the block's range in it."""
+        """Read, verify and decompress an SSTable data block, using the cache. Return a buffer and the block's start and
+        end offsets in it.
+        """
         start, end = self._starts[number], self._starts[number + 1] - _TRAILER.size
         verified = self._verified[number]
         if verified == _RAW + 1:
@@ -429,7 +446,7 @@ class TableReader:
             raise self._damaged(offset, f"{length} bytes cannot be read: {error.strerror}") from error
         if len(data) != length:
             raise self._damaged(
-                offset, f"the file is truncated: it ends after {len(data)} of {length} bytes that were to be read"
+                offset, f"the file is truncated: expected {length} bytes at this offset, but found only {len(data)}"
             )
         return data
 
@@ -437,10 +454,12 @@ class TableReader:
         return self._checked(*place)[0]
 
     def _footer(self) -> list[tuple[int, int]]:
-        """Read the footer. Return the offset and length of the filter, the index and the properties."""
+        """Read the SSTable's footer. Return the offset and length of its Bloom filter block, index block and properties
+        block.
+        """
         at = self.info.size - FOOTER_BYTES
         if at < 0:
-            raise self._damaged(0, "the file is too short for a table")
+            raise self._damaged(0, "the file is too short to be an SSTable")
         tail = self._read(at, FOOTER_BYTES)
         footer = tail[: _FOOTER.size]
         *places, version, magic = _FOOTER.unpack(footer)
@@ -449,14 +468,14 @@ class TableReader:
                 at, f"the file is not a table: it ends in {magic!r} instead of the SSTable magic number"
             )
         if _CRC.unpack_from(tail, _FOOTER.size)[0] != google_crc32c.value(footer):
-            raise self._damaged(at, "the checksum of the footer is wrong")
+            raise self._damaged(at, "the checksum of the SSTable footer is wrong")
         if version > VERSION:
             raise UnknownFormat(self.path, f"a table of format {version}", f"formats up to {VERSION}")
         return list(zip(places[::2], places[1::2], strict=True))
 
     def _read_index(self, data: bytes, places: list[tuple[int, int]]) -> tuple[list[bytes], list[int]]:
-        """Parse the index. Return each block's last key, and the block offsets followed by the end of the last
-        block.
+        """Parse the SSTable's index block. Return each block's last key, and the block offsets followed by the end of
+        the last block.
         """
         lasts, starts, at = [], [0], 0
         while at < len(data):

@@ -119,7 +119,7 @@ class TableWorker:
                 self._used_at = time.monotonic()
 
     def stop_if_idle(self, idle_s: float = IDLE_S) -> None:
-        """End the child if it has had no job for `idle_s`, to free its memory."""
+        """Stop the child process that encodes SSTables if it has been idle for `idle_s` seconds, to free its memory."""
         if self._process is not None and self._lock.acquire(blocking=False):
             try:
                 if time.monotonic() - self._used_at >= idle_s:
@@ -200,7 +200,9 @@ class TableWorker:
 
 
 class _Parent:
-    """The child's connection to its parent. It also serves as the file of the table that is being written."""
+    """The worker process's connection to the node. It acts as the output file of the SSTable being encoded, and sends
+    the written bytes to the node.
+    """
 
     def __init__(self, sock: socket.socket) -> None:
         self._socket = sock
@@ -225,7 +227,7 @@ class _Parent:
         self.size += len(data)
 
     def datasync(self) -> None:
-        """Do nothing: the parent syncs the file when it gets `TableDone`."""
+        """Do nothing, because the parent process syncs the SSTable file itself once the table is complete."""
 
     def close(self) -> None:
         pass

@@ -14,7 +14,7 @@ from storage.sstable import Blocks, TableInfo, TableReader, overlapping
 
 
 class Tables:
-    """A thread-safe LRU cache of open tables."""
+    """A thread-safe LRU cache of open SSTable files."""
 
     def __init__(self, directory: Path, open_max: int, block_cache_bytes: int) -> None:
         self._directory = directory
@@ -61,13 +61,13 @@ class Part:
         self.id = (info.number, self._erasures)
 
     def scan(self, start: bytes = b"", end: bytes | None = None, *, reverse: bool = False) -> Iterator[Row]:
-        """Yield the rows in [start, end), including tombstones. An `end` of None is unbounded. Raises
-        DamagedHistory.
+        """Yield the SSTable's rows with keys in [start, end), including tombstones. An `end` of None is unbounded.
+        Raises DamagedHistory.
         """
         return chain.from_iterable(self.batches(start, end, reverse=reverse))
 
     def batches(self, start: bytes = b"", end: bytes | None = None, *, reverse: bool = False) -> Iterator[Rows]:
-        """Like `scan`, but yield one list of rows per block."""
+        """Yield the SSTable's rows with keys in [start, end), as one list per data block."""
         if not (self._erasures or (end is not None and end <= self.info.min_key) or start > self.info.max_key):
             yield from self._tables.reader(self.info).scan(start, end, reverse=reverse)
             return
@@ -99,7 +99,9 @@ def parts(tables: Tables, state: State) -> list[Part]:
 def sources(
     tables: Tables, state: State, start: bytes, end: bytes | None, *, reverse: bool = False
 ) -> list[Iterator[Rows]]:
-    """Return the merge inputs for [start, end), newest first: one per level 0 table, then one per deeper level."""
+    """Return sorted row iterators over the keys [start, end), newest data first, ready to be merged: one per level 0
+    SSTable, then one per deeper level.
+    """
     found = [
         Part(tables, state, 0, info).batches(start, end, reverse=reverse)
         for info in state.levels[0]
@@ -139,19 +141,19 @@ class Search:
         """Return the newest value of `key`, or None if it is absent or deleted. Raises DamagedHistory."""
         for info in state.levels[0]:
             if info.min_key <= key <= info.max_key:
-                value = self._ask(tables, info, key)
+                value = self._find_in(tables, info, key)
                 if not isinstance(value, Absent):
                     return None if _is_erased(state, info, key) else value
         for level in state.levels[1:]:
             if level:
                 at = bisect_left(level, key, key=_max_key)
                 if at < len(level) and level[at].min_key <= key:
-                    value = self._ask(tables, level[at], key)
+                    value = self._find_in(tables, level[at], key)
                     if not isinstance(value, Absent):
                         return None if _is_erased(state, level[at], key) else value
         return None
 
-    def _ask(self, tables: Tables, info: TableInfo, key: bytes) -> bytes | Absent | None:
+    def _find_in(self, tables: Tables, info: TableInfo, key: bytes) -> bytes | Absent | None:
         reader = tables.reader(info)
         self.checks += 1
         if key not in reader.filter:

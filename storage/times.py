@@ -1,4 +1,6 @@
-"""Parses timestamps in ISO 8601 and in the formats of QIFI documents, logs and `qaexchange wal inspect`."""
+"""Parses timestamps in ISO 8601 and in the similar formats used by account documents (QIFI), log files and `qaexchange
+wal inspect`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Cut a history back to a log index: the engine's tables and the Parquet archive together.
+"""Rolls a node's history back to an earlier log index, in both the SSTables and the Parquet archive.
 
 Every row names the log entry that wrote it, so the cut is exact. An archived day that was still open at that index
 returns to the engine, because the archive holds finished days only and the day will get new rows.
@@ -27,8 +27,9 @@ _Row = tuple[bytes, bytes]
 
 
 def unfinished_days(archive: Archive, table: Table, index: int, open_day: int) -> dict[int, Day | None]:
-    """Return a table's archived days that were not yet finished at log entry `index`. `open_day` is the trading day
-    that was open at that entry. The newest import part at that entry was not finished either.
+    """Return a table's archived trading days that were still receiving rows at log entry `index`, or began after it.
+    `open_day` is the trading day that was open at that entry. The newest batch of imported history at that entry counts
+    as unfinished too.
     """
     archived = archive.days(table.name)
     begun = [day for day, entry in archived.items() if is_import_part(day) and entry and entry.first_index <= index]
@@ -41,7 +42,8 @@ def unfinished_days(archive: Archive, table: Table, index: int, open_day: int) -
 
 
 def truncate(view: View, archive: Archive, index: int, open_day: int, target: Path) -> None:
-    """Write the rows of `view` up to `index` as a new engine directory `target`, and cut `archive` in place.
+    """Roll the history back to log entry `index`: copy the rows up to it from `view` into the new directory `target`,
+    and remove the later trading days from `archive` in place.
 
     Blocks. Not atomic: use it on copies. Raises StorageError.
     """

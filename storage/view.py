@@ -20,7 +20,7 @@ from storage.tables import Part, Search, Tables, parts, sources
 
 
 class View:
-    """A thread-safe snapshot of the engine. Close it, or use it as a context manager."""
+    """A consistent, thread-safe read view of the history at one log index. Close it, or use it as a context manager."""
 
     def __init__(
         self,
@@ -56,7 +56,9 @@ class View:
             raise
 
     def scan(self, start: bytes, end: bytes | None, *, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the rows with start <= key < end in key order. An `end` of None is unbounded. Raises like `get`."""
+        """Yield the rows with start <= key < end in key order. An `end` of None is unbounded. Raises ViewExpired,
+        DamagedHistory.
+        """
         found = [table.scan(start, end, self.index, reverse=reverse) for table in self._memtables]
         found += sources(self._tables, self._state, start, end, reverse=reverse)
         for rows in self._guarded(merge(found, reverse=reverse)):
@@ -66,7 +68,9 @@ class View:
 
     @property
     def missing(self) -> tuple[Missing, ...]:
-        """The ranges of keys and log entries whose rows may be missing from this view."""
+        """The ranges of history rows that this node may lack, because a file was damaged or log entries were
+        skipped.
+        """
         return self._state.missing
 
     @property
@@ -82,7 +86,9 @@ class View:
         return chain.from_iterable(self._guarded(merge(tables)))
 
     def close(self) -> None:
-        """Release the tables and memtables. Idempotent and thread-safe."""
+        """Close this read view, so that the SSTables and memtables that it holds can be freed. Idempotent and
+        thread-safe.
+        """
         self._release(self)
 
     def __enter__(self) -> View:

@@ -44,7 +44,7 @@ _UNPUBLISHED = ".new"
 
 @dataclass(slots=True)
 class Segment:
-    """One file of the log."""
+    """One file of the write-ahead log."""
 
     number: int
     start: int  # position of the first byte
@@ -74,17 +74,19 @@ class _Open:
 
 
 class SyncJob:
-    """Makes the log durable up to `position`. Call `run` once, in any thread."""
+    """A job that syncs the write-ahead log to disk up to the byte offset `position`. Call `run` once, in any thread."""
 
-    __slots__ = ("_doomed", "_files", "position")
+    __slots__ = ("_files", "_to_delete", "position")
 
     def __init__(self, files: list[tuple[_Open, int | None]], doomed: list[Path], position: int) -> None:
         self._files = files
-        self._doomed = doomed
+        self._to_delete = doomed
         self.position = position
 
     def run(self) -> None:
-        """Block until everything below `position` is on the disk. Raises WriteFailed: the node must stop."""
+        """Sync the write-ahead log to disk up to this job's byte position, blocking until that is done. Raises
+        WriteFailed, after which the node must stop.
+        """
         for directory in {item.segment.path.parent for item, _ in self._files if not item.published}:
             sync_directory(directory)  # a seal asserts that the next segment exists
         for item, end in self._files:
@@ -95,12 +97,12 @@ class SyncJob:
             if not item.published:
                 item.file.rename(item.segment.path)  # all earlier segments are durable by now
         # Delete one by one, oldest first, so that a crash leaves no gap.
-        for path in self._doomed:
+        for path in self._to_delete:
             remove(path)
 
 
 class Wal:
-    """An open log. Owned by one thread; only `SyncJob.run` may run elsewhere."""
+    """An open write-ahead log. Only one thread may use it; only `SyncJob.run` may run in another thread."""
 
     def __init__(
         self,
@@ -125,7 +127,7 @@ class Wal:
         self._preamble = preamble
         self._buffer = bytearray()
         self._syncing: SyncJob | None = None
-        self._doomed: list[Path] = []
+        self._to_delete: list[Path] = []
         self.segments: list[Segment] = []  # unpruned segments, oldest first
         self._open: list[_Open] = []  # the last is active; the others await their final sync
         self.end_position = self.durable_position = 0
@@ -138,7 +140,9 @@ class Wal:
             raise
 
     def append(self, kind: int, payload: bytes) -> int:
-        """Append a record (`kind` 1–255). Return the position that `durable_position` must reach to cover it."""
+        """Append a record (`kind` 1–255) to the write-ahead log's buffer, and return the byte position of its end. The
+        record is on disk once `durable_position` reaches that position.
+        """
         size = record.HEADER.size + len(payload) + len(record.END_MARK)
         if self._filled() + size > self._segment_bytes and self._filled() > self._preamble_bytes:
             self._rotate()
@@ -152,11 +156,11 @@ class Wal:
 
     def begin_sync(self) -> SyncJob | None:
         """Return a job that syncs the log to disk, or None if everything is already durable or a sync is running."""
-        if self._syncing is not None or (self.durable_position == self.end_position and not self._doomed):
+        if self._syncing is not None or (self.durable_position == self.end_position and not self._to_delete):
             return None
         self.write()
-        doomed, self._doomed = self._doomed, []
-        self._syncing = SyncJob([(item, item.end) for item in self._open], doomed, self.end_position)
+        to_delete, self._to_delete = self._to_delete, []
+        self._syncing = SyncJob([(item, item.end) for item in self._open], to_delete, self.end_position)
         return self._syncing
 
     def finish_sync(self, job: SyncJob) -> None:
@@ -170,7 +174,8 @@ class Wal:
                 self._open.remove(item)
 
     def sync(self) -> None:
-        """Make everything durable synchronously. Do not call this while a job runs in another thread.
+        """Sync the whole write-ahead log to disk in the calling thread. Do not call this while another thread runs a
+        sync job.
 
         A job that was begun but not finished is run again: a failed job fails again, and completed steps are not
         repeated.
@@ -185,7 +190,7 @@ class Wal:
         The next sync deletes them, after everything appended before this call is durable.
         """
         while len(self.segments) > 1 and self.segments[1].start <= position:
-            self._doomed.append(self.segments.pop(0).path)
+            self._to_delete.append(self.segments.pop(0).path)
 
     def close(self) -> None:
         """Sync the log and release the directory."""
@@ -195,7 +200,7 @@ class Wal:
             self.abandon()
 
     def abandon(self) -> None:
-        """Release the directory without syncing, as a crash would. Buffered records are lost."""
+        """Close the write-ahead log without syncing, as a crash would. Buffered records are lost."""
         for item in self._open:
             item.file.close()
         self._open.clear()
@@ -256,23 +261,23 @@ class Wal:
             self._create(0)
 
     def _number_of(self, path: Path) -> int:
-        """Return the number of the segment at `path`. Unless it is the oldest, it must follow the previous one."""
+        """Return the number of the WAL segment file at `path`. Raises Damaged if its name is invalid or the segment
+        before it is missing.
+        """
         if self.segments:
             number = self.segments[-1].number + 1
         elif path.stem.isdecimal():
             number = int(path.stem)
         else:
-            raise Damaged(
-                path, 0, "the file name is not the name of a segment; log segments are named like 00000007.wal"
-            )
+            raise Damaged(path, 0, "invalid name for a write-ahead log file; log segments are named like 00000007.wal")
         expected = path_of(self.directory, number)
         if path != expected:
             raise Damaged(expected, 0, "the segment is missing")
         return number
 
     def _reopen(self, segment: Segment, data: bytes, *, cut: bool) -> None:
-        """Reopen the last segment, whose content is `data`, for appending. With `cut`, truncate it after its last
-        record.
+        """Reopen the last WAL segment file, whose content is `data`, for appending. With `cut`, truncate it after its
+        last record.
 
         Replayed records must be durable before anything is acknowledged on top of them. A killed process leaves
         unsynced pages. A failed sync leaves pages that are marked clean but are not on disk ("fsyncgate"), which the
@@ -292,17 +297,18 @@ class Wal:
 
 
 def path_of(directory: Path, number: int) -> Path:
-    """Return the final path of a segment."""
+    """Return the path of a WAL segment file, such as `00000007.wal`."""
     return directory / f"{number:08d}.wal"
 
 
 def unpublished(directory: Path, number: int) -> Path:
-    """Return the temporary path that a new segment has until its first sync."""
+    """Return the temporary path that a new WAL segment file has until its first sync."""
     return directory / f"{number:08d}.wal{_UNPUBLISHED}"
 
 
 def segment_of(path: Path, number: int, data: bytes, begins: int | None) -> Segment:
-    """Read a segment's start position from `data`, the beginning of its file. It must equal `begins`, if given.
+    """Parse the header at the start of a WAL segment file. If `begins` is given, the segment must start at that byte
+    position of the log.
 
     The checksum of the first record covers the position. Raises Damaged.
     """
@@ -319,7 +325,8 @@ def segment_of(path: Path, number: int, data: bytes, begins: int | None) -> Segm
 
 
 def check_first(segment: Segment, records: list[Record]) -> None:
-    """Check that a segment's first record, whose checksum is already verified, matches its name and a known format.
+    """Check that the header record of a WAL segment matches the file's name and has a known format. Its checksum must
+    already be verified.
 
     Raises Damaged, UnknownFormat.
     """
@@ -340,7 +347,7 @@ def is_seal(last: Record) -> bool:
 
 
 def check_seal(segment: Segment, seal: Record) -> None:
-    """Check that a segment's end marker (its seal) is valid and that the next segment exists. Raises Damaged."""
+    """Check that a WAL segment's end marker (its seal) is valid and that the next segment exists. Raises Damaged."""
     following = segment.number + 1
     if seal.payload != _SEAL.pack(following):
         raise Damaged(

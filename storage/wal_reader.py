@@ -28,7 +28,7 @@ _FIRST_BYTES = 512  # enough for the first record of a segment
 
 
 class Overtaken(StorageError):
-    """The writer deleted segments that this reader had not read."""
+    """Raised when the writer has deleted WAL segments that a reader had not read yet."""
 
     def __init__(self, directory: Path, wanted: int, oldest: int) -> None:
         super().__init__(
@@ -40,7 +40,7 @@ class Overtaken(StorageError):
 
 
 class WalReader:
-    """One pass over the log in `directory`, starting at its oldest segment. Not thread-safe."""
+    """Reads the write-ahead log in `directory` once, from its oldest segment on. Not thread-safe."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -65,7 +65,8 @@ class WalReader:
             self._fd = -1
 
     def read(self) -> list[tuple[Record, Segment]]:
-        """Return the next batch of records, or an empty list at the current end of the log (see `tail`).
+        """Return the next batch of WAL records, or an empty list at the current end of the log. In that case `tail`
+        describes the incomplete last record, if any.
 
         Raises Damaged, UnknownFormat, Overtaken, or WriteFailed if the disk cannot be read. The reader does not advance
         then.
@@ -81,22 +82,22 @@ class WalReader:
             if records := self._next(segment):
                 self.tail = None
                 return [(item, segment) for item in records]
-            if self.tail is not None and (newest > self._number or self._stood_before(self.tail)):
+            if self.tail is not None and (newest > self._number or self._same_fault_as_before(self.tail)):
                 raise Damaged(segment.path, self.tail.offset, self.tail.reason)
             if newest <= self._number:
-                self._miss_next(segment)
+                self._check_next_exists(segment)
                 return []
             self._open(self._number + 1, segment.start + self._offset)
 
     def skip(self) -> bool:
-        """Skip the damaged or missing segment. Return False if there is no later one."""
+        """Continue with the next WAL segment after a damaged or missing one. Return False if there is no later one."""
         later = [number for number in self._numbers() if number > self._number]
         if later:
             self._open(later[0], None)
         return bool(later)
 
     def _next(self, segment: Segment) -> list[Record]:
-        """Return the next records of this segment."""
+        """Return the next batch of records from the current WAL segment file."""
         start = self._offset - self._offset % record.SECTOR
         size = PIECE_BYTES
         while True:
@@ -116,7 +117,7 @@ class WalReader:
         self.tail = None if fault is None else Fault(start + fault.offset, fault.torn, fault.reason)
         return []
 
-    def _miss_next(self, segment: Segment) -> None:
+    def _check_next_exists(self, segment: Segment) -> None:
         """Raise Damaged if the next WAL segment, which must exist after a finished one, is missing in two consecutive
         calls.
 
@@ -125,15 +126,17 @@ class WalReader:
         following = wal.path_of(self._directory, self._number + 1)
         if not self._sealed or wal.unpublished(self._directory, self._number + 1).exists() or following.exists():
             return
-        self.tail = Fault(self._offset, False, f"sealed, and {following.name} is missing")
-        if self._stood_before(self.tail):
+        self.tail = Fault(
+            self._offset, False, f"this log segment is complete, but the next one, {following.name}, is missing"
+        )
+        if self._same_fault_as_before(self.tail):
             raise Damaged(
                 following,
                 0,
                 f"the segment is missing: the previous log segment, {segment.path.name}, says that it follows",
             )
 
-    def _stood_before(self, fault: Fault) -> bool:
+    def _same_fault_as_before(self, fault: Fault) -> bool:
         """Return whether the previous read found the same invalid record. If so, it is damage rather than a write in
         progress.
         """
@@ -151,7 +154,9 @@ class WalReader:
         return False
 
     def _open(self, number: int, begins: int | None) -> None:
-        """Open segment `number`, which must start at position `begins`, if given."""
+        """Open the WAL segment file `number`. If `begins` is given, the segment must start at that byte position of the
+        log.
+        """
         path = wal.path_of(self._directory, number)
         try:
             fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
@@ -173,7 +178,9 @@ class WalReader:
             raise WriteFailed(wal.path_of(self._directory, self._number), "read", error) from error
 
     def _numbers(self) -> list[int]:
-        """Return the numbers of the published segments, oldest first."""
+        """Return the numbers of the WAL segment files, oldest first, ignoring those that still have a temporary
+        name.
+        """
         try:
             names = [path.name for path in self._directory.iterdir()]
         except OSError as error:

@@ -61,7 +61,7 @@ class TableRows:
 
 
 class JobRunner:
-    """Runs jobs one at a time and caches frames between them."""
+    """Runs the query worker's jobs one at a time, and caches data frames between them."""
 
     def __init__(self, memory_bytes: int) -> None:
         """Create the runner. `memory_bytes` limits the total size of all data frames. The frame cache may use up to
@@ -72,12 +72,14 @@ class JobRunner:
         self._tables: dict[str, Tables] = {}
 
     def answer(self, job: Job, memory: Sequence[Row]) -> tuple[Header, list[bytes]]:
-        """Run a job and return the response. All expected errors except MemoryError are reported in the header."""
+        """Run one query, export or row-range job, and return the response's header and body. All expected errors except
+        MemoryError are reported in the header.
+        """
         try:
             if job.export is not None:
                 return self._export(job, job.export), []
             if job.piece is not None:
-                return self._piece(job, job.piece)
+                return self._read_row_range(job, job.piece)
             history, scope = self._view(job, memory)
             total, keep_last = 0, False
             if job.form == "page":
@@ -130,8 +132,10 @@ class JobRunner:
             last_index=written.last_index,
         )
 
-    def _piece(self, job: Job, piece: RowRange) -> tuple[Header, list[bytes]]:
-        """Read a range of raw rows. Archived days are skipped, because the peer downloads their files."""
+    def _read_row_range(self, job: Job, piece: RowRange) -> tuple[Header, list[bytes]]:
+        """Read a range of raw history rows for another node that lacks them. Archived trading days are skipped, because
+        that node downloads their Parquet files instead.
+        """
         tables = self._tables_of(job)
         elsewhere = {BY_NAME[name].prefix(day) for name, days in job.archived.items() for day in days}
         found = merge(
@@ -236,7 +240,7 @@ def _written(write: Any, frame: pl.DataFrame, bytes_max: int) -> tuple[list[byte
     write(buffer)
     if buffer.tell() > bytes_max:
         raise query.BadQuery(
-            f"limit: the file would have {buffer.tell()} bytes, more than {bytes_max}; request less data"
+            f"limit: the result file would have {buffer.tell()} bytes, more than {bytes_max}; request less data"
         )
     data = buffer.getvalue()
     return [data[first : first + jobs.PIECE_BYTES] for first in range(0, len(data), jobs.PIECE_BYTES)], frame.height
@@ -246,7 +250,7 @@ _BODIES: Final = {"rows": _as_rows, "page": _as_rows, "json": _as_json, "csv": _
 
 
 def _frames(pipe: BinaryIO) -> Iterator[bytes]:
-    """Yield frames from the pipe until it is closed."""
+    """Yield length-prefixed messages from a pipe until it is closed."""
     while len(head := pipe.read(jobs.LENGTH.size)) == jobs.LENGTH.size:
         (length,) = jobs.LENGTH.unpack(head)
         payload = pipe.read(length)
@@ -256,19 +260,19 @@ def _frames(pipe: BinaryIO) -> Iterator[bytes]:
 
 
 def serve(source: BinaryIO, sink: BinaryIO, memory_bytes: int) -> None:
-    """Run jobs until `source` is closed."""
-    answerer = JobRunner(memory_bytes)
+    """Read query jobs from the pipe `source` and write their responses to `sink`, until `source` is closed."""
+    runner = JobRunner(memory_bytes)
     frames = _frames(source)
     # Decoding creates hundreds of thousands of lists, none of them garbage. Automatic garbage collection took two
     # fifths of the decoding time.
     gc.freeze()
     gc.disable()
-    for question in frames:
-        job = jobs.decode_job(question)
+    for request_frame in frames:
+        job = jobs.decode_job(request_frame)
         memory: list[Row] = []
         for rows in iter(lambda: next(frames), b""):
             memory += jobs.decode_rows(rows)
-        header, body = answerer.answer(job, memory)
+        header, body = runner.answer(job, memory)
         sink.write(jobs.frame(jobs.encode(header)))
         for piece in body:
             sink.write(jobs.frame(piece))
@@ -287,7 +291,9 @@ def main() -> None:
 
 
 def _data_bytes() -> int:
-    """Return how much of the memory limit this process already uses for modules and thread stacks."""
+    """Return the bytes of memory that this process already uses for modules and thread stacks, which count against its
+    memory limit.
+    """
     lines = Path("/proc/self/status").read_text().splitlines()
     return next((int(line.split()[1]) * 1024 for line in lines if line.startswith("VmData:")), 0)
 

@@ -28,7 +28,7 @@ def test_a_value_may_hold_several_rows() -> None:
 
 
 def test_a_row_of_a_newer_version_is_refused_and_names_the_table() -> None:
-    with pytest.raises(UnreadableRow, match=r"table things: a row of schema version 2; .* up to 1"):
+    with pytest.raises(UnreadableRow, match=r"table things: cannot read a row of schema version 2; .* up to 1"):
         OLD.decode(NEW.encode((*COMMON, "a", 3)))
 
 

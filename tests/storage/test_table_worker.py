@@ -128,7 +128,7 @@ def test_a_killed_worker_costs_no_rows_and_is_replaced(lsm: Lsm, caplog: pytest.
     for seed in (2, 3):
         append(lsm, model, random.Random(seed))
         lsm.flush()
-    assert caplog.text.count("this node does its job instead") == 1
+    assert caplog.text.count("the node writes them itself") == 1
     assert lsm._flush_worker.pid not in (None, killed)
     check(lsm, model)
 
