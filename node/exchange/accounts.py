@@ -81,7 +81,9 @@ def open_account(state: State, command: OpenAccount, raw: bytes, events: list[Ev
 
 
 def create(state: State, user: User, name: str, kind: int, events: list[Event]) -> Account:
-    """Open an empty account. The caller has checked the name, the account type and the quota."""
+    """Open an empty trading account for a user. The caller must have checked the account's name and type, and the
+    user's account quota.
+    """
     state.account_count += 1
     account_id = f"ACC_{state.account_count:08d}"
     account = Account(account_id, user, name, kind, state.time_ns, state.fund, state.sums, state.work)
@@ -101,7 +103,9 @@ def close_account(state: State, command: CloseAccount, raw: bytes, events: list[
 
 
 def close(state: State, account: Account, events: list[Event]) -> None:
-    """Close an empty account. It stays in the state with its statements until `closed_accounts` evicts it."""
+    """Close an account that has no money, positions or orders. It remains available to queries, with its statements,
+    until `closed_accounts` evicts it.
+    """
     account.closed = True
     state.sums.open -= 1
     if state.rules.fair_shares:
@@ -319,14 +323,14 @@ def _frozen(account: Account) -> Refused:
 
 
 def _open_account(state: State, account_id: str) -> Account:
-    """Return an account. Raises Refused if it is unknown or closed."""
+    """Look up an account that is still open. Raises Refused if it is unknown or closed."""
     account = state.account(account_id)
     _check_open(account)
     return account
 
 
 def _check_owner(state: State, user: User, by: str) -> None:
-    """Raise Refused unless the user may have one more account.
+    """Raise Refused unless the user is allowed to own one more account.
 
     A request made on the user's behalf (`by` is an administrator, or empty for the node itself) may exceed the user's
     account quota. That is how extra accounts are granted.

@@ -1,4 +1,6 @@
-"""Announcements to all users. No command expires them: readers compare `expires_ns` with the current time."""
+"""Announcements from administrators to all users. Expiry needs no command: code that lists announcements compares their
+`expires_ns` with the current time.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +62,9 @@ class Announcement:
 
 
 def publish(state: State, command: PublishAnnouncement, raw: bytes, events: list[Event]) -> None:
-    """Publish an announcement, at most once per request id. Commands from the node itself have no request id."""
+    """Publish an announcement to all users. A retry with the same request id does not publish it again. Commands from
+    the node itself have no request id.
+    """
     if not command.by:
         if command.request_id:
             raise Refused(rejects.BAD_ANNOUNCEMENT, Message("request_id_needs_user"))
@@ -107,9 +111,10 @@ def _publish(state: State, command: PublishAnnouncement, events: list[Event]) ->
 
 
 def _evict_if_full(state: State) -> None:
-    """Evict the oldest inactive announcement if the limit is reached.
+    """Make room for a new announcement when the limit is reached, by evicting the oldest expired or withdrawn one.
 
-    Raises Refused if all are active. Users may rely on an active announcement, so an administrator must withdraw it.
+    Raises Refused if all are still active. Users may rely on an active announcement, so an administrator must withdraw
+    it.
     """
     if len(state.announcements) < ANNOUNCEMENTS_MAX:
         return

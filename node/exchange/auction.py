@@ -80,13 +80,15 @@ def clearing_price(book: Book, rule: int, reference_ticks: int) -> tuple[int, in
 
 
 def crossed(book: Book) -> bool:
-    """Return True if the best bid reaches the best ask, which happens only in a running or halted auction."""
+    """Return True if the best bid is at or above the best ask. That happens only during a call auction, or after one
+    was halted.
+    """
     bids, asks = book.bids.keys, book.asks.keys
     return bool(bids) and bool(asks) and bids[-1] >= -asks[-1]
 
 
 def crossed_levels(book: Book) -> int:
-    """Return an upper bound on the price levels that `clearing_price` visits."""
+    """Return an upper bound on the number of price levels that must be examined to compute a call auction's price."""
     if not crossed(book):
         return 0
     bids, asks = book.bids.keys, book.asks.keys
@@ -108,7 +110,7 @@ def review(instrument: Instrument, events: list[Event]) -> None:
 
 
 def withdraw(instrument: Instrument, events: list[Event]) -> None:
-    """Clear the published indicative price, if any, when the auction is halted."""
+    """Clear a call auction's published indicative price, if any, because the auction was halted."""
     if instrument.auction_volume:
         _publish(instrument, (0, 0, 0), events)
 

@@ -17,7 +17,9 @@ BUY: Final = 1
 
 
 class Level:
-    """All orders resting at one price, in matching order: oldest first, except as in `limit_priority`."""
+    """A price level of the order book: the queue of orders resting at one price. The oldest order matches first, except
+    that closing orders go ahead at the daily price limits (`limit_priority`).
+    """
 
     __slots__ = ("ahead", "count", "head", "key", "price_ticks", "side", "tail", "volume")
 
@@ -83,7 +85,7 @@ class Side:
         self.owners: OwnerIndex | None = None  # built on demand by `by_owner`
 
     def by_owner(self) -> OwnerIndex:
-        """Return the index of this side's orders by user. The first call is O(orders)."""
+        """Return an index of this book side's resting orders by user. The first call builds it, in O(orders)."""
         owners = self.owners
         if owners is None:
             owners = self.owners = OwnerIndex()
@@ -119,7 +121,7 @@ class Book:
         return self.asks if direction == BUY else self.bids
 
     def enter(self, order: Order) -> None:
-        """Append an order to the queue at its price."""
+        """Add an order to the book, at the back of the queue at its price."""
         direction = order.direction
         side = self.bids if direction == BUY else self.asks
         key = direction * order.price_ticks
@@ -147,8 +149,8 @@ class Book:
             side.owners.enter(order, key)
 
     def enter_ahead(self, order: Order, has_priority: Callable[[Order], bool]) -> None:
-        """Insert a priority order into the queue at its price: after the other priority orders, but before all ordinary
-        ones. Amortised O(1).
+        """Add a priority order (a closing order at a daily price limit) to the book: behind other priority orders at
+        its price, but ahead of all ordinary ones. Amortised O(1).
         """
         self.enter(order)
         level, last = order.level, order.before
@@ -165,7 +167,9 @@ class Book:
                 level.side.owners.move_ahead(order, level.key, has_priority)
 
     def leave(self, order: Order) -> None:
-        """Remove a resting order and clear its links, so that no reference cycle remains."""
+        """Remove a resting order from the book, and clear its linked-list pointers so that no reference cycle
+        remains.
+        """
         level = order.level
         assert level is not None
         before, after = order.before, order.after
@@ -196,7 +200,7 @@ class Book:
                 del keys[bisect_left(keys, level.key)]
 
     def forget_owners(self) -> None:
-        """Drop both book sides' indexes of orders by user when an auction ends. They are rebuilt on demand."""
+        """Discard the book's per-user order indexes when a call auction ends. They are rebuilt on demand."""
         self.bids.owners = self.asks.owners = None
 
     def best(self, direction: int) -> Level | None:

@@ -27,14 +27,16 @@ MALFORMED: Final = rejects.BAD_ORDER_PARAMETERS
 
 
 def check_supported(command: PlaceBracketOrder | AttachBracket, state: State) -> None:
-    """Raise Refused if the cluster's rules level does not support bracket orders. The API also checks this before it
-    logs the command, because older releases cannot decode it.
+    """Raise Refused if the cluster's rules level (the version of its trading rules) is too old for bracket orders. The
+    API also checks this before it logs the command, because older releases cannot decode it.
     """
     check_known(state, command, state.rules.has_brackets)
 
 
 def place_bracket_order(state: State, command: PlaceBracketOrder, raw: bytes, events: list[Event]) -> None:
-    """Place an opening order together with its bracket, at most once per client order id. Both or neither is placed."""
+    """Place an opening order together with its stop loss and take profit, atomically. A retry with the same client
+    order id places nothing.
+    """
     check_supported(command, state)
     account = state.account(command.account_id)
     check_length("client_order_id", command.client_order_id, MALFORMED)
@@ -56,7 +58,9 @@ def place_bracket_order(state: State, command: PlaceBracketOrder, raw: bytes, ev
 
 
 def attach_bracket(state: State, command: AttachBracket, raw: bytes, events: list[Event]) -> None:
-    """Attach a bracket to a live opening order or to a position, at most once per request id."""
+    """Attach a stop loss and a take profit to a live opening order or to a position. A retry with the same request id
+    attaches nothing.
+    """
     check_supported(command, state)
     account = state.account(command.account_id)
     with IdempotentRequest(
@@ -77,7 +81,9 @@ def attach_bracket(state: State, command: AttachBracket, raw: bytes, events: lis
 
 
 def _of_order(state: State, command: AttachBracket, account: Account) -> tuple[Instrument, int, int, int]:
-    """Return (instrument, position side, lots to protect now, entry price or 0) for a bracket on a live order."""
+    """Look up the live order to which a stop loss and take profit will be attached. Return (instrument, position side,
+    lots to protect now, entry price or 0).
+    """
     order = trading.live_order(account, command.order_id, "", rejects.ORDER_NOT_MODIFIABLE, state.rules.words)
     if order.offset != Offset.OPEN:
         raise Refused(rejects.BAD_CONDITION, Message("bracket_needs_opening"))
@@ -87,7 +93,9 @@ def _of_order(state: State, command: AttachBracket, account: Account) -> tuple[I
 
 
 def _of_position(state: State, command: AttachBracket, account: Account) -> tuple[Instrument, int, int, int]:
-    """Return (instrument, position side, lots to protect, 0) for a bracket on a position."""
+    """Look up the position to which a stop loss and take profit will be attached. Return (instrument, position side,
+    lots to protect, 0); the 0 means that there is no entry price to check.
+    """
     instrument = state.instrument(command.instrument_id)
     if command.side not in (1, -1):
         raise Refused(MALFORMED, state.rules.words.outside("side", command.side, -1, 1))

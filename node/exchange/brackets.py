@@ -50,7 +50,9 @@ def held_lots(account: Account, instrument: Instrument, side: int) -> int:
 
 
 def entry_ticks(instrument: Instrument, direction: int, limit_ticks: int) -> int:
-    """Return the price at which an order would start to fill. `limit_ticks` is 0 if it has no limit price."""
+    """Estimate an order's first fill price in ticks: the best opposite price if the order can trade there, otherwise
+    its limit price, or else the last price. `limit_ticks` is 0 if the order has no limit price.
+    """
     best = instrument.book.best(-direction)
     if best is None:
         return limit_ticks or instrument.last_ticks
@@ -118,8 +120,8 @@ def follow_position(state: State, account: Account, instrument: Instrument, even
 
 
 def end_command(state: State, events: list[Event]) -> None:
-    """Clean up after a command: if it cancelled an entry order, cancel that order's stop loss and take profit unless
-    they already protect lots. Also clear the record of trades checked for triggers.
+    """Cancel the stop loss and take profit of each opening order that the current command cancelled, unless they
+    already protect filled lots. Also reset the record of which trades were checked for triggers.
     """
     state.triggers.scanned.clear()
     for event in [event for event in events if type(event) is OrderCancelled]:
@@ -200,8 +202,8 @@ def _order_volume_max(account: Account, instrument: Instrument) -> int:
 
 
 def _closing_order(leg: Conditional, lots: int) -> PlaceOrder:
-    """Build the market order for a triggered stop loss or take profit. It cancels any of the user's own orders that it
-    meets, which would otherwise block it.
+    """Build the market order for a triggered stop loss or take profit. Its self-trade mode cancels the user's own
+    resting orders, which would otherwise block it.
     """
     return PlaceOrder(
         leg.account.account_id,
@@ -217,7 +219,9 @@ def _closing_order(leg: Conditional, lots: int) -> PlaceOrder:
 
 
 def _free_lots(state: State, leg: Conditional, lots: int, events: list[Event]) -> None:
-    """Cancel the account's resting closing orders, newest first, until `lots` of the position are free."""
+    """Cancel the account's resting closing orders, newest first, until `lots` of the position are no longer reserved by
+    orders.
+    """
     side = leg.account.positions[leg.instrument.instrument_id].side(-leg.direction)
     missing = lots - (side.volume - side.frozen_his - side.frozen_today)
     if missing <= 0:

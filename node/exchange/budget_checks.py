@@ -1,4 +1,6 @@
-"""Work budget enforcement: attributes each command to a user and rejects it once the budget is spent."""
+"""Enforces the work budget, a limit on the CPU time that one user's commands may take per log entry. Commands over the
+limit are rejected.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +37,7 @@ OF_ACCOUNTS: Final = (
 
 
 def requester(state: State, command: Command) -> User | None:
-    """Return the user whose work budget is charged for a command, or None if it is not a command that traders send."""
+    """Return the user to whom a command's CPU cost is charged, or None if it is not a command that traders send."""
     if isinstance(command, Deposit | Withdraw | OpenAccount) and command.by:
         return state.users.get(command.by)
     if isinstance(command, OpenAccount):
@@ -47,7 +49,7 @@ def requester(state: State, command: Command) -> User | None:
 
 
 def count(state: State, command: Command, events: list[Event]) -> None:
-    """Charge the sending user's work budget if a command produced more than `FREE_EVENTS` events."""
+    """Charge a command's CPU cost to its sender's budget, if the command produced more than `FREE_EVENTS` events."""
     user = requester(state, command)
     if user is not None:
         state.work.made(user, events)

@@ -47,7 +47,7 @@ def day_number(day: int) -> int:
 
 
 def day_of(number: int) -> int:
-    """Convert a day number to YYYYMMDD; the inverse of `day_number`.
+    """Convert days since 1970-01-01 to a YYYYMMDD date; the inverse of `day_number`.
 
     >>> day_of(0), day_of(11016)
     (19700101, 20000229)
@@ -67,17 +67,19 @@ def is_day(day: int) -> bool:
 
 
 def is_weekday(number: int) -> bool:
-    """Return True if a day number falls on Monday to Friday (1970-01-01 was a Thursday)."""
+    """Return True if a date, given as days since 1970-01-01 (a Thursday), falls on Monday to Friday."""
     return (number + 3) % 7 < 5
 
 
 def local_second(moment_ns: int) -> int:
-    """Return the seconds since 1970-01-01 00:00 in Shanghai."""
+    """Convert a timestamp in nanoseconds to Shanghai local time, as seconds since 1970-01-01 00:00."""
     return moment_ns // SECOND_NS + SHANGHAI_SECONDS
 
 
 def moment(number: int, second: int) -> int:
-    """Convert a local day number and second of that day (which may exceed 24 hours) to ns since the epoch."""
+    """Convert a Shanghai local time to nanoseconds since the epoch. The time is given as days since 1970-01-01, and
+    seconds since that day's midnight (which may exceed 24 hours).
+    """
     return (number * DAY_SECONDS + second - SHANGHAI_SECONDS) * SECOND_NS
 
 
@@ -113,13 +115,13 @@ class Calendar:
         self.hour_ns = 0
 
     def define(self, day: Phases, night: Phases, holidays: list[int]) -> None:
-        """Set the phases and holidays, which `check` has already validated."""
+        """Set the calendar's trading hours and holidays. The caller must have validated them with `check`."""
         self.day = day
         self.night = night
         self.holidays = dict.fromkeys(sorted(holidays))  # YYYYMMDD; used as an ordered set
 
     def trades_on(self, number: int) -> bool:
-        """Return True if a day number is a trading day in this calendar."""
+        """Return True if a date, given as days since 1970-01-01, is a trading day in this calendar."""
         return is_weekday(number) and day_of(number) not in self.holidays
 
     def night_before(self, number: int) -> int:
@@ -134,7 +136,9 @@ class Calendar:
         return evening if day_of(evening) not in self.holidays else -1
 
     def timetable(self, trading_day: int) -> list[tuple[int, int]]:
-        """Return a trading day's phase changes as ascending (ns, new phase). The day starts and ends CLOSED."""
+        """Return a trading day's schedule as (time in ns, phase that starts then) pairs in time order. The day starts
+        and ends in the phase CLOSED.
+        """
         number = day_number(trading_day)
         if not self.trades_on(number):
             return []
@@ -158,7 +162,9 @@ class Calendar:
         return changes
 
     def phase_at(self, trading_day: int, moment_ns: int) -> int:
-        """Return the phase at a given time, assuming that `trading_day` is the current trading day."""
+        """Return the scheduled trading phase at a given time, assuming that `trading_day` is the current trading
+        day.
+        """
         phase = CLOSED
         for change_ns, entered in self.timetable(trading_day):
             if change_ns > moment_ns:
@@ -207,7 +213,9 @@ def trading_day_at(calendars: Iterable[Calendar], moment_ns: int, after: int = 0
 
 
 def day_as_opened(calendars: Iterable[Calendar], moment_ns: int, open_day: int, settled_day: int, traded: bool) -> int:
-    """Return `open_day` unchanged. At rules levels 1 and 2, a calendar change never moves the current trading day."""
+    """Return the current trading day `open_day` unchanged. This is the old rule (rules levels 1 and 2), under which
+    editing a calendar never changes the current trading day.
+    """
     return open_day
 
 

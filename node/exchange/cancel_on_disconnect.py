@@ -1,10 +1,10 @@
 """Cancel on disconnect: cancels a user's day orders when a client stays disconnected for too long.
 
-A client arms a named session with a grace period. The leader holds the connections and proposes `LoseSession` when one
-closes; after a failover, the new leader does so for every client that has not reconnected. The grace period then runs
-in log time, and a reconnect (another `ArmSession`) stops it.
+A client enables the feature for a named session, with a grace period. The leader holds the connections and proposes
+`LoseSession` when one closes; after a failover, the new leader does so for every client that has not reconnected. The
+grace period is then timed by the log's timestamps, and a reconnect (another `ArmSession`) stops it.
 
-Otherwise the session lapses and the day orders in all of the user's accounts are cancelled. GTC, GTD and conditional
+If the grace period ends first, the day orders in all of the user's accounts are cancelled. GTC, GTD and conditional
 orders stay, because they are meant to work unattended.
 """
 
@@ -64,7 +64,9 @@ def key_of(user_id: str, name: str) -> str:
 
 
 def due_ns(state: State) -> int:
-    """Return the time at which the next disconnected session's grace period ends, or 0 if there is none."""
+    """Return the next time at which a disconnected client's grace period ends and its orders are cancelled, or 0 if
+    there is none.
+    """
     return state.presence.agenda.next_ns()
 
 
@@ -100,7 +102,9 @@ def arm(state: State, command: ArmSession, raw: bytes, events: list[Event]) -> N
 
 
 def lose(state: State, command: LoseSession, raw: bytes, events: list[Event]) -> None:
-    """Start a disconnected session's grace period, unless another connection has taken over the session."""
+    """Start the grace period after which a disconnected session's day orders are cancelled, unless another connection
+    has taken over the session.
+    """
     presence = state.presence
     key = key_of(command.user_id, command.session)
     armed = presence.armed.get(key)

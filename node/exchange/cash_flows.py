@@ -25,7 +25,9 @@ _decoder: Final = msgspec.msgpack.Decoder(Flow)
 
 
 def keep(account: Account, index: int, time_ns: int, moved: FundsMoved) -> None:
-    """Append a cash flow to an account, evicting the oldest if there are too many."""
+    """Record a deposit or withdrawal in an account's list of recent cash flows, evicting the oldest if the list is
+    full.
+    """
     account.flows.append(_encoder.encode(Flow(index, time_ns, moved)))
     if len(account.flows) > FUNDS_FLOWS_KEPT:
         account.flows.popleft()
@@ -37,5 +39,5 @@ def newest_first(account: Account) -> Iterator[Flow]:
 
 
 def flows(account: Account) -> list[Flow]:
-    """Return an account's retained cash flows, oldest first."""
+    """Return the recent deposits and withdrawals that an account keeps in memory, oldest first."""
     return [*newest_first(account)][::-1]

@@ -1,7 +1,7 @@
-"""Clearing: order reservations, and the effect of a fill on the account and its position.
+"""Clearing: reserves margin, fees and lots for orders, and applies fills to accounts and positions.
 
-A reservation is always computed from the order's remaining volume and limit price, and replaces the previous one.
-Releasing it is therefore exact.
+A reservation is always recomputed from the order's remaining volume and limit price, and replaces the previous one.
+Releasing it therefore leaves no rounding error.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ TODAY_FIRST: Final = int(CloseTakes.TODAY_FIRST)
 
 
 def closable(order_offset: int, side: PositionSide, close_takes: int, lots: int) -> tuple[int, int] | None:
-    """Return how many lots from earlier days and how many of today's lots a closing order takes under the exchange's
-    rule, or None if too few lots are free.
+    """Split a closing order's volume into (lots opened on earlier days, lots opened today), following the exchange's
+    rule. Return None if the position has too few unreserved lots.
     """
     free_his = side.his - side.frozen_his
     free_today = side.today - side.frozen_today
@@ -36,8 +36,8 @@ def closable(order_offset: int, side: PositionSide, close_takes: int, lots: int)
 
 
 def split(close_takes: int, lots: int, his: int, today: int) -> tuple[int, int]:
-    """Split the `lots` to close into (lots from earlier days, today's lots), following the exchange's closing order.
-    `his` and `today` are the lots available of each kind.
+    """Split the `lots` to close into (lots from earlier days, today's lots), following the exchange's rule on which
+    kind closes first. `his` and `today` are the lots available of each kind.
     """
     if close_takes == TODAY_FIRST:
         first = lots if lots <= today else today
@@ -66,7 +66,7 @@ def closing_fee(instrument: Instrument, price_ticks: int, his: int, today: int) 
 
 
 def set_reservation(order: Order, margin: int, fee: int) -> None:
-    """Replace the margin and fee that an order reserves."""
+    """Set the margin and fee that an order reserves in its account, replacing the previous amounts."""
     order.account.reserve(margin - order.frozen_margin, fee - order.frozen_fee)
     order.frozen_margin = margin
     order.frozen_fee = fee
@@ -84,14 +84,16 @@ def freeze_lots(order: Order, his: int, today: int) -> None:
 
 
 def reservation(order: Order) -> tuple[int, int]:
-    """Return the (margin, fee) that an order's remaining volume must reserve under the current terms."""
+    """Return the (margin, fee) to reserve for an order's unfilled volume, at the instrument's current margin and fee
+    rates.
+    """
     if order.offset == OPEN:
         return opening_reserve(order.instrument, order.direction, order.price_ticks, order.left)
     return 0, closing_fee(order.instrument, order.price_ticks, order.frozen_his, order.frozen_today)
 
 
 def release(order: Order) -> None:
-    """Release the money and lots that an order still reserves."""
+    """Release the margin, fee and position lots that are still reserved for an order."""
     order.account.reserve(-order.frozen_margin, -order.frozen_fee)
     order.frozen_margin = order.frozen_fee = 0
     if order.offset == OPEN:

@@ -1,8 +1,8 @@
 """Retention and eviction of closed accounts.
 
-A closed account counts against its user's quota for one more day; otherwise opening and closing accounts in a loop
-would grow the state without limit. It is then released from the quota and kept for queries. Beyond
-`CLOSED_ACCOUNTS_MAX`, the user with the most closed accounts loses the oldest one. Its records remain in the history
+A closed account counts against its user's account quota for one more day; otherwise opening and closing accounts in a
+loop would grow the state without limit. After that it is kept only for queries. When there are more than
+`CLOSED_ACCOUNTS_MAX`, the oldest closed account of the user with the most is evicted. Its records remain in the history
 store.
 """
 
@@ -26,7 +26,9 @@ EVICTIONS_PER_RELEASE: Final = 2  # accounts evicted per release while the limit
 
 
 class ClosedAccounts:
-    """All closed accounts, tracked from rules level 4 on."""
+    """Tracks closed accounts, so that they can be released from their users' quotas and later evicted from memory. Used
+    from rules level 4 on.
+    """
 
     __slots__ = ("closing", "count", "keepers", "let_go_index")
 
@@ -37,11 +39,13 @@ class ClosedAccounts:
         self.keepers = UsageRanking()  # released accounts per user
 
     def held(self, accounts: Mapping[str, Account]) -> int:
-        """Return the number of accounts that count against the exchange's capacity."""
+        """Return the number of open and recently closed accounts, which count against the exchange's account limit."""
         return len(accounts) - self.count
 
     def held_by(self, user: User) -> int:
-        """Return the number of accounts that count against this user's quota."""
+        """Return the number of a user's open and recently closed accounts, which count against the user's account
+        quota.
+        """
         return len(user.accounts) - self.keepers.counts.get(user.user_id, 0)
 
 
@@ -79,7 +83,9 @@ def advance(state: State) -> None:
 
 
 def _evict_one(state: State) -> bool:
-    """Evict the oldest closed account of the user who has the most. Return False if it is still referenced."""
+    """Remove one closed account from memory: the oldest of the user who has the most. Return False if that account is
+    still in use and must stay for now.
+    """
     former, monitor = state.former, state.monitor
     user = former.keepers.most()
     account = next(one for one in user.accounts.values() if one.closed and one.account_id not in former.closing)

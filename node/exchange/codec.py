@@ -29,7 +29,7 @@ HIDDEN: Final = "(hidden)"
 
 
 class CodecError(ValueError):
-    """The bytes are not a command or event that this release knows."""
+    """Raised when bytes cannot be decoded as a command or event that this release knows."""
 
 
 def encode_command(command: Command) -> bytes:
@@ -37,12 +37,14 @@ def encode_command(command: Command) -> bytes:
 
 
 def request_bytes(command: Command, raw: bytes) -> bytes:
-    """Return the bytes that identify a request. They omit `origin`, because a retry may come from another address."""
+    """Return the encoding of a command that is compared to recognise a retry. It omits the client's address (`origin`),
+    because a retry may come from another address.
+    """
     return encode_command(msgspec.structs.replace(command, origin="")) if getattr(command, "origin", "") else raw
 
 
 def decode_command(data: bytes) -> AnyCommand:
-    """Decode the bytes. Raises CodecError with the fault and its location."""
+    """Decode a command from its MessagePack bytes. Raises CodecError if they are invalid."""
     try:
         return _decode_command(data)
     except (msgspec.DecodeError, msgspec.ValidationError, UnicodeDecodeError, RecursionError) as error:
@@ -54,12 +56,14 @@ def encode_events(events: Sequence[Event]) -> bytes:
 
 
 def encode_applied(index: int, time_ns: int, commands: Sequence[bytes], results: Sequence[Sequence[Event]]) -> bytes:
-    """Encode an applied entry and its events as input for the state hash."""
+    """Encode a log entry together with the events that it produced, as input for the state hash."""
     return _encoder.encode((index, time_ns, commands, results))
 
 
 def decode_applied(data: bytes | memoryview) -> Applied:
-    """Decode the output of `encode_applied`. Raises CodecError with the fault and its location."""
+    """Decode a log entry and its events from the bytes that `encode_applied` produced. Raises CodecError if they are
+    invalid.
+    """
     try:
         return _applied_decoder.decode(data)
     except (msgspec.DecodeError, msgspec.ValidationError, UnicodeDecodeError, RecursionError) as error:
@@ -67,7 +71,7 @@ def decode_applied(data: bytes | memoryview) -> Applied:
 
 
 def decode_events(data: bytes) -> list[AnyEvent]:
-    """Decode the bytes. Raises CodecError with the fault and its location."""
+    """Decode a list of events from its MessagePack bytes. Raises CodecError if they are invalid."""
     try:
         return _events_decoder.decode(data)
     except (msgspec.DecodeError, msgspec.ValidationError, UnicodeDecodeError, RecursionError) as error:
@@ -75,7 +79,9 @@ def decode_events(data: bytes) -> list[AnyEvent]:
 
 
 def with_origin(command: Command, origin: str) -> Command:
-    """Return the command with the client's address set, if it is an audited command."""
+    """Add the client's address to a command for the audit trail. A command without an `origin` field is returned
+    unchanged.
+    """
     return msgspec.structs.replace(command, origin=origin) if hasattr(command, "origin") else command
 
 

@@ -15,7 +15,9 @@ import msgspec
 
 
 class Command(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unknown_fields=True):
-    """Base of all commands."""
+    """Base class of all commands, the requests that are written to the replicated log and change the exchange's
+    state.
+    """
 
 
 # Users
@@ -36,7 +38,7 @@ class RegisterUser(Command, frozen=True, tag=1):
 
 
 class SetPassword(Command, frozen=True, tag=2):
-    """Replace a password hash and revoke all tokens by raising the user's token generation."""
+    """Replace a user's password hash and revoke all of the user's access tokens."""
 
     user_id: str
     password_hash: str
@@ -45,7 +47,7 @@ class SetPassword(Command, frozen=True, tag=2):
 
 
 class RevokeTokens(Command, frozen=True, tag=3):
-    """Log a user out everywhere by raising the token generation."""
+    """Log a user out everywhere by revoking all of the user's access tokens."""
 
     user_id: str
     by: str = ""
@@ -83,7 +85,7 @@ class SetProfile(Command, frozen=True, tag=6):
 
 
 class RecordLogin(Command, frozen=True, tag=7):
-    """Record a login attempt. Consecutive failures delay further attempts on every node, in log time."""
+    """Record a login attempt. After consecutive failures, every node blocks the user's logins for a while."""
 
     user_id: str
     success: bool
@@ -113,7 +115,9 @@ class CloseAccount(Command, frozen=True, tag=9):
 
 
 class BindAccount(Command, frozen=True, tag=10):
-    """Transfer an account to another user. It must have no live orders, as self-trade prevention works by user."""
+    """Transfer an account to another user. It must have no live orders, because self-trade prevention compares the
+    owners of orders.
+    """
 
     account_id: str
     user_id: str
@@ -122,7 +126,9 @@ class BindAccount(Command, frozen=True, tag=10):
 
 
 class FreezeAccount(Command, frozen=True, tag=11):
-    """Freeze an account, or unfreeze it with `kind` NONE. `allow_close` keeps closing orders possible."""
+    """Freeze an account, or unfreeze it if `kind` is NONE. With `allow_close`, the frozen account can still close
+    positions.
+    """
 
     account_id: str
     kind: int  # types.FreezeKind
@@ -239,8 +245,8 @@ class ModifyInstrument(Terms, frozen=True, tag=17):
 
 
 class ListMedianInstrument(ListInstrument, frozen=True, tag=62):
-    """List an instrument whose trades are priced at the median of the bid, the ask and the last price. Needs rules
-    level 7 (RULES.md, trade-price).
+    """List a new instrument whose trades are priced at the median of the buy price, the sell price and the last price.
+    Needs rules level 7 (RULES.md, trade-price).
     """
 
 
@@ -261,7 +267,7 @@ def is_median(command: Command) -> bool:
 
 
 def modification(terms: Terms, expected_version: int = 0, by: str = "") -> ModifyInstrument:
-    """Return the command that gives a listed instrument these terms."""
+    """Build the command that changes a listed instrument's contract terms to `terms`."""
     kind = ModifyMedianInstrument if is_median(terms) else ModifyInstrument
     values = {name: getattr(terms, name) for name in Terms.__struct_fields__}
     return kind(**values, expected_version=expected_version, by=by)
@@ -305,7 +311,9 @@ class SetCalendar(Command, frozen=True, tag=20):
 
 
 class SetSession(Command, frozen=True, tag=21):
-    """Force one calendar, or all calendars of an exchange, into a phase until the next scheduled phase change."""
+    """Force a trading calendar, or all calendars of an exchange, into a trading phase (such as CLOSED) until the next
+    scheduled phase change.
+    """
 
     target: str  # exchange or calendar_id
     phase: int  # types.Phase
@@ -314,7 +322,9 @@ class SetSession(Command, frozen=True, tag=21):
 
 
 class AdvanceClock(Command, frozen=True, tag=22):
-    """Run all timed work that is due at this entry's log time. The leader proposes it (`timers.due_ns`)."""
+    """Run the scheduled work that is due at this log entry's timestamp, such as session changes and liquidations. The
+    leader proposes this command when a timer is due (`timers.due_ns`).
+    """
 
 
 # Orders
@@ -344,7 +354,7 @@ class PlaceOrder(Command, frozen=True, tag=23):
 
 
 class CancelOrder(Command, frozen=True, tag=24):
-    """Cancel a live order, named by its id or (with `order_id` 0) by its client id."""
+    """Cancel a live order, identified by `order_id` or, if that is 0, by `client_order_id`."""
 
     account_id: str
     order_id: int
@@ -441,7 +451,9 @@ class SetSettlementPrices(Command, frozen=True, tag=31):
 
 
 class SettleDay(Command, frozen=True, tag=32):
-    """Settle the current trading day and open the next. For a settled day, return the first result again."""
+    """Settle the current trading day and open the next. If the day is already settled, return the result of that
+    settlement.
+    """
 
     trading_day: int  # YYYYMMDD
     by: str = ""
@@ -483,7 +495,7 @@ class RecordAccess(Command, frozen=True, tag=35):
 
 
 class ArmSession(Command, frozen=True, tag=36):
-    """Enable cancel on disconnect for a session: once its client has been disconnected for `grace_ns` of log time, the
+    """Enable cancel on disconnect for a session: once its client has been disconnected for `grace_ns` nanoseconds, the
     user's day orders are cancelled.
 
     `connection` is generated by the API and identifies the connection in `LoseSession`. A `grace_ns` of 0 disables the
@@ -520,7 +532,9 @@ class OpenFixSession(Command, frozen=True, tag=120):
 
 
 class AdvanceFixSession(Command, frozen=True, tag=121):
-    """Record a FIX session's sequence numbers, and number its reports up to the end of this log entry."""
+    """Record a FIX session's sequence numbers in the log, and assign outgoing sequence numbers to its execution reports
+    up to the end of this log entry.
+    """
 
     user_id: str
     name: str
@@ -537,7 +551,8 @@ class AdvanceFixSession(Command, frozen=True, tag=121):
 
 
 class RaiseRules(Command, frozen=True, tag=38):
-    """Activate the next rules level (see `rules`) from this entry on. This cannot be undone.
+    """Upgrade the exchange to the next rules level (version of its trading rules), starting with this log entry. This
+    cannot be undone.
 
     `release` is the first qaexchange version that supports the level. An older node stops and reports that version.
     """
@@ -554,7 +569,7 @@ AS_IT_IS: Final = -(2**63)  # means "unchanged"; clients cannot send this value
 
 
 class ModifyConditional(Command, frozen=True, tag=39):
-    """Change the given values of a pending conditional order."""
+    """Modify a pending conditional order. Fields set to `AS_IT_IS` keep their current values."""
 
     account_id: str
     conditional_id: int
@@ -585,7 +600,9 @@ class CoverDebt(Command, frozen=True, tag=41):
 
 
 class SetPriceBand(Command, frozen=True, tag=42):
-    """Set how far from the last price an order may trade, as a rate of that price. 0 disables the band."""
+    """Set an instrument's price band: how far from the last price an order may trade, as a fraction of that price. 0
+    disables the band.
+    """
 
     instrument_id: str
     rate: int
@@ -598,7 +615,7 @@ class SetPriceBand(Command, frozen=True, tag=42):
 
 
 class CreateUser(Command, frozen=True, tag=43):
-    """Like RegisterUser, but a repeat with the same `request_id` must have the same parameters."""
+    """Create a user. Unlike with RegisterUser, a retry with the same `request_id` must have the same parameters."""
 
     username: str
     password_hash: str  # bcrypt, computed before the command is logged
@@ -613,10 +630,10 @@ class CreateUser(Command, frozen=True, tag=43):
 
 
 class ChangePassword(Command, frozen=True, tag=44):
-    """Replace a password hash, revoke all tokens and clear login delays.
+    """Replace a user's password hash, revoke all tokens and clear the delays caused by failed logins.
 
-    If another user makes the change, API keys are revoked too. `login_id` optionally names a login that continues with
-    a new token.
+    If another user makes the change, API keys are revoked too. The login session `login_id`, if given, stays signed in
+    with a new token.
     """
 
     user_id: str
@@ -644,7 +661,7 @@ class RecordAttempt(Command, frozen=True, tag=45):
 
 
 class LiftDelays(Command, frozen=True, tag=46):
-    """Clear all of a user's login delays."""
+    """Clear the delays imposed on a user after failed logins."""
 
     user_id: str
     by: str = ""
@@ -652,7 +669,7 @@ class LiftDelays(Command, frozen=True, tag=46):
 
 
 class EndLogin(Command, frozen=True, tag=47):
-    """Revoke the tokens of one login. Other logins stay valid."""
+    """Revoke the tokens of one login session. The user's other sessions stay valid."""
 
     user_id: str
     login_id: str
@@ -688,9 +705,9 @@ class EndKey(Command, frozen=True, tag=49):
 
 
 class SetFactor(Command, frozen=True, tag=50):
-    """Enable two-factor authentication, replacing any earlier setup, and revoke all tokens.
+    """Enable two-factor authentication for a user, replacing any earlier setup, and revoke all tokens.
 
-    `login_id` optionally names a login that continues with a new token.
+    The login session `login_id`, if given, stays signed in with a new token.
     """
 
     user_id: str
@@ -704,7 +721,9 @@ class SetFactor(Command, frozen=True, tag=50):
 
 
 class EndFactor(Command, frozen=True, tag=51):
-    """Disable two-factor authentication and revoke all tokens. The session `login_id` continues with a new token."""
+    """Disable two-factor authentication for a user and revoke all tokens. The login session `login_id` stays signed in
+    with a new token.
+    """
 
     user_id: str
     by: str
@@ -714,7 +733,9 @@ class EndFactor(Command, frozen=True, tag=51):
 
 
 class UseCode(Command, frozen=True, tag=52):
-    """Consume a code that the API has verified: a TOTP code newer than the last one, or an unused recovery code."""
+    """Mark a two-factor code as used, after the API has verified it. It must be a TOTP code newer than the last one, or
+    an unused recovery code.
+    """
 
     user_id: str
     step: int = 0  # time step of the code; 0: it is a recovery code
@@ -751,7 +772,9 @@ class ChangeEmail(Command, frozen=True, tag=54):
 
 
 class ResetPassword(Command, frozen=True, tag=55):
-    """Set a password with a valid code from AllowReset. Revokes all tokens and API keys, and clears login delays."""
+    """Set a user's password using a valid password reset code. Also revoke all tokens and API keys, and clear the
+    delays caused by failed logins.
+    """
 
     user_id: str
     password_hash: str
@@ -761,17 +784,17 @@ class ResetPassword(Command, frozen=True, tag=55):
 
 
 class ChangePasswordEndKeys(ChangePassword, frozen=True, tag=56):
-    """Like ChangePassword, but always revokes the user's API keys."""
+    """Change a user's password as ChangePassword does, and always revoke the user's API keys too."""
 
 
 class CancelConditionalOnce(CancelConditional, frozen=True, tag=57):
-    """CancelConditional with an idempotency key; from rules level 7 on."""
+    """Cancel a conditional order, with an idempotency key that makes retries safe. Needs rules level 7."""
 
     request_id: str = ""
 
 
 class ModifyConditionalOnce(ModifyConditional, frozen=True, tag=58):
-    """ModifyConditional with an idempotency key; from rules level 7 on."""
+    """Modify a conditional order, with an idempotency key that makes retries safe. Needs rules level 7."""
 
     request_id: str = ""
 
@@ -806,7 +829,7 @@ class AttachBracket(Command, frozen=True, tag=97):
 
 
 class CreateContest(Command, frozen=True, tag=102):
-    """Create a contest. `request_id` is unique per organiser."""
+    """Create a trading contest. `request_id` is an idempotency key, unique per organiser."""
 
     name: str
     capital_units: int  # paid into each entrant's account
@@ -845,7 +868,7 @@ class SetContestStatus(Command, frozen=True, tag=104):
 
 
 class ResetContest(Command, frozen=True, tag=105):
-    """End a contest's round and prepare the next one, with a new account for each entrant."""
+    """End a trading contest's current round and prepare the next round, with a new account for each entrant."""
 
     contest_id: int
     round: int
@@ -883,7 +906,9 @@ class RemoveEntrant(Command, frozen=True, tag=108):
 
 
 class BustTrade(Command, frozen=True, tag=70):
-    """Cancel a trade of the open trading day. The API fills in the fields after `origin` from the history."""
+    """Cancel (bust) a trade of the current trading day. The API looks up the trade in the history and fills in its
+    details, the fields after `origin`.
+    """
 
     instrument_id: str
     trade_id: int
@@ -916,7 +941,9 @@ class BustTrade(Command, frozen=True, tag=70):
 
 
 class CorrectSettlement(Command, frozen=True, tag=71):
-    """Replace prices of the last settlement, for instruments that have not traded since."""
+    """Correct prices of the most recent settlement. Only instruments that have not traded since then can be
+    corrected.
+    """
 
     trading_day: int  # the settled day
     prices: list[tuple[str, int]]  # (instrument_id, ticks)
@@ -930,7 +957,9 @@ class CorrectSettlement(Command, frozen=True, tag=71):
 
 
 class CancelByAdministrator(Command, frozen=True, tag=65):
-    """Cancel one order or conditional order of any account, or all of them if both ids are 0."""
+    """Cancel an order or conditional order of any account on an administrator's request. If neither id is given (both
+    are 0), cancel all of the account's orders.
+    """
 
     account_id: str
     reason: str
@@ -954,7 +983,7 @@ class AdjustCash(Command, frozen=True, tag=66):
 
 
 class RelistInstrument(Command, frozen=True, tag=67):
-    """Undo the delisting of an instrument. `request_id` is unique per administrator."""
+    """Undo the delisting of an instrument. `request_id` is an idempotency key, unique per administrator."""
 
     instrument_id: str
     reason: str
@@ -965,7 +994,7 @@ class RelistInstrument(Command, frozen=True, tag=67):
 
 
 class CallOffLiquidation(Command, frozen=True, tag=68):
-    """End an account's running liquidation."""
+    """Stop the forced liquidation of an account."""
 
     account_id: str
     reason: str
@@ -978,8 +1007,8 @@ class CallOffLiquidation(Command, frozen=True, tag=68):
 
 
 class PlaySnapshot(Command, frozen=True, tag=84):
-    """Apply one snapshot of a recorded or generated market to the order book, as orders of the market account. It is
-    refused unless `number` is the instrument's next snapshot number.
+    """Update an instrument's order book to match one market data snapshot from a recording or from the market
+    simulator. The command is rejected unless `number` is the instrument's next snapshot number.
     """
 
     instrument_id: str
@@ -993,7 +1022,9 @@ class PlaySnapshot(Command, frozen=True, tag=84):
 
 
 class StartPlayback(Command, frozen=True, tag=85):
-    """Start to play a recording. With `recorded_time`, the exchange's clock follows the recording from now on."""
+    """Start replaying recorded market data. If `recorded_time` is set, the exchange's clock follows the recording's
+    timestamps from now on.
+    """
 
     recording: str  # the SHA-256 of its manifest
     name: str
@@ -1009,7 +1040,7 @@ class StartPlayback(Command, frozen=True, tag=85):
 
 
 class StopPlayback(Command, frozen=True, tag=86):
-    """End the playback of a recording."""
+    """Stop replaying recorded market data."""
 
     recording: str
     by: str = ""
@@ -1017,7 +1048,7 @@ class StopPlayback(Command, frozen=True, tag=86):
 
 
 class SetPace(Command, frozen=True, tag=87):
-    """Pause or resume the playback of a recording, change its speed, or play `step_ns` of trading time and then
+    """Pause or resume the replay of recorded market data, change its speed, or play `step_ns` of trading time and then
     pause.
     """
 
@@ -1030,8 +1061,8 @@ class SetPace(Command, frozen=True, tag=87):
 
 
 class PlayMoment(Command, frozen=True, tag=88):
-    """Advance the playback of a recording to `time_ns`, and apply the market snapshots recorded at that time.
-    `after_ns` must equal the playback's current position.
+    """Advance the replay of recorded market data to `time_ns`, and apply the market snapshots recorded at that time.
+    `after_ns` must equal the time that the replay has reached so far.
     """
 
     recording: str
@@ -1042,7 +1073,7 @@ class PlayMoment(Command, frozen=True, tag=88):
 
 
 class SetGenerator(Command, frozen=True, tag=93):
-    """Start or stop the generated market."""
+    """Start or stop the generator of simulated market data."""
 
     running: bool
     seed: int = 0
@@ -1053,7 +1084,7 @@ class SetGenerator(Command, frozen=True, tag=93):
 
 
 class SetScenario(Command, frozen=True, tag=94):
-    """Start or end a scenario in the generated market, such as a trend or a limit-up."""
+    """Start or end a scenario in the simulated market, such as a price trend or a move to the upper price limit."""
 
     product: str  # EXCHANGE.product; empty: all products
     kind: int  # see `generator_state`; 0 ends the current scenario
@@ -1064,7 +1095,7 @@ class SetScenario(Command, frozen=True, tag=94):
 
 
 class SetGeneratorProfile(Command, frozen=True, tag=95):
-    """Set a product's volatility, spread, depth and volume in the generated market."""
+    """Set a product's volatility, spread, depth and volume in the simulated market."""
 
     product: str  # EXCHANGE.product; empty: all products
     values: list[int]  # in millionths and in the order of `generator.PROFILE_RANGES`; empty: a typical profile
@@ -1083,7 +1114,9 @@ ImportedTick = tuple[
 
 
 class ImportBars(Command, frozen=True, tag=80):
-    """Add the bars of whole past trading days to the history. Bars that are already stored are skipped."""
+    """Import price bars (K-lines) of whole past trading days into the market history. Bars that are already stored are
+    skipped.
+    """
 
     instrument_id: str
     period: int  # seconds
@@ -1094,7 +1127,9 @@ class ImportBars(Command, frozen=True, tag=80):
 
 
 class ImportTicks(Command, frozen=True, tag=81):
-    """Add the next ticks of a past trading day to the history. Ticks that are already stored are skipped."""
+    """Import the next batch of a past trading day's ticks into the market history. Ticks that are already stored are
+    skipped.
+    """
 
     instrument_id: str
     trading_day: int

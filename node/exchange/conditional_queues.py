@@ -1,4 +1,6 @@
-"""Moves a conditional order into and out of its queue, and ends it. `triggers` and `brackets` share these steps."""
+"""Helpers that add a conditional order to the queue in which it waits for its trigger price, remove it again, and
+record its outcome. `triggers` and `brackets` both use them.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +56,7 @@ def leave(state: State, conditional: Conditional) -> None:
 
 
 def withdraw(state: State, conditional: Conditional, ended: int, code: int, detail: str, events: list[Event]) -> None:
-    """Remove a conditional order from its queue and end it."""
+    """Remove a conditional order from the queue in which it waits, and record its final status."""
     leave(state, conditional)
     end(state, conditional, ended, conditional.order_id, code, detail, events)
 
@@ -62,7 +64,9 @@ def withdraw(state: State, conditional: Conditional, ended: int, code: int, deta
 def end(
     state: State, conditional: Conditional, ended: int, order_id: int, code: int, detail: str, events: list[Event]
 ) -> None:
-    """Record the outcome of a conditional order that is no longer queued."""
+    """Record the final status (such as triggered or cancelled) of a conditional order that has already been removed
+    from its queue.
+    """
     triggers, account = state.triggers, conditional.account
     triggers.expiries.drop(conditional.conditional_id)
     conditional.state = ended

@@ -140,7 +140,7 @@ class Queue:
             del self.keys[bisect_left(self.keys, key)]
 
     def reached(self, price_ticks: int) -> list[Conditional]:
-        """Remove and return the orders that a trade at this price triggers."""
+        """Remove and return the conditional orders that a trade at the given price triggers."""
         keys = self.keys
         found: list[Conditional] = []
         while keys and keys[-1] >= self.sign * price_ticks:
@@ -222,7 +222,9 @@ class Triggers:
         return len(self.conditionals) - self.ended_count
 
     def keep(self, conditional: Conditional, fair_shares: bool) -> None:
-        """Retain an ended order for queries as its account's newest, and evict old ones if there are too many."""
+        """Keep a finished conditional order available to queries, and evict older finished ones if there are too
+        many.
+        """
         account = conditional.account
         del account.conditionals[conditional.conditional_id]
         account.conditionals[conditional.conditional_id] = conditional
@@ -256,7 +258,9 @@ class Triggers:
         self.ended_count -= 1
 
     def forget(self, account: Account) -> None:
-        """Drop all orders of an account that is being evicted. They have all ended."""
+        """Discard the conditional orders of a closed account that is being removed from memory. None of them is still
+        pending.
+        """
         self.keepers.add(account.user, -len(account.ended_conditionals))
         while account.ended_conditionals:
             self._forget_oldest(account)

@@ -1,6 +1,7 @@
-"""The organiser's commands: create, change, open, pause, finish, reset and delete a contest, and manage its entrants.
+"""Commands for the organiser of a trading contest: create, change, open, pause, finish, reset and delete it, and manage
+its entrants.
 
-Every command can be retried. Those without an idempotency key succeed without a change if they have already run.
+Every command is safe to retry. Those without an idempotency key succeed without a change if they have already run.
 """
 
 from __future__ import annotations
@@ -47,8 +48,8 @@ NAME_MAX: Final = TEXT_MAX - 4  # leaves room for the round in an account's name
 
 
 def check_level(command: Command, state: State) -> None:
-    """Raise Refused if the cluster's rules level does not support contests. The API also checks this before it logs a
-    command, because older releases cannot decode it.
+    """Raise Refused if the cluster's rules level (the version of its trading rules) is too old for contests. The API
+    also checks this before it logs a command, because older releases cannot decode it.
     """
     check_known(state, command, state.rules.has_contests)
 
@@ -193,7 +194,9 @@ def delete(state: State, command: DeleteContest, raw: bytes, events: list[Event]
 
 
 def check_entrant(state: State, contest: Contest, user_id: str, name: str, student_number: str) -> None:
-    """Raise Refused unless the contest can take this entrant. `user_id` is empty for a user who does not exist yet."""
+    """Raise Refused unless the contest can accept a new entrant with these details. `user_id` is empty for a user who
+    does not exist yet.
+    """
     _check_unfinished(contest)
     if not is_label(name):
         raise Refused(rejects.BAD_CONTEST, Message("entrant_name_invalid", most=TEXT_MAX))

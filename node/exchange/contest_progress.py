@@ -1,6 +1,7 @@
-"""The running of contests: scores, scheduled starts and ends, and the cleanup of accounts after a round.
+"""Runs trading contests: updates the scores, starts and ends contests on schedule, and cleans up the accounts of
+finished rounds.
 
-Scores follow the events of each command, so matching and settlement need not know about contests.
+Scores are updated from the events of each command, so matching and settlement need not know about contests.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ BY_ADMINISTRATOR: Final = int(CancelReason.BY_ADMINISTRATOR)
 
 
 def observe(state: State, events: list[Event]) -> None:
-    """Update the entrants' scores from the events of one command."""
+    """Update the contest entrants' scores from the events that one command produced."""
     contests = state.contests
     if type(events[0]) is CommandRejected:
         return
@@ -79,7 +80,9 @@ def _competing(state: State, account_id: str) -> Entrant | None:
 
 
 def _count(state: State, one_id: str, other_id: str, lots: int) -> None:
-    """Add a trade to the contest scores of its buyer and seller. Negative `lots` undo a busted trade."""
+    """Add a trade to the contest scores of its buyer and seller. Negative `lots` undo a trade that an administrator
+    cancelled.
+    """
     one, other = _competing(state, one_id), _competing(state, other_id)
     for entrant, partner in ((one, other), (other, one)):
         if entrant is None:
@@ -135,14 +138,16 @@ def finish(state: State, contest: Contest) -> None:
 
 
 def halt_market(state: State, contest: Contest, events: list[Event]) -> None:
-    """Suspend trading in a paused contest's active instruments."""
+    """Suspend trading in a contest's instruments, because the contest was paused."""
     for instrument in state.instruments.values():
         if instrument.status == InstrumentStatus.ACTIVE and contest.includes(instrument):
             _set_status(state, instrument, InstrumentStatus.SUSPENDED, _halt_reason(contest), events)
 
 
 def resume_market(state: State, contest: Contest, events: list[Event]) -> None:
-    """Resume the instruments that a contest's pause suspended, unless an administrator has changed them since."""
+    """Resume trading in the instruments that were suspended when a contest was paused, unless an administrator has
+    changed their status since.
+    """
     reason = _halt_reason(contest)
     for instrument in state.instruments.values():
         if instrument.status == InstrumentStatus.SUSPENDED and instrument.status_reason == reason:
@@ -162,7 +167,7 @@ def _set_status(
 
 
 def retire(state: State, entrant: Entrant) -> None:
-    """Take an account out of its contest. `clean_up` then empties and closes it."""
+    """Remove an account from its contest. `clean_up` later liquidates its positions and closes it."""
     account = entrant.account
     account.entrant, account.retired = Entrant(None, account, "", ""), True
     state.contests.retired[account.account_id] = state.contests.cleanup[account.account_id] = account
@@ -187,7 +192,7 @@ def clean_up(state: State, events: list[Event]) -> None:
 
 
 def _cancel_orders(state: State, account: Account, most: int, events: list[Event]) -> int:
-    """Cancel up to `most` of an account's orders and conditional orders, and return how many there were."""
+    """Cancel up to `most` of an account's orders and conditional orders, and return the number cancelled."""
     orders = list(islice((order for order in account.live.values() if order.source != FORCED), most))
     trading.cancel_each(state, orders, BY_ADMINISTRATOR, events)
     pending = list(islice((one for one in account.conditionals.values() if one.state == PENDING), most - len(orders)))

@@ -57,7 +57,7 @@ class Score(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Standing(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """An entrant's identity and score: one row of a leaderboard."""
+    """One row of a contest's leaderboard: an entrant's identity and score."""
 
     user_id: str
     account_id: str
@@ -121,10 +121,10 @@ class Entrant:
             )
 
     def equity(self) -> int:
-        """Return the account's equity in money units.
+        """Return the equity of a contest entrant's account, in money units.
 
-        Where a recorded or generated market is quoting, positions are valued at its last price, which no entrant can
-        set.
+        While recorded or simulated market data is being played on an instrument, positions are valued at that data's
+        last price, which entrants cannot manipulate.
         """
         equity = self.account.balance()
         for position in self.account.positions.values():
@@ -151,7 +151,7 @@ class Entrant:
         return Standing(self.account.user.user_id, self.account.account_id, self.name, self.student_number, score)
 
     def record_day(self, trading_day: int, equity_units: int) -> None:
-        """Store the score of a settled day."""
+        """Store a contest entrant's score at the end of a settled trading day."""
         self.sample(equity_units)
         self.days.append(_encoder.encode(self.score(trading_day, equity_units)))
         del self.days[:-DAYS_KEPT]
@@ -167,12 +167,14 @@ class Entrant:
         return [_score_decoder.decode(encoded) for encoded in self.days]
 
     def day_score(self, trading_day: int) -> Score | None:
-        """Return the score of a settled day, or None if the entrant has none for it."""
+        """Return a contest entrant's score at the end of a settled trading day, or None if none is stored for that
+        day.
+        """
         score = self._last_score(trading_day)
         return score if score is not None and score.trading_day == trading_day else None
 
     def equity_before(self, trading_day: int) -> int | None:
-        """Return the equity at the start of a trading day, or None if it is no longer kept."""
+        """Return a contest entrant's equity at the start of a trading day, or None if it is no longer stored."""
         score = self._last_score(trading_day - 1)
         if score is not None:
             return score.equity_units
@@ -184,7 +186,9 @@ class Entrant:
 
 
 class Contest:
-    """A trading contest or class. Each round gives every entrant a new account with the same capital."""
+    """A trading contest, or a class of students who trade. In each round, every entrant gets a new account with the
+    same starting capital.
+    """
 
     __slots__ = (
         "capital_units",
@@ -224,13 +228,13 @@ class Contest:
         return not names or instrument.instrument_id in names or product_of(instrument) in names
 
     def due_ns(self) -> int:
-        """Return the time of the next scheduled change of status, or 0 if there is none."""
+        """Return the time at which the contest is next scheduled to start or finish, or 0 if neither is scheduled."""
         if self.status == Status.PENDING:
             return self.start_ns or self.end_ns
         return self.end_ns if self.running else 0
 
     def live(self, trading_day: int) -> list[Standing]:
-        """Return the standings at the current prices, in roster order."""
+        """Return every entrant's score at the current prices, in the order in which they joined the contest."""
         return [one.standing(one.score(trading_day, one.equity())) for one in self.entrants.values()]
 
     def freeze(self, trading_day: int, time_ns: int) -> None:
@@ -240,7 +244,7 @@ class Contest:
         self.results.append([_encoder.encode(standing) for standing in self.live(trading_day)])
 
     def result(self, round_number: int) -> list[Standing]:
-        """Return the frozen standings of a finished round, in roster order."""
+        """Return every entrant's final score in a finished round, in the order in which they joined the contest."""
         return [_standing_decoder.decode(encoded) for encoded in self.results[round_number - 1]]
 
     def return_of(self, score: Score) -> int:
@@ -281,6 +285,8 @@ def public_id(contest_id: int) -> str:
 
 
 def check_not_in_contest(account: Account) -> None:
-    """Raise Refused for a contest account, whose capital and owner are fixed."""
+    """Raise Refused if the account belongs to a contest. Such an account allows no deposits, withdrawals or change of
+    owner.
+    """
     if account.entrant is not None:
         raise Refused(rejects.CONTEST_ACCOUNT, Message("contest_account_fixed", account_id=account.account_id))

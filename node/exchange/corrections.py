@@ -1,4 +1,5 @@
-"""Corrections by an administrator: cancel orders, adjust cash, relist, call off a liquidation (RULES.md, corrections).
+"""Corrections by an administrator: cancel orders, adjust cash, relist an instrument, or stop a forced liquidation
+(RULES.md, corrections).
 
 Each correction has a `plan_…` function, which validates the command and returns its response event without changing
 anything. The handler applies that plan, and the API shows the same plan as a preview.
@@ -66,8 +67,8 @@ NOTIFIED_MAX: Final = 1_000  # accounts notified of a relisting
 
 
 def check_level(command: Command, state: State) -> None:
-    """Raise Refused if the cluster's rules level is below 7, which corrections need. The API also checks this before it
-    logs the command, because older releases cannot decode it.
+    """Raise Refused if the cluster's rules level (the version of its trading rules) is below 7, which administrators'
+    corrections need. The API also checks this before it logs the command, because older releases cannot decode it.
     """
     check_known(state, command, state.rules.has_corrections)
 
@@ -129,7 +130,7 @@ def cancel(state: State, command: CancelByAdministrator, raw: bytes, events: lis
 
 
 def cancel_frozen(state: State, account: Account, events: list[Event]) -> None:
-    """Cancel the resting orders that an account's freeze no longer allows."""
+    """Cancel the resting orders that a newly frozen account is no longer allowed to have."""
     if not state.rules.has_corrections or account.freeze not in NO_TRADING:
         return
     order_ids = [
@@ -142,8 +143,8 @@ def cancel_frozen(state: State, account: Account, events: list[Event]) -> None:
 
 
 def _cancel(state: State, plan: CancelledByAdministrator, events: list[Event]) -> None:
-    """Cancel the planned orders in any trading phase. An auction's no-cancel period applies to traders, not to
-    administrators.
+    """Cancel the orders and conditional orders listed in `plan` on an administrator's behalf. This works in any trading
+    phase, even in the part of an auction in which traders cannot cancel.
     """
     account = state.accounts[plan.account_id]
     events.append(plan)
@@ -193,7 +194,7 @@ def plan_adjustment(state: State, command: AdjustCash) -> CashAdjusted:
 
 
 def adjust_cash(state: State, command: AdjustCash, raw: bytes, events: list[Event]) -> None:
-    """Book money into or out of an account, regardless of freezes and of its withdrawable amount."""
+    """Credit or debit an account on an administrator's request, ignoring freezes and the limit on withdrawals."""
     with _once(state, command, raw, events) as request:
         if request.repeated:
             return
@@ -282,7 +283,9 @@ def _forget_day(instrument: Instrument) -> None:
 
 
 def _concerned(state: State, instrument: Instrument) -> list[str]:
-    """Return the accounts that used the instrument today, or whose conditional orders the delisting cancelled."""
+    """Return the accounts to notify when an instrument is relisted: those that used it today, or whose conditional
+    orders its delisting cancelled.
+    """
     found = dict.fromkeys(instrument.holders)
     for conditional in state.triggers.conditionals.values():
         if conditional.instrument is instrument and conditional.code == rejects.INSTRUMENT_NOT_LISTED.code:

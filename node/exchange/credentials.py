@@ -1,4 +1,4 @@
-"""A user's authentication state: failed login counters, logins, API keys and the second factor.
+"""A user's authentication state: failed login counters, login sessions, API keys and two-factor authentication.
 
 Attackers guess passwords from many addresses at once, so failures are counted per source: an address or an IPv6 client
 network. A source from which the user has logged in has only its own counter, which attackers elsewhere cannot raise.
@@ -106,7 +106,7 @@ def limiting_source(places: LoginSources, address: str, device: str = "") -> Log
 
 
 def is_new(places: LoginSources, address: str) -> bool:
-    """Return True if the user has recorded logins, but none from this address."""
+    """Return True if the user has logged in before, but never from this address."""
     source = places.get(address)
     return not (source is not None and source.known) and any(other.known for other in places.values())
 
@@ -129,8 +129,8 @@ Logins = dict[str, Login]  # by id, oldest first
 
 
 def begin(logins: Logins, login: Login, time_ns: int) -> None:
-    """Add a login session to a user's list. If the list is full, the oldest session drops off the list but stays
-    valid.
+    """Add a new login session to a user's session list. If the list is full, the oldest session is no longer listed,
+    but stays valid.
     """
     for old in [one for one in logins.values() if one.ended_ns and time_ns - one.ended_ns > ENDED_NS]:
         del logins[old.login_id]

@@ -1,7 +1,8 @@
-"""Cancels the resting opening orders of users in debt (RULES.md, debts) and, from level 7 on, of frozen users.
+"""Cancels the resting opening orders of users in debt (RULES.md, debts) and, from rules level 7 on, of frozen users.
 
-A user is scheduled when a debt is recorded, and stays scheduled until the orders or the debt are gone. Conditional
-orders stay: they reserve nothing, and are rejected like any other order if they trigger while the debt lasts.
+The cancellation is scheduled when a debt is recorded, and stays scheduled until the orders or the debt are gone.
+Conditional orders are not cancelled: they reserve no funds, and are rejected like any other order if they trigger while
+the debt lasts.
 """
 
 from __future__ import annotations
@@ -57,8 +58,8 @@ def advance(state: State, events: list[Event]) -> None:
 
 
 def _opening_orders(user: User, most: int) -> tuple[list[Order], bool]:
-    """Return up to `most` of a user's opening orders that can be cancelled now, and whether any others cannot be
-    cancelled yet.
+    """Return up to `most` of a user's position-opening orders that can be cancelled now, and a flag that is True if the
+    user has others that cannot be cancelled yet.
     """
     found: list[Order] = []
     locked = False

@@ -44,7 +44,7 @@ ACCOUNTS_PER_POSITION: Final = 8  # scanning this many accounts costs as much as
 
 def follow(state: State, account: Account, balance: int, events: list[Event]) -> int:
     """Record an account's debt given its current `balance`, and collect it from the owner's other accounts if possible.
-    Return the cost of this work, as a number of positions valued.
+    Return the CPU cost of this call, counted in position valuations.
     """
     if not state.rules.debts_bind:
         return 0
@@ -61,7 +61,7 @@ def follow(state: State, account: Account, balance: int, events: list[Event]) ->
 
 def debt_at(state: State, account: Account, balance: int) -> int:
     """Return an account's debt given its current `balance`. A favourable price move can clear a debt caused by
-    unsettled losses, but not one that a settlement has booked.
+    unsettled losses, but not a debt that was recorded at settlement.
     """
     return max(-balance, account.unpaid() if state.rules.money_pays_debts else 0)
 
@@ -85,8 +85,8 @@ def record_debt(state: State, account: Account, debt: int, events: list[Event]) 
 
 
 def release(state: State) -> None:
-    """Make withheld profits withdrawable if the insurance fund now covers all unpaid debts. Call this after a debtor or
-    the fund receives money.
+    """Unblock the profits that were withheld from withdrawal because of unpaid debts, if the insurance fund now covers
+    all those debts. Call this after a debtor or the fund receives money.
     """
     fund = state.fund
     if state.rules.money_pays_debts and fund.unpaid <= fund.units:
@@ -171,7 +171,9 @@ def record_transfer(
 
 
 def settle(state: State, account: Account, marked: Marked, events: list[Event]) -> None:
-    """Record an account's debt and withhold its profit at settlement."""
+    """At settlement, record an account's debt, and block its profit from withdrawal until all debts are known to be
+    covered.
+    """
     if not state.rules.debts_bind:
         return
     before = 0 if state.fund.covered else account.withheld
@@ -192,8 +194,8 @@ def end_day(state: State) -> None:
 
 
 def count_money(state: State) -> None:
-    """Migrate to rules level 6, where only real money repays a debt: withhold again any remaining profits that were
-    released merely because prices moved.
+    """Recompute which profits are blocked from withdrawal, so that only real money counts as repaying a debt. Profits
+    that were unblocked merely because prices moved are blocked again. This migrates the state to rules level 6.
     """
     for account in state.accounts.values():
         _withhold(account, account.withheld)
@@ -201,14 +203,16 @@ def count_money(state: State) -> None:
 
 
 def note_all(state: State, events: list[Event]) -> None:
-    """Record the debt of every open account when the rules level changes."""
+    """Record the current debt of every open account. This runs when the exchange upgrades to a new rules level."""
     for account in state.accounts.values():
         if not account.closed:
             follow(state, account, account.balance(), events)
 
 
 def check(state: State, user: User, what: Message | str) -> None:
-    """Raise Refused, with the amount and the accounts, if the user is in debt now. `what` names the blocked action."""
+    """Raise Refused if the user is in debt, naming the amount and the indebted accounts. `what` is the message that
+    says which action the debt blocks.
+    """
     if not state.rules.debts_bind:
         return
     owing = [(account_id, debt) for account_id, debt in _debts_now(state, user) if debt > 0]

@@ -1,4 +1,4 @@
-"""A short path for the most common command: a client's plain limit order during continuous trading.
+"""A fast path for the most common command: a client's plain limit order during continuous trading.
 
 Compiled code reads each field of a command with a generic lookup, and the general path (`trading.place_order`) reads
 most fields several times. This path reads them once. It changes nothing unless the order is certain to be accepted, and
@@ -43,7 +43,9 @@ Fields = tuple[str, str, int, int, int, int, int, int, int, int, bool, int, str,
 
 
 def _is_ordinary(account: Account, instrument: Instrument) -> bool:
-    """Return True if no special status or limit of this account or instrument affects a new order."""
+    """Return True if a new order may take the fast path, because no special status or limit applies to its account or
+    instrument.
+    """
     user = account.user
     return instrument.phase == CONTINUOUS and not (
         instrument.band_rate
@@ -57,7 +59,7 @@ def _is_ordinary(account: Account, instrument: Instrument) -> bool:
 
 
 class DirectOrders:
-    """Places the plain limit orders of one log entry."""
+    """The fast path that places the plain limit orders of one log entry, bypassing the general order handler."""
 
     def __init__(self, state: State) -> None:
         self._state = state
@@ -153,8 +155,8 @@ class DirectOrders:
         return True
 
     def _result(self, order: Order, number: object, raw: bytes, events: list[Any]) -> Any:
-        """Build the order result to store under the idempotency key, for replies to retries, as `trading.first_result`
-        does.
+        """Build the result that is stored under an order's idempotency key and returned if the client retries. It must
+        match `trading.first_result`.
         """
         first_trade: object = 0
         trades = 0

@@ -10,7 +10,7 @@ import msgspec
 
 
 class Event(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unknown_fields=True):
-    """Base of all events."""
+    """Base class of all events, the records of what a command changed in the exchange's state."""
 
 
 class CommandRejected(Event, frozen=True, tag=1):
@@ -25,7 +25,9 @@ class CommandRejected(Event, frozen=True, tag=1):
 
 
 class RequestRepeated(Event, frozen=True, tag=2):
-    """The idempotency key was already used. Nothing was executed; the fields hold the first result."""
+    """The command repeats an earlier request with the same idempotency key, so it was not executed. The fields hold the
+    earlier request's result.
+    """
 
     first_index: int
     first_time_ns: int
@@ -49,7 +51,9 @@ class UserRegistered(Event, frozen=True, tag=3):
 
 
 class TokensRevoked(Event, frozen=True, tag=4):
-    """Tokens of older generations are revoked, and the user's WebSockets are closed."""
+    """All access tokens issued to a user so far were revoked. The user's WebSocket connections are closed as a
+    result.
+    """
 
     user_id: str
     generation: int
@@ -133,7 +137,7 @@ class OrderModified(Event, frozen=True, tag=11):
 
 
 class AllCancelled(Event, frozen=True, tag=12):
-    """The response to CancelAll. One OrderCancelled per order follows."""
+    """The response to a request to cancel all of an account's orders. One OrderCancelled event per order follows."""
 
     account_id: str
     count: int
@@ -143,7 +147,7 @@ class AllCancelled(Event, frozen=True, tag=12):
 
 
 class RolesChanged(Event, frozen=True, tag=13):
-    """The user's roles or status changed. Tokens issued before the change are revoked."""
+    """A user's roles changed. Tokens issued before the change are revoked."""
 
     user_id: str
     roles: int
@@ -151,7 +155,7 @@ class RolesChanged(Event, frozen=True, tag=13):
 
 
 class UserStatusChanged(Event, frozen=True, tag=14):
-    """The user's roles or status changed. Tokens issued before the change are revoked."""
+    """A user was frozen, unfrozen or deleted. Tokens issued before a freeze or deletion are revoked."""
 
     user_id: str
     status: int
@@ -225,7 +229,7 @@ class SessionChanged(Event, frozen=True, tag=24):
 
 
 class ClockAdvanced(Event, frozen=True, tag=25):
-    """The response to AdvanceClock. The events of the timed work follow."""
+    """The response to AdvanceClock, the command that runs due timers. The events that those timers caused follow."""
 
     trading_day: int
 
@@ -281,7 +285,7 @@ class RiskParametersSet(Event, frozen=True, tag=30):
 
 
 class RiskAlerted(Event, frozen=True, tag=31):
-    """An account entered a risk level (from below or above)."""
+    """An account's risk level, which depends on its ratio of margin to balance, rose or fell."""
 
     alert_id: int
     account_id: str
@@ -300,7 +304,9 @@ class LiquidationStarted(Event, frozen=True, tag=32):
 
 
 class LiquidationStepped(Event, frozen=True, tag=33):
-    """A liquidation took one step. `order_ids` are the orders that it placed, whose events follow."""
+    """A forced liquidation placed or cancelled orders. `order_ids` are the orders that it placed, whose events
+    follow.
+    """
 
     liquidation_id: int
     account_id: str
@@ -326,14 +332,16 @@ class SettlementPricesSet(Event, frozen=True, tag=35):
 
 
 class SettlementStarted(Event, frozen=True, tag=36):
-    """Trading is halted for settlement. Accounts are settled in this command and the following AdvanceClocks."""
+    """The daily settlement started, and trading is halted. Accounts are settled by this command and the AdvanceClock
+    commands that follow.
+    """
 
     trading_day: int
     accounts: int
 
 
 class InstrumentSettled(Event, frozen=True, tag=37):
-    """An instrument's daily statistics, and the next day's price limits."""
+    """An instrument was settled for the day. The event holds its daily statistics and the next day's price limits."""
 
     instrument_id: str
     trading_day: int
@@ -366,7 +374,7 @@ class AccountSettled(Event, frozen=True, tag=38):
 
 
 class PositionExpired(Event, frozen=True, tag=39):
-    """An expired instrument was settled in cash: one side of one position ended."""
+    """An account's long or short position was settled in cash and removed, because its instrument expired."""
 
     account_id: str
     instrument_id: str
@@ -377,7 +385,9 @@ class PositionExpired(Event, frozen=True, tag=39):
 
 
 class DaySettled(Event, frozen=True, tag=40):
-    """The day is settled and the next one is open. `repeated` marks the stored result of an earlier settlement."""
+    """The trading day was settled and the next one opened. `repeated` is True if the day had already been settled and
+    this is the stored result.
+    """
 
     trading_day: int
     next_trading_day: int
@@ -400,7 +410,7 @@ class AnnouncementWithdrawn(Event, frozen=True, tag=42):
 
 
 class PositionSettled(Event, frozen=True, tag=43):
-    """One side of a position at settlement; part of the account's statement."""
+    """An account's long or short position in one instrument at settlement, as shown in its daily statement."""
 
     account_id: str
     instrument_id: str
@@ -466,9 +476,11 @@ class TradingDayMoved(Event, frozen=True, tag=49):
 
 
 class HistoryClosed(Event, frozen=True, tag=50):
-    """The account's next TradeExecuted or PositionExpired event closes lots that were opened on earlier days.
+    """Reports the profit that earlier settlements already credited for the lots that the account's next TradeExecuted
+    or PositionExpired event closes.
 
-    That event reports the profit since the last settlement. Add `credited_units` to get the profit since opening.
+    That event reports only the profit since the last settlement. Add `credited_units` to get the profit since the lots
+    were opened.
     """
 
     account_id: str
@@ -482,14 +494,18 @@ class ConditionalModified(Event, frozen=True, tag=51):
 
 
 class BracketAttached(Event, frozen=True, tag=96):
-    """The response to AttachBracket. A ConditionalPlaced follows for each leg."""
+    """A stop loss, a take profit or both were attached to an order or a position. A ConditionalPlaced event follows for
+    each.
+    """
 
     bracket_id: int
     account_id: str
 
 
 class BracketTriggered(Event, frozen=True, tag=97):
-    """A bracket leg triggered. It precedes the events of its market order; `order_id` is 0 if the book was empty."""
+    """A bracket's stop loss or take profit triggered. The events of its market order follow; `order_id` is 0 if the
+    book was empty.
+    """
 
     conditional_id: int
     account_id: str
@@ -501,7 +517,9 @@ class BracketTriggered(Event, frozen=True, tag=97):
 
 
 class FundChanged(Event, frozen=True, tag=52):
-    """The insurance fund was set, paid a debt, or started or stopped covering all debts."""
+    """The insurance fund changed: its balance was set, it paid a debt, or it became sufficient or insufficient to cover
+    all debts.
+    """
 
     fund_units: int
     debt_units: int
@@ -518,7 +536,7 @@ class DelaysLifted(Event, frozen=True, tag=54):
 
 
 class LoginEnded(Event, frozen=True, tag=55):
-    """A login's tokens are revoked, and its WebSockets are closed."""
+    """A login session was revoked. Its tokens are no longer valid, and its WebSocket connections are closed."""
 
     user_id: str
     login_id: str
@@ -538,14 +556,14 @@ class KeyEnded(Event, frozen=True, tag=57):
 
 
 class FactorSet(Event, frozen=True, tag=58):
-    """The two-factor setup changed. TokensRevoked follows."""
+    """A user set up two-factor authentication. A TokensRevoked event follows."""
 
     user_id: str
     recovery_codes: int
 
 
 class FactorEnded(Event, frozen=True, tag=59):
-    """The two-factor setup changed. TokensRevoked follows."""
+    """Two-factor authentication was disabled for a user. A TokensRevoked event follows."""
 
     user_id: str
 
@@ -571,7 +589,9 @@ class ResetAllowed(Event, frozen=True, tag=62):
 
 
 class SettlementPriceChosen(Event, frozen=True, tag=66):
-    """The rule that produced the price of the InstrumentSettled event that follows."""
+    """Records which rule determined an instrument's settlement price. The InstrumentSettled event with that price
+    follows.
+    """
 
     instrument_id: str
     source: int  # types.PriceSource
@@ -598,7 +618,7 @@ class TradeBusted(Event, frozen=True, tag=75):
 
 
 class FillReversed(Event, frozen=True, tag=76):
-    """One side of a busted trade was reversed."""
+    """The buyer's or the seller's fill was reversed, because an administrator cancelled (busted) the trade."""
 
     account_id: str
     instrument_id: str
@@ -617,7 +637,9 @@ class FillReversed(Event, frozen=True, tag=76):
 
 
 class SettlementCorrected(Event, frozen=True, tag=78):
-    """An instrument's last settlement price was replaced, and with it the current price limits."""
+    """An administrator corrected an instrument's last settlement price. The current price limits were recomputed from
+    it.
+    """
 
     instrument_id: str
     trading_day: int  # the settled day
@@ -629,7 +651,9 @@ class SettlementCorrected(Event, frozen=True, tag=78):
 
 
 class StatementCorrected(Event, frozen=True, tag=79):
-    """The effect of one corrected settlement price on one holder."""
+    """An account's settled balance and margin were adjusted, because the settlement price of an instrument that it
+    holds was corrected.
+    """
 
     account_id: str
     instrument_id: str
@@ -645,8 +669,8 @@ class StatementCorrected(Event, frozen=True, tag=79):
 
 
 class HistoryLotsClosed(Event, frozen=True, tag=77):
-    """The number of lots from earlier days that the account's next TradeExecuted closes. It is recorded so that the
-    lots can be restored if the trade is busted.
+    """Records how many of the lots closed by the account's next trade were opened on earlier days, so that they can be
+    restored if an administrator cancels the trade.
     """
 
     account_id: str
@@ -669,7 +693,7 @@ class ContestDeleted(Event, frozen=True, tag=103):
 
 
 class EntrantAdded(Event, frozen=True, tag=104):
-    """A user is entered in a contest. For a new entrant, AccountOpened and FundsMoved follow."""
+    """A user was entered in a contest. For a new entrant, AccountOpened and FundsMoved events follow."""
 
     contest_id: int
     user_id: str
@@ -685,7 +709,9 @@ class EntrantRemoved(Event, frozen=True, tag=105):
 
 
 class CancelledByAdministrator(Event, frozen=True, tag=70):
-    """An administrator, or a freeze, cancelled orders. Their OrderCancelled and ConditionalEnded events follow."""
+    """An account's orders were cancelled by an administrator, or because the account was frozen. Their OrderCancelled
+    and ConditionalEnded events follow.
+    """
 
     account_id: str
     order_ids: list[int]
@@ -710,7 +736,7 @@ class CashAdjusted(Event, frozen=True, tag=71):
 
 
 class InstrumentRelisted(Event, frozen=True, tag=72):
-    """A delisting was undone. Prices are in money units. InstrumentStatusChanged follows."""
+    """A delisted instrument was listed again. Prices are in money units. An InstrumentStatusChanged event follows."""
 
     instrument_id: str
     status: int
@@ -729,7 +755,9 @@ class RelistingNotified(Event, frozen=True, tag=73):
 
 
 class LiquidationCalledOff(Event, frozen=True, tag=74):
-    """An administrator ended a liquidation. Its orders' OrderCancelled events and LiquidationEnded follow."""
+    """An administrator stopped a forced liquidation. An OrderCancelled event for each of its orders follows, and then
+    LiquidationEnded.
+    """
 
     liquidation_id: int
     account_id: str
@@ -739,7 +767,9 @@ class LiquidationCalledOff(Event, frozen=True, tag=74):
 
 
 class ExpiryClosed(Event, frozen=True, tag=67):
-    """The closing trade of the PositionExpired event that follows. It has no order, no counterparty and no fee."""
+    """The trade that closes a position when its instrument expires. It has no order, no counterparty and no fee. A
+    PositionExpired event follows.
+    """
 
     expiry_id: int  # dense and increasing, separate from trade ids
     account_id: str
@@ -754,7 +784,7 @@ class ExpiryClosed(Event, frozen=True, tag=67):
 
 
 class SnapshotPlayed(Event, frozen=True, tag=84):
-    """The market account's orders in a book were changed to follow a snapshot. The snapshot's trades follow."""
+    """An order book was updated to match a recorded or simulated market data snapshot. The snapshot's trades follow."""
 
     instrument_id: str
     number: int
@@ -762,33 +792,35 @@ class SnapshotPlayed(Event, frozen=True, tag=84):
 
 
 class MarketOrdersCleared(Event, frozen=True, tag=85):
-    """The resting orders that a recorded or generated market had placed were removed from a book."""
+    """The resting orders that represent recorded or simulated market data were removed from an order book."""
 
     instrument_id: str
 
 
 class MarketFunded(Event, frozen=True, tag=86):
-    """The market account received its deposit."""
+    """The system account that owns the orders of a recorded or simulated market received its initial deposit."""
 
     amount_units: int
 
 
 class PlaybackChanged(Event, frozen=True, tag=87):
-    """A playback started, ended or changed its pace."""
+    """The replay of recorded market data started, stopped, paused, resumed or changed its speed."""
 
 
 class GeneratorChanged(Event, frozen=True, tag=93):
-    """The generated market started or stopped, or one of its scenarios or profiles changed."""
+    """The market simulator was started or stopped, or its settings for a product changed."""
 
 
 class MomentPlayed(Event, frozen=True, tag=88):
-    """The response to PlayMoment. The events of the timed work and of the snapshots follow."""
+    """The replay of recorded market data advanced to `time_ns`. The events of the timers that became due and of the
+    market snapshots follow.
+    """
 
     time_ns: int
 
 
 class BarsImported(Event, frozen=True, tag=80):
-    """The response to ImportBars."""
+    """Historical price bars were imported for an instrument. The event says which of them were new."""
 
     instrument_id: str
     part: int  # the part of the history that stores the rows
@@ -796,7 +828,7 @@ class BarsImported(Event, frozen=True, tag=80):
 
 
 class TicksImported(Event, frozen=True, tag=81):
-    """The response to ImportTicks."""
+    """Historical ticks were imported for an instrument. The event says how many of them were new."""
 
     instrument_id: str
     part: int  # the part of the history that stores the rows

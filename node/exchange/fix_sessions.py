@@ -1,4 +1,6 @@
-"""The commands of FIX sessions. They leave the state unchanged: `api.backend.fix_streams` reads them from the log."""
+"""Handlers for the commands that record FIX logons and sequence numbers. They leave the exchange's state unchanged:
+`api.backend.fix_streams` reads these commands from the log.
+"""
 
 from __future__ import annotations
 

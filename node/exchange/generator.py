@@ -1,6 +1,7 @@
-"""Commands that start, stop and steer the generated market (RULES.md, generated-market).
+"""Commands that start, stop and configure the generator of simulated market data (RULES.md, generated-market).
 
-They change only settings. The leader reads those and proposes the snapshots (`node.tasks.generator`).
+They change only settings. The leader reads the settings, generates market snapshots and proposes them as commands
+(`node.tasks.generator`).
 """
 
 from __future__ import annotations
@@ -37,8 +38,8 @@ PROFILE_RANGES: Final = (  # the name, least and greatest value of each number i
 
 
 def product_of(instrument: Instrument) -> str:
-    """Return an instrument's product name. In the generated market, all contract months of a product share one price
-    path, profile and scenario.
+    """Return an instrument's product name. The market simulator treats all contract months of a product alike: they
+    share one price path and the same settings.
     """
     return instrument.product_key if instrument.terms.product else instrument.instrument_id
 
@@ -57,7 +58,7 @@ def products(state: State) -> dict[str, list[Instrument]]:
 
 
 def set_generator(state: State, command: SetGenerator, raw: bytes, events: list[Event]) -> None:
-    """Start or stop the generated market. Stopping also ends all scenarios, such as trends."""
+    """Start or stop the market simulator. Stopping also ends all scenarios, such as price trends."""
     check_known(state, command, state.rules.has_market)
     _check_range(state, "seed", command.seed, 0, SEED_MAX)
     _check_range(state, "history_days", command.history_days, 0, HISTORY_DAYS_MAX)
@@ -75,8 +76,8 @@ def set_generator(state: State, command: SetGenerator, raw: bytes, events: list[
 
 
 def set_scenario(state: State, command: SetScenario, raw: bytes, events: list[Event]) -> None:
-    """Start, replace or end a scenario of the generated market, such as a trend or a limit-up, for one product or for
-    all.
+    """Start, replace or end a scenario in the simulated market, such as a price trend or a limit-up, for one product or
+    for all.
     """
     check_known(state, command, state.rules.has_market)
     kind, generator = command.kind, state.generator
@@ -104,7 +105,7 @@ def set_scenario(state: State, command: SetScenario, raw: bytes, events: list[Ev
 
 
 def set_profile(state: State, command: SetGeneratorProfile, raw: bytes, events: list[Event]) -> None:
-    """Set a product's volatility, spread, depth and volume in the generated market. A command without values restores
+    """Set a product's volatility, spread, depth and volume in the simulated market. A command without values restores
     the defaults.
     """
     check_known(state, command, state.rules.has_market)
@@ -121,7 +122,9 @@ def set_profile(state: State, command: SetGeneratorProfile, raw: bytes, events: 
 
 
 def _chosen(state: State, product: str) -> dict[str, list[Instrument]]:
-    """Return the instruments of one product, or of all if `product` is empty. Raises Refused if it is unknown."""
+    """Return the simulated instruments of one product, or of all products if `product` is empty. Raises Refused if the
+    product is unknown.
+    """
     check_note("product", product, rejects.BAD_GENERATOR, TEXT_MAX)
     found = products(state)
     if not product:

@@ -22,8 +22,8 @@ class Scenario(NamedTuple):
 
 
 class Generator:
-    """The market generator's replicated settings, from which a new leader continues. Products are named as
-    EXCHANGE.product.
+    """The settings of the market simulator. They are replicated, so that a new leader can continue the simulation.
+    Products are named EXCHANGE.product.
     """
 
     __slots__ = ("demo_run", "history_days", "is_demo", "profiles", "running", "scenarios", "seed")
@@ -38,7 +38,7 @@ class Generator:
         self.scenarios: dict[str, list[int]] = {}  # by product: the last Scenario, which may have ended
 
     def scenario(self, product: str, time_ns: int, trading_day: int) -> Scenario | None:
-        """Return the scenario that is in progress for a product, if any."""
+        """Return the scenario (such as a price trend) that is currently being simulated for a product, or None."""
         values = self.scenarios.get(product)
         if values is None:
             return None

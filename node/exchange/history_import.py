@@ -1,4 +1,5 @@
-"""Imports bars and ticks from before an instrument's first trade (RULES.md, history-import).
+"""Imports historical price bars and ticks for the days before an instrument first traded on this exchange (RULES.md,
+history-import).
 
 The handlers validate the rows and decide which of them are new. `node.history.imported_rows` then stores those on every
 node. Rows that are already stored are skipped, so an import can be retried or resumed without an idempotency key.
@@ -117,7 +118,9 @@ def adopt(state: State) -> None:
 
 
 def _known(state: State, instrument: Instrument) -> ImportedContract:
-    """Return the record of an instrument's imported days, or an empty record that is not added to the state."""
+    """Return the record of which days of market history were imported for an instrument. If there is none, return an
+    empty record without adding it to the state.
+    """
     return state.imports.contracts.get(instrument.instrument_id) or ImportedContract()
 
 

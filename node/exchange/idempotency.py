@@ -55,7 +55,7 @@ class Request(msgspec.Struct, frozen=True, gc=False):
 
 
 class IdempotencyKeys:
-    """The idempotency keys and first results of one account or user."""
+    """The idempotency keys of one account or user, each with the result of the first request that used it."""
 
     __slots__ = ("_ages", "_by_id", "_user", "sequences", "total")
 
@@ -67,7 +67,7 @@ class IdempotencyKeys:
         self.total = 0  # only on a user's own instance: keys of the user and all their accounts
 
     def takes_one(self, state: State) -> bool:
-        """Return True if there is capacity for a new key.
+        """Return True if another idempotency key can be stored without exceeding the limit.
 
         From rules level 4 on, the limit is per user instead of per account, and expired keys are evicted first.
         """
@@ -99,12 +99,12 @@ class IdempotencyKeys:
         return self._by_id.get(request_id)
 
     def is_free(self, state: State, request_id: str) -> bool:
-        """Return True if a key is unused and can be stored without evicting others first."""
+        """Return True if an idempotency key is unused and can be stored without evicting other keys first."""
         return request_id not in self._by_id and self._has_room(state) and not self.is_outdated(request_id)
 
     def is_outdated(self, request_id: str) -> bool:
-        """Return True if a sequenced (numbered) idempotency key is too far behind its session's newest key to be
-        accepted as new.
+        """Return True if an idempotency key contains a sequence number that is too far behind the client's latest one
+        for the key to be accepted as new.
         """
         return sequenced_keys.is_below_floor(self.sequences, request_id)
 
@@ -112,7 +112,9 @@ class IdempotencyKeys:
         return self._user.requests.total < REQUESTS_MAX and state.ids.total * 2 < quotas.REQUEST_IDS.whole
 
     def check_room(self, state: State, scope: str, request_id: str = "") -> None:
-        """Raise Refused if a new key cannot be stored. `scope` is the account id, or empty for a user."""
+        """Raise Refused if there is no room for another idempotency key. `scope` is the id of the account that owns the
+        keys, or empty if a user owns them.
+        """
         if self.is_outdated(request_id):
             raise outdated(request_id)
         if self._has_room(state) or self.takes_one(state):
@@ -153,7 +155,7 @@ class IdempotencyKeys:
             self.forget(state, REQUESTS_KEPT, len(self._ages))
 
     def _trim(self, state: State) -> None:
-        """Evict a few outdated or expired keys beyond `REQUESTS_KEPT`.
+        """Evict a few idempotency keys that are no longer needed, if more than `REQUESTS_KEPT` are stored.
 
         A key that must stay goes to the back of the queue, so that it does not hold up the eviction of later ones.
         """
@@ -180,7 +182,7 @@ class IdempotencyKeys:
         self._user.requests.total += 1
 
     def forget(self, state: State, kept: int, most: int) -> int:
-        """Evict up to `most` expired keys, leaving at least `kept`. Return the number evicted."""
+        """Evict up to `most` expired idempotency keys, but keep at least `kept` keys. Return the number evicted."""
         by_id, ages = self._by_id, self._ages
         forgotten_before = state.real_ns - REQUEST_MEMORY_NS
         count = 0
@@ -217,7 +219,7 @@ class IdempotencyKeys:
         return done
 
     def clear(self, state: State) -> None:
-        """Drop all keys when the account is evicted."""
+        """Discard all idempotency keys of a closed account that is being removed from memory."""
         self._count(state, -len(self._by_id))
         self._by_id.clear()
         self._ages.clear()
@@ -244,7 +246,7 @@ class IdempotencyKeys:
         self._by_id[request_id] = request
 
     def items(self) -> ItemsView[str, Request]:
-        """Return (key, first result) pairs, oldest first."""
+        """Return (idempotency key, stored result) pairs, oldest first."""
         return self._by_id.items()
 
     def __len__(self) -> int:
@@ -329,8 +331,8 @@ class IdempotentRequest:
 def key_scope(
     state: State, requests: IdempotencyKeys, request_id: str, subject: str, by: str, owner: str
 ) -> tuple[IdempotencyKeys, str]:
-    """Return the idempotency key store and the key to use for a request. A request made on another user's behalf uses
-    the requester's store.
+    """Return the store in which a request's idempotency key is kept, and the key to use there. A request made on
+    another user's behalf uses the requester's store.
     """
     if state.rules.ids_by_asker and by != owner and by in state.users:
         return state.users[by].requests, f"{subject}/{request_id}"
@@ -338,8 +340,8 @@ def key_scope(
 
 
 def outdated(request_id: str) -> Refused:
-    """Return the rejection for a sequenced (numbered) idempotency key that is so old that its result, if any, is no
-    longer stored.
+    """Build the rejection for an idempotency key whose sequence number is so old that its result, if any, is no longer
+    stored.
     """
     message = Message("request_id_outdated", request_id=request_id, window=sequenced_keys.WINDOW)
     return Refused(rejects.REQUEST_ID_REUSED, message)

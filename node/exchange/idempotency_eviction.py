@@ -1,8 +1,8 @@
-"""Eviction of idempotency keys when the exchange holds too many (RULES.md, shares).
+"""Evicts idempotency keys when the exchange stores too many (RULES.md, shares).
 
-The user with the most keys loses those that have expired and do not belong to a live order. Eviction runs at the end of
-a log entry, so it adds no cost to an order. A user without such keys is skipped for a while. `quotas.REQUEST_IDS`
-limits the keys that cannot be evicted.
+Keys are evicted from the user who has the most, but only those that have expired and do not belong to a live order.
+Eviction runs at the end of a log entry, so it adds no cost to an order. A user without such keys is skipped for a
+while. `quotas.REQUEST_IDS` limits the keys that cannot be evicted.
 """
 
 from __future__ import annotations
@@ -29,7 +29,9 @@ PENDING: Final = int(ConditionalState.PENDING)
 
 
 class KeyUsage:
-    """The total number of idempotency keys and, from rules level 6 on, a ranking of users by key count."""
+    """Counts the idempotency keys of the whole exchange. From rules level 6 on it also ranks users by key count, to
+    choose whose keys to evict.
+    """
 
     __slots__ = ("keepers", "spared", "total")
 
@@ -74,7 +76,9 @@ def end_entry(state: State, commands: int) -> None:
 
 
 def evict(state: State, user: User, most: int) -> int:
-    """Examine up to `most` of a user's expired keys, fullest account first. Return the number examined."""
+    """Evict a user's expired idempotency keys, starting with the account that has the most. Examine at most `most`
+    keys, and return the number examined.
+    """
     scopes: list[tuple[IdempotencyKeys, Account | None]] = [(user.requests, None)]
     for account in user.accounts.values():
         scopes += ((account.client_orders, account), (account.requests, None))

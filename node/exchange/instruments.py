@@ -1,4 +1,6 @@
-"""Instruments and their terms, the single source for matching, margins, fees and limits (RULES.md, terms)."""
+"""Instruments and their contract terms, from which matching, margins, fees and limits take all their parameters
+(RULES.md, terms).
+"""
 
 from __future__ import annotations
 
@@ -55,7 +57,9 @@ class Charge:
         self.amount = amount
 
     def of(self, cost_ticks: int, lots: int) -> int:
-        """Return the charge for `lots` with a total price * lots of `cost_ticks`, rounded half to even."""
+        """Return the fee or margin for `lots` lots, rounded half to even. `cost_ticks` is the sum of their prices in
+        ticks.
+        """
         denominator = self.denominator
         if denominator == 1:
             return cost_ticks * self.numerator + self.amount * lots
@@ -71,8 +75,8 @@ Roll = tuple[int, str]  # (trading day, instrument id): the main contract after 
 
 
 class Venue:
-    """The state shared by all instruments of one exchange: the trade counter, and each product's margin rule and
-    history of main contracts.
+    """The state shared by all instruments of one exchange, such as SHFE: the trade counter, and each product's margin
+    rule and history of main (most active) contracts.
     """
 
     __slots__ = ("margin_rules", "name", "rolls", "trade_count")
@@ -187,13 +191,15 @@ class Instrument:
         self.watched = False  # conditional orders or liquidations depend on its trades
 
     def follow(self, rules: Rules) -> None:
-        """Switch the instrument to a new rules level. The caller updates the affected orders and margins."""
+        """Switch the instrument to a new version of the trading rules. The caller must update the affected orders and
+        margins.
+        """
         self.rules = rules
         self.close_takes = rules.close_takes(self.exchange)  # types.CloseTakes
 
     @property
     def splits_today(self) -> bool:
-        """True if today's lots can only be closed with CLOSETODAY."""
+        """True if lots opened today can be closed only by an order with the offset CLOSETODAY."""
         return self.close_takes == HISTORY
 
     @property
@@ -203,11 +209,15 @@ class Instrument:
 
     @property
     def margin_group(self) -> str:
-        """The key of the instruments that share a margin: EXCHANGE.product, or a group of products."""
+        """The name of the group of instruments whose long and short margins can offset each other: one product
+        (EXCHANGE.product), or several related products.
+        """
         return self.rules.margin_group(self.exchange, self.terms.product, self.terms.margin_rule)
 
     def set_terms(self, terms: Terms) -> None:
-        """Apply validated terms and increment the version. The caller updates affected orders and margins."""
+        """Give the instrument new, validated contract terms and increment its version. The caller must update the
+        affected orders and margins.
+        """
         self.terms = terms
         self.version += 1
         self.median = is_median(terms)  # limit orders trade at the median of bid, ask and last price
@@ -294,8 +304,8 @@ def day_limits(instrument: Instrument) -> tuple[int, int]:
 
 
 def terms_fault(terms: Terms, words: Wording) -> str:
-    """Return the first problem in an instrument's terms as a message encoded with `words`, or an empty string if the
-    terms are valid.
+    """Return an error message for the first problem in an instrument's contract terms, or an empty string if they are
+    valid. `words` determines the message's format.
     """
     fault = find_fault(terms, words)
     return "" if fault is None else words.record(fault)

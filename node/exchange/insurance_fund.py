@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 def set_fund(state: State, command: SetFund, raw: bytes, events: list[Event]) -> None:
-    """Set the insurance fund's balance. Administrators use this to pay in and take out."""
+    """Set the insurance fund's balance. Administrators use this to add money to the fund or take money out."""
     check_level(state)
     fund, words = state.fund, state.rules.words
     if not 0 <= command.units <= BALANCE_UNITS_MAX:
@@ -42,7 +42,9 @@ def set_fund(state: State, command: SetFund, raw: bytes, events: list[Event]) ->
 
 
 def cover_debt(state: State, command: CoverDebt, raw: bytes, events: list[Event]) -> None:
-    """Pay the part of an account's debt that its owner cannot pay. The fund is not reimbursed."""
+    """Use the insurance fund to pay the part of an account's debt that its owner cannot pay. The fund is not
+    reimbursed.
+    """
     check_level(state)
     account, fund, words = state.account(command.account_id), state.fund, state.rules.words
     missing = -account.balance()
@@ -108,8 +110,8 @@ def _uncovered_by_owner(state: State, account: Account, missing: int) -> int:
 
 
 def check_level(state: State) -> None:
-    """Raise Refused if the cluster's rules level is below 4, which the insurance fund needs. The API also checks this
-    before it logs a command, because older releases cannot decode it.
+    """Raise Refused if the cluster's rules level (the version of its trading rules) is below 4, which the insurance
+    fund needs. The API also checks this before it logs a command, because older releases cannot decode it.
     """
     if not state.rules.debts_bind:
         raise Refused(rejects.RULES_NOT_RAISED, Message("fund_needs_upgrade"))

@@ -34,11 +34,11 @@ SUMMED: Final = ("open", "pre_balance", "deposit", "withdraw", "close_profit", "
 
 
 class InvariantError(AssertionError):
-    """The state is inconsistent, which indicates a bug."""
+    """Raised when the exchange's state is inconsistent, which indicates a bug."""
 
 
 def check(machine: Machine) -> None:
-    """Run all checks. Raises InvariantError for the first violation."""
+    """Check all invariants of the exchange's state. Raises InvariantError for the first violation."""
     check_conservation(machine)
     check_sums(machine)
     check_debts(machine)
@@ -78,7 +78,7 @@ def check_conservation(machine: Machine) -> None:
 
 
 def check_sums(machine: Machine) -> None:
-    """Check the running totals against the sums over all accounts."""
+    """Check that the exchange-wide running totals of money equal the sums over all accounts."""
     counted = AccountSums()
     for account in machine.accounts.values():
         counted.add(account)
@@ -88,10 +88,10 @@ def check_sums(machine: Machine) -> None:
 
 
 def check_debts(machine: Machine) -> None:
-    """Check the insurance fund's totals of debts and withheld profits.
+    """Check that the insurance fund's totals of debts and of profits blocked from withdrawal match the accounts.
 
-    From rules level 6 on, also check that profits are free only while the fund covers all unpaid debts, that no account
-    withholds more than it has, and that debtors have no opening orders.
+    From rules level 6 on, also check that profits are withdrawable only while the fund covers all unpaid debts, that no
+    account has more money blocked than it holds, and that debtors have no opening orders.
     """
     fund, accounts = machine.fund, machine.accounts.values()
     kept = (fund.debts, fund.unpaid, fund.withheld)
@@ -205,8 +205,8 @@ def check_book(machine: Machine, instrument: Instrument) -> None:
 
 
 def _check_priority(order: Order | None, name: str) -> None:
-    """Check that, at a limit-up or limit-down price, closing orders with priority are queued before all other
-    orders.
+    """Check that closing orders are queued ahead of all other orders at the daily price limits, where the rules give
+    them priority.
     """
     while order is not None and order.after is not None:
         _require(has_priority(order) or not has_priority(order.after), f"{name}: a close waits at a price limit")
@@ -214,7 +214,7 @@ def _check_priority(order: Order | None, name: str) -> None:
 
 
 def _check_owners(side: Side, owners: OwnerIndex, name: str) -> None:
-    """Check the per-user index against the side's orders."""
+    """Check that a book side's per-user order index matches the orders on that side."""
     found: dict[str, list[Order]] = {}
     for order in sorted(side.orders(), key=lambda order: order.direction * order.price_ticks):
         found.setdefault(order.account.user.user_id, []).append(order)
@@ -250,7 +250,9 @@ def check_resting(instrument: Instrument) -> None:
 
 
 def check_played(instrument: Instrument) -> None:
-    """Check that the market account's lists of its orders match its orders in the book, in the same sequence."""
+    """Check that the orders recorded for the replayed or simulated market match its orders in the book, in the same
+    sequence.
+    """
     played = instrument.played
     for side in (instrument.book.bids, instrument.book.asks):
         found: dict[int, list[Order]] = {}
@@ -262,7 +264,7 @@ def check_played(instrument: Instrument) -> None:
 
 
 def check_session(machine: Machine, instrument: Instrument) -> None:
-    """Check an instrument's trading phase and indicative auction price, and that bids reach asks only during a call
+    """Check an instrument's trading phase and indicative auction price, and that its book is crossed only during a call
     auction.
     """
     name, book, phase = instrument.instrument_id, instrument.book, instrument.phase
@@ -397,7 +399,7 @@ def _check_brackets(machine: Machine) -> None:
 
 
 def check_liquidations(machine: Machine) -> None:
-    """Check that liquidation orders and account flags match the running liquidations."""
+    """Check that liquidation orders and the accounts' `liquidating` flags match the forced liquidations in progress."""
     liquidations = machine.liquidations
     working: dict[int, str] = {}
     watched: dict[str, int] = {}

@@ -34,20 +34,22 @@ class InsuranceFund:
 
     @property
     def short(self) -> int:
-        """The amount by which debts exceed the fund."""
+        """The amount by which the total debt of all accounts exceeds the insurance fund."""
         return max(0, self.debts - self.units)
 
     @property
     def pledged(self) -> int:
-        """The amount that the fund must keep: withdrawable profits that the losing side has not paid."""
+        """The amount that must stay in the insurance fund, because it guarantees withdrawable profits that the losing
+        traders have not yet paid.
+        """
         return max(0, self.unpaid - (0 if self.covered else self.withheld))
 
 
 class AccountSums:
     """Running totals of the money in all accounts, and the number of open accounts.
 
-    They give a consistent total in constant time. Summing the accounts would take several time slices, and money that
-    moved between accounts meanwhile would be counted twice or missed.
+    They give a consistent total in constant time. Summing the accounts would have to be spread over several iterations
+    of the event loop, and money that moved between accounts meanwhile would be counted twice or missed.
     """
 
     __slots__ = ("close_profit", "commission", "deposit", "frozen", "margin", "open", "pre_balance", "withdraw")
@@ -181,7 +183,7 @@ class Account:
         self.requests = IdempotencyKeys(user)  # by request_id: deposits and withdrawals
 
     def position(self, instrument: Instrument) -> Position:
-        """Return the position in an instrument, creating an empty one if needed."""
+        """Return the account's position in an instrument, creating an empty one if needed."""
         position = self.positions.get(instrument.instrument_id)
         if position is None:
             key = instrument.margin_group
@@ -193,7 +195,9 @@ class Account:
         return position
 
     def share_margins(self) -> None:
-        """Recompute all margins after the margin groups have changed."""
+        """Recompute the account's margin after a change in which instruments' long and short margins offset each
+        other.
+        """
         self.products = {}
         for position in self.positions.values():
             key = position.instrument.margin_group
@@ -208,18 +212,18 @@ class Account:
     # Money movements. Amounts are deltas; a negative one releases money.
 
     def charge(self, margin: int) -> None:
-        """Add to the margin of the positions."""
+        """Add an amount, which may be negative, to the margin that the account's positions use."""
         self.margin += margin
         self.sums.margin += margin
 
     def reserve(self, margin: int, fee: int) -> None:
-        """Add to the margin and fees that orders reserve."""
+        """Add amounts, which may be negative, to the margin and fees reserved for the account's open orders."""
         self.frozen_margin += margin
         self.frozen_fee += fee
         self.sums.frozen += margin + fee
 
     def book(self, fee: int, profit: int) -> None:
-        """Book the fee and the realised profit of a fill."""
+        """Record a fill's fee and realised profit in the account."""
         self.commission += fee
         self.sums.commission += fee
         if profit:
@@ -263,11 +267,13 @@ class Account:
 
     @property
     def idle(self) -> bool:
-        """True if there were no cash flows, commissions or close profits since the last settlement."""
+        """True if the account has had no deposits, withdrawals, commissions or realised profit since the last
+        settlement.
+        """
         return not (self.deposit or self.withdraw or self.commission or self.close_profit)
 
     def forget_unused_products(self) -> None:
-        """Drop the margins of products in which no position is left."""
+        """Remove the account's margin records for products in which it no longer has a position."""
         kept: dict[str, ProductMargin] = {}
         for position in self.positions.values():
             kept[position.instrument.margin_group] = position.product
@@ -278,7 +284,9 @@ class Account:
         return len(self.conditionals) - len(self.ended_conditionals)
 
     def position_profit(self) -> int:
-        """Return the profit of all positions at the last prices, relative to position cost. O(positions)."""
+        """Return the unrealised profit of all of the account's positions at the last prices, since the last settlement.
+        O(positions).
+        """
         profit = 0
         for position in self.positions.values():
             long, short, instrument = position.long, position.short, position.instrument
@@ -314,13 +322,15 @@ class Account:
         return balance - self.margin - self.frozen_margin - self.frozen_fee
 
     def withdrawable_of(self, available: int, profit: int) -> int:
-        """Return the withdrawable amount, which excludes unsettled and withheld profits. Never negative."""
+        """Return the amount that can be withdrawn from the account, never below 0. It excludes unsettled profits, and
+        profits blocked because of other traders' unpaid debts.
+        """
         kept = max(0, self.close_profit) + max(0, profit) + (0 if self.fund.covered else self.withheld)
         return max(0, available - kept)
 
     def spare(self) -> int:
         """Return the amount that this account can pay towards its owner's debts in other accounts: the withdrawable
-        amount plus withheld profits.
+        amount, plus settled profits that are blocked from withdrawal.
         """
         profit = self.position_profit()
         return max(0, self.available_of(self.balance_with(profit)) - max(0, self.close_profit) - max(0, profit))

@@ -1,6 +1,6 @@
-"""Priority of closing orders at the price limits (RULES.md, price-time).
+"""Gives closing orders priority over opening orders at the daily price limits (RULES.md, price-time).
 
-The queue at a limit always starts with its priority orders, so matching needs no special case.
+Those orders are kept at the front of the queue at a limit price, so matching needs no special case.
 """
 
 from __future__ import annotations
@@ -15,14 +15,16 @@ CLOSETODAY: Final = 2
 
 
 def has_priority(order: Order) -> bool:
-    """Return True if an order is matched first at a limit-up or limit-down price. Closing orders are, except closes of
-    today's lots at SHFE and INE.
+    """Return True if an order goes ahead of others at a daily price limit. Closing orders do, except those that close
+    today's lots on the exchanges SHFE and INE.
     """
     return order.offset != OPEN and not (order.offset == CLOSETODAY and order.instrument.splits_today)
 
 
 def rest(order: Order) -> None:
-    """Put an order into the book at the place that its price, offset and time give it."""
+    """Insert an order into the book in time order at its price, except that a closing order at a daily price limit goes
+    ahead of opening orders.
+    """
     instrument = order.instrument
     if (
         order.offset != OPEN
@@ -36,7 +38,9 @@ def rest(order: Order) -> None:
 
 
 def follow_limits(instrument: Instrument) -> int:
-    """Move priority orders to the front of the queues at new price limits. Return the number of orders examined."""
+    """After an instrument's daily price limits change, move closing orders with priority to the front of the queues at
+    the new limits. Return the number of orders examined.
+    """
     if not instrument.rules.closes_first:
         return 0
     examined = 0

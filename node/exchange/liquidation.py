@@ -67,7 +67,9 @@ EXHAUSTED: Final = int(LiquidationState.EXHAUSTED)
 
 
 class Liquidation:
-    """A running or ended liquidation. `loss` is the fees minus the close profit of its fills, in money units."""
+    """The record of one forced liquidation of an account, in progress or finished. `loss` is the fees minus the
+    realised profit of its fills, in money units.
+    """
 
     __slots__ = (
         "account",
@@ -114,7 +116,9 @@ class Liquidation:
 
 
 class Working:
-    """A liquidation's live order, with its remaining lots as of the last counted fill."""
+    """Tracks a live order that a forced liquidation placed. `left` is the order's unfilled lots after the last fill
+    that the liquidation has counted.
+    """
 
     __slots__ = ("left", "liquidation")
 
@@ -124,7 +128,7 @@ class Working:
 
 
 class Liquidations:
-    """Running and finished liquidations."""
+    """All forced liquidations of the exchange, in progress and finished."""
 
     __slots__ = ("agenda", "count", "finished", "listed_day", "listed_next", "orders", "running", "waiting", "watched")
 
@@ -161,7 +165,9 @@ class Liquidations:
 
 
 def start(state: State, account: Account, reason: str, by: str, everything: bool, events: list[Event]) -> None:
-    """Start liquidating an account that is not being liquidated. The first step is due immediately."""
+    """Start the forced liquidation of an account, and schedule its first step immediately. The account must not be in
+    liquidation already.
+    """
     liquidations = state.liquidations
     liquidations.count += 1
     liquidation = Liquidation(liquidations.count, account, reason, by, everything, state.time_ns)
@@ -215,7 +221,7 @@ def force_liquidate(state: State, command: ForceLiquidate, raw: bytes, events: l
 
 
 def call_off(state: State, liquidation: Liquidation, events: list[Event]) -> None:
-    """End a running liquidation early."""
+    """Stop a forced liquidation before it has finished."""
     _forget_ended(state, liquidation)
     _end(state, liquidation, int(LiquidationState.CALLED_OFF), events)
 
@@ -276,7 +282,10 @@ def _start_listed(state: State, events: list[Event]) -> None:
 
 
 def _step(state: State, liquidation: Liquidation, events: list[Event]) -> None:
-    """Re-evaluate the account and take one step. The liquidation is then rescheduled, waits for `wake`, or ends."""
+    """Run one step of a forced liquidation: reassess the account, cancel its own orders, and place closing orders.
+
+    Afterwards the liquidation ends, schedules its next step, or waits until the account changes (`wake`).
+    """
     account, liquidations = liquidation.account, state.liquidations
     effects: list[Event] = []
     if not liquidation.steps:
@@ -308,8 +317,8 @@ def _step(state: State, liquidation: Liquidation, events: list[Event]) -> None:
 
 
 def _over(state: State, liquidation: Liquidation) -> bool:
-    """Return True if a liquidation is finished: no positions remain, or the risk ratio has fallen below the release
-    level.
+    """Return True if a forced liquidation can end: no positions remain, or the risk ratio (margin / balance) has fallen
+    below the configured threshold.
     """
     account = liquidation.account
     if not liquidation_plan.holds_lots(account):
@@ -337,7 +346,8 @@ def _forget(state: State, liquidation: Liquidation, order: Order) -> None:
 
 
 def _cancel_own_orders(state: State, account: Account, events: list[Event]) -> int:
-    """Cancel the account's own orders, opening ones first, and return how many remain for the next step.
+    """Cancel the orders that the owner of an account in liquidation has placed, opening orders first. Return how many
+    are left for the next step.
 
     Orders in an auction that accepts no cancels stay. Positions in that instrument cannot be closed now either.
     """
@@ -361,8 +371,8 @@ def _cancel(state: State, order: Order, events: list[Event]) -> None:
 
 
 def _close(state: State, liquidation: Liquidation, events: list[Event]) -> list[int]:
-    """Place and cancel a forced liquidation's orders so that they close the lots that must be closed now. Return the
-    ids of the new orders.
+    """Adjust a forced liquidation's closing orders, placing and cancelling as needed, to match the lots that it must
+    close now. Return the ids of the new orders.
     """
     account, liquidations = liquidation.account, state.liquidations
     account_id = account.account_id

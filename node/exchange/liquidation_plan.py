@@ -27,7 +27,9 @@ CLOSETODAY: Final = int(Offset.CLOSETODAY)
 
 
 class Closing(NamedTuple):
-    """A closing order to place. `at_limit` is True if its price is the day's price limit."""
+    """A closing order that a forced liquidation should place. `at_limit` is True if its price is the day's price
+    limit.
+    """
 
     instrument: Instrument
     direction: int  # direction of the order
@@ -38,7 +40,7 @@ class Closing(NamedTuple):
 
 
 class Holding:
-    """One side of one position that can be closed now."""
+    """A long or short position in one instrument that a forced liquidation can close now."""
 
     __slots__ = ("instrument", "lots", "opposite_ticks", "side")
 
@@ -70,8 +72,8 @@ Chosen = list[tuple[Holding, int]]  # each holding with the lots to close
 
 
 class Group:
-    """Position sides whose margin is computed together: a product's long and short sides if only the larger one is
-    charged, and otherwise a single side.
+    """A set of positions whose margin is computed together. If only the larger of a product's long and short margins is
+    charged, the set holds both sides; otherwise it holds one.
     """
 
     __slots__ = ("holdings", "totals")
@@ -144,7 +146,9 @@ def closings(
 
 
 def _groups(account: Account) -> tuple[list[Group], list[Instrument]]:
-    """Return the account's positions by margin group, largest first on each side, and its halted instruments."""
+    """Group an account's positions by shared margin, largest first. Return the groups, and the instruments that are
+    left out because they are not in continuous trading.
+    """
     groups: dict[tuple[str, int], Group] = {}
     halted: list[Instrument] = []
     for position in account.positions.values():
@@ -201,7 +205,9 @@ def _needed(parameters: RiskParameters, account: Account, groups: list[Group]) -
 
 
 def _orders(holding: Holding, lots: int, towards_limit_ticks: int) -> list[Closing]:
-    """Return the orders that close `lots` of one side, split by offset where the exchange requires CLOSETODAY."""
+    """Return the orders that close `lots` of a long or short position. Today's lots get a separate CLOSETODAY order on
+    exchanges that require one.
+    """
     instrument, side = holding.instrument, holding.side
     direction = -side.direction
     limit = instrument.upper_limit_ticks if direction > 0 else instrument.lower_limit_ticks

@@ -75,7 +75,9 @@ def list_instrument(state: State, command: ListInstrument, raw: bytes, events: l
 
 
 def checked_terms(state: State, command: ModifyInstrument) -> ModifyInstrument:
-    """Return the terms that an instrument would get. Raises Refused if the change is not allowed."""
+    """Validate a change to an instrument's contract terms, and return the resulting terms without applying them. Raises
+    Refused if the change is not allowed.
+    """
     instrument = _listed(state, command.instrument_id)
     if command.expected_version not in (0, instrument.version):
         raise Refused(
@@ -96,7 +98,9 @@ def checked_terms(state: State, command: ModifyInstrument) -> ModifyInstrument:
 
 
 def modify_instrument(state: State, command: ModifyInstrument, raw: bytes, events: list[Event]) -> None:
-    """Apply new terms and update orders, reservations and margins. O(holders + resting orders)."""
+    """Change an instrument's contract terms, and update the affected orders, reserved funds and margins. O(accounts
+    with positions + resting orders).
+    """
     terms = checked_terms(state, command)
     instrument = state.instrument(command.instrument_id)
     old = instrument.terms
@@ -118,22 +122,22 @@ def modify_instrument(state: State, command: ModifyInstrument, raw: bytes, event
 
 
 def check_trade_price(terms: Terms, state: State) -> None:
-    """Raise Refused if the terms ask for median trade prices below rules level 7. The API also checks this before it
-    logs the command, because older releases cannot decode it.
+    """Raise Refused if an instrument is to trade at the median of bid, ask and last price, but the cluster's rules
+    level is below 7. The API also checks this before it logs the command, because older releases cannot decode it.
     """
     check_known(state, terms, state.rules.has_median or not is_median(terms))
 
 
 def check_bands(state: State) -> None:
-    """Raise Refused if the cluster's rules level is below 4, which price bands need. The API also checks this before it
-    logs the command, because older releases cannot decode it.
+    """Raise Refused if the cluster's rules level (the version of its trading rules) is below 4, which price bands need.
+    The API also checks this before it logs the command, because older releases cannot decode it.
     """
     if not state.rules.has_bands:
         raise Refused(rejects.RULES_NOT_RAISED, Message("bands_need_upgrade", level=state.rules.level))
 
 
 def set_price_band(state: State, command: SetPriceBand, raw: bytes, events: list[Event]) -> None:
-    """Set the price band for new orders. Resting orders are unaffected."""
+    """Set how far from an instrument's last price new orders may trade. Resting orders are unaffected."""
     check_bands(state)
     instrument = _listed(state, command.instrument_id)
     if not 0 <= command.rate <= RATE_SCALE:
@@ -143,7 +147,9 @@ def set_price_band(state: State, command: SetPriceBand, raw: bytes, events: list
 
 
 def set_instrument_status(state: State, command: SetInstrumentStatus, raw: bytes, events: list[Event]) -> None:
-    """Suspend, resume or close an instrument, or hold it in an auction. Resuming matches that auction first."""
+    """Suspend, resume or close trading in an instrument, or put it into a call auction. Resuming an instrument that is
+    in an auction matches the auction first.
+    """
     instrument = _listed(state, command.instrument_id)
     if command.status not in SETTABLE:
         raise Refused(
@@ -160,7 +166,9 @@ def set_instrument_status(state: State, command: SetInstrumentStatus, raw: bytes
 
 
 def delist_instrument(state: State, command: DelistInstrument, raw: bytes, events: list[Event]) -> None:
-    """Delist an instrument without holders. The object stays in the state, because past trades need its terms."""
+    """Delist an instrument in which no account has positions or orders. The instrument stays in the state, because past
+    trades need its contract terms.
+    """
     instrument = _listed(state, command.instrument_id)
     if holders(instrument):
         raise Refused(rejects.INSTRUMENT_HELD, name_holders(instrument))
@@ -183,7 +191,9 @@ def holders(instrument: Instrument) -> list[str]:
 
 
 def name_holders(instrument: Instrument) -> Message:
-    """Name the first few accounts that hold an instrument, and count the others."""
+    """Return text for an error message that names the first few accounts with positions or orders in an instrument, and
+    counts the rest.
+    """
     accounts = first_names(holders(instrument), HOLDERS_NAMED_MAX)
     return Message("instrument_held", instrument_id=instrument.instrument_id, accounts=accounts)
 
@@ -212,7 +222,9 @@ def claim_code(state: State, instrument: Instrument) -> None:
 
 
 def identity_changes(old: Terms, new: Terms) -> str:
-    """Describe the changes that would make this a different contract. Return "" if there are none."""
+    """Describe any changes to an instrument's multiplier, tick size, product or margin rule, which would make it a
+    different contract. Return "" if there are none.
+    """
     fields = (
         ("volume_multiple", old.volume_multiple, new.volume_multiple),
         ("tick_units", old.tick_units, new.tick_units),
@@ -223,7 +235,9 @@ def identity_changes(old: Terms, new: Terms) -> str:
 
 
 def charges(terms: Terms) -> tuple[int, ...]:
-    """Return the terms that determine margins and reservations."""
+    """Return an instrument's margin and fee parameters as a tuple, so that old and new contract terms can be
+    compared.
+    """
     return (
         terms.margin_long_rate,
         terms.margin_long_amount,
@@ -239,7 +253,7 @@ def charges(terms: Terms) -> tuple[int, ...]:
 
 
 def _listed(state: State, instrument_id: str) -> Instrument:
-    """Return an instrument. Raises Refused if it is unknown, delisted or expired."""
+    """Look up a listed instrument. Raises Refused if it is unknown, delisted or expired."""
     instrument = state.instrument(instrument_id)
     if instrument.status in ENDED:
         status = InstrumentStatus(instrument.status).name
@@ -251,7 +265,9 @@ def _listed(state: State, instrument_id: str) -> Instrument:
 
 
 def _check_terms(state: State, terms: Terms) -> None:
-    """Raise Refused if terms are invalid or conflict with the calendars or the current trading day."""
+    """Raise Refused if an instrument's contract terms are invalid, or conflict with the trading calendars or the
+    current trading day.
+    """
     check_trade_price(terms, state)
     fault = find_fault(terms, state.rules.words)
     if fault is not None:
@@ -278,7 +294,9 @@ def _other_margin_rule(terms: Terms) -> Refused:
 
 
 def _siblings(state: State, instrument: Instrument, product: str) -> bool:
-    """Return True if another instrument of the product is still listed or has position records."""
+    """Return True if another instrument of the same product is still listed, or still appears in an account's
+    positions.
+    """
     for other in state.instruments.values():
         alike = other.venue is instrument.venue and other.terms.product == product and other is not instrument
         if alike and (other.holders or other.status not in ENDED):
@@ -287,7 +305,9 @@ def _siblings(state: State, instrument: Instrument, product: str) -> bool:
 
 
 def _rescaled_prices(instrument: Instrument, tick_units: int) -> tuple[int, int, int, int]:
-    """Return (previous settlement, previous close, last, settlement) prices in a new tick size. Raises Refused."""
+    """Convert an instrument's (previous settlement, previous close, last, settlement) prices to a new tick size. Raises
+    Refused if a price cannot be expressed in the new ticks.
+    """
     old = instrument.terms.tick_units
     prices = (
         instrument.pre_settlement_ticks,
@@ -331,7 +351,9 @@ def _check_unused(state: State, instrument: Instrument, changed: str) -> None:
 
 
 def _check_listing_day(state: State, instrument: Instrument, terms: Terms) -> None:
-    """Raise Refused if the listing day of an instrument with holders would move into the future."""
+    """Raise Refused if an instrument's first trading day would move into the future while accounts have positions or
+    orders in it.
+    """
     if terms.listing_day > state.trading_day and holders(instrument):
         raise Refused(
             rejects.INSTRUMENT_HELD,
@@ -368,7 +390,7 @@ def _change_identity(state: State, instrument: Instrument, terms: Terms, prices:
 
 
 def follow_terms(state: State, instrument: Instrument, events: list[Event]) -> None:
-    """Update orders, margins and reservations to an instrument's current terms.
+    """Update orders, margins and reserved funds after an instrument's contract terms have changed.
 
     Orders outside the price limits are cancelled first, then margins are recomputed. Smaller reservations release
     money. Larger ones are made again, oldest first, and opening orders that available funds do not cover are cancelled.

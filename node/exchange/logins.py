@@ -22,12 +22,16 @@ DIGEST_CHARACTERS: Final = 64
 
 
 def check_level(state: State, command: Command) -> None:
-    """Raise Refused if the rules level does not support these commands."""
+    """Raise Refused if the cluster's rules level (the version of its trading rules) is too old for login session and
+    API key commands.
+    """
     check_known(state, command, state.rules.keeps_logins)
 
 
 def check_known(state: State, command: Command, known: bool) -> None:
-    """Raise Refused unless the current rules level supports the command."""
+    """Raise Refused, asking for an upgrade, unless the cluster's current trading rules support the command (`known` is
+    True).
+    """
     if not known:
         raise Refused(
             rejects.RULES_NOT_RAISED,
@@ -57,7 +61,7 @@ def check_administrator(state: State, by: str) -> None:
 
 
 def existing_user(state: State, user_id: str) -> User:
-    """Return a user. Raises Refused if the user is unknown or deleted."""
+    """Look up a user by id. Raises Refused if the user is unknown or deleted."""
     user = state.user(user_id)
     if user.status == DELETED:
         raise Refused(rejects.USER_FROZEN, Message("user_deleted", user_id=user_id))

@@ -85,10 +85,14 @@ CLOCK_COMMANDS: Final = (AdvanceClock, PlayMoment)  # these move a recorded cloc
 
 
 class Machine(State):
-    """The replicated state, with `apply` as the only way to change it."""
+    """The exchange's replicated state machine. Its state changes only when `apply` is called with a committed log
+    entry.
+    """
 
     def __init__(self, levels: Sequence[Rules] = LEVELS) -> None:
-        """Create an empty state. `levels` are the supported rules levels, starting with level 1."""
+        """Create an empty exchange. `levels` lists the supported versions of the trading rules, starting with level
+        1.
+        """
         super().__init__(
             conditionals.Triggers(),
             risk_monitor.Monitor(),

@@ -1,6 +1,6 @@
-"""Chooses each product's main contract at settlement, and records the changes (RULES.md, main-contracts).
+"""Chooses each product's main (most active) contract at settlement, and records each change (RULES.md, main-contracts).
 
-The record is in `Venue.rolls`. A product without a record has never changed: its main contract is the one listed first.
+The changes are stored in `Venue.rolls`. If a product has none, its main contract is the one listed first.
 """
 
 from __future__ import annotations
@@ -34,8 +34,8 @@ def rolls(contracts: Sequence[Instrument]) -> list[Roll]:
 
 
 def most_held(contracts: Iterable[Instrument]) -> Instrument | None:
-    """Return the main contract as chosen below rules level 7: the one with the largest open interest at the start of
-    the day. Current open interest breaks ties.
+    """Return a product's main (most active) contract under the old rule, used below rules level 7: the contract with
+    the largest open interest at the start of the day. Current open interest breaks ties.
     """
     listed = (contract for contract in contracts if contract.status not in ENDED)
     return max(listed, key=lambda contract: (contract.pre_open_interest, contract.open_interest), default=None)

@@ -1,9 +1,9 @@
 """Mark to market: the daily settlement of one account (RULES.md, settlement).
 
 First, expired orders are cancelled. Then, atomically, position profit at the settlement prices moves into the balance,
-today's lots become history, and the daily totals are reset. Last, surviving opening orders are checked against the
-available funds. The exchange's books balance between any two steps, so settlement can pause there and resume in a later
-command.
+today's lots are carried over to the next day, and the daily totals are reset. Last, the remaining opening orders are
+checked against the available funds. Money is conserved between any two steps, so settlement can pause there and resume
+in a later command.
 """
 
 from __future__ import annotations
@@ -102,7 +102,9 @@ def end_reason(order: Order, next_day: int) -> int:
 
 
 def end_orders(state: State, account: Account, next_day: int, budget: Budget, events: list[Event]) -> bool:
-    """Cancel an account's expired orders. Return False if the budget ran out and another call is needed."""
+    """Cancel an account's orders that expire at this settlement. Return False if the current command reached its work
+    limit first, so that another call is needed.
+    """
     for order in list(account.live.values()):
         reason = end_reason(order, next_day)
         if reason:
@@ -147,10 +149,10 @@ def mark(state: State, account: Account, budget: Budget, events: list[Event]) ->
 
 
 def _roll_conditionals(account: Account, budget: Budget, events: list[Event]) -> None:
-    """Convert pending CLOSETODAY conditional orders to close lots from earlier days, because settlement is about to
-    turn today's lots into those.
+    """At settlement, change an account's pending CLOSETODAY conditional orders so that they close lots from earlier
+    days, which today's lots are about to become.
 
-    An order on a side without today's lots is unchanged, because it waits for lots that are not open yet.
+    An order stays unchanged if its position has no lots from today, because it is meant for lots that are not open yet.
     """
     budget.left -= len(account.conditionals) // ORDERS_PER_STEP
     for conditional in account.conditionals.values():

@@ -1,7 +1,8 @@
-"""The market account, which owns the orders of a recorded or generated market (RULES.md, market-account).
+"""The market account: a system account that owns the orders through which recorded or simulated market data appears in
+the order books (RULES.md, market-account).
 
-It is not in `State.accounts`, so no user, administrator, ranking or risk check can reach it. Its orders rest in the
-ordinary books, but are not in `State.orders` and have no events of their own. Their ids are negative.
+It is not in `State.accounts`, so it is invisible to users, administrators, rankings and risk checks. Its orders rest in
+the ordinary books, but are not in `State.orders` and have no events of their own. Their ids are negative.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ ASK: Final = PlaceOrder(MARKET_ACCOUNT, "", -1, OPEN, 0, 0, 0)
 
 
 class MarketAccount:
-    """The account that owns the orders of a recorded or generated market, and the money deposited in it."""
+    """The system account that owns the orders of a recorded or simulated market, and the money deposited in it."""
 
     __slots__ = ("deposit_units", "owner")
 
@@ -37,8 +38,8 @@ class MarketAccount:
 
 
 class MarketSide:
-    """The market account's orders on one side of a book. Both dictionaries are keyed by direction * price, as in
-    `book.Side`.
+    """The resting orders of a recorded or simulated market on one side of a book. Both dictionaries are keyed by
+    direction * price, as in `book.Side`.
     """
 
     __slots__ = ("direction", "queues", "taken")
@@ -49,7 +50,7 @@ class MarketSide:
         self.taken: dict[int, int] = {}  # lots that users took, and that have not returned yet
 
     def lots(self, key: int) -> int:
-        """Return the number of lots that the market account has resting at one price."""
+        """Return the number of lots that the recorded or simulated market has resting at one price."""
         total = 0
         queue = self.queues.get(key)
         if queue is not None:
@@ -59,8 +60,8 @@ class MarketSide:
 
 
 class Played:
-    """The orders and net position in one instrument of the market account, which trades for a recorded or generated
-    market.
+    """The state of a recorded or simulated market in one instrument: its resting orders, and its net position against
+    the users.
     """
 
     __slots__ = (
@@ -96,13 +97,15 @@ class Played:
         return self.bids if direction > 0 else self.asks
 
     def profit_units(self) -> int:
-        """Return the market account's profit in this instrument at the last price. Users have lost the same amount."""
+        """Return the profit that the recorded or simulated market has made against users in this instrument, valued at
+        the last price.
+        """
         instrument = self.position.instrument
         return self.cash_units + self.net * instrument.last_ticks * instrument.tick_value
 
     def new_order(self, order_id: int, direction: int, price_ticks: int, lots: int, time_ns: int) -> Order:
-        """Create an order of the market account and add it to that account's list for the price. The caller enters it
-        into the book.
+        """Create an order for the recorded or simulated market, and add it to that market's list of orders at its
+        price. The caller must add it to the book.
         """
         position = self.position
         order = Order(
@@ -114,8 +117,8 @@ class Played:
         return order
 
     def add(self, direction: int, price_ticks: int, lots: int, time_ns: int) -> None:
-        """Add lots of the market account to the back of the queue at a price. If the last order in the queue is already
-        the market account's, enlarge that order.
+        """Add `lots` of simulated liquidity to the back of the queue at a price. If the last order in the queue is
+        already a simulated one, enlarge it instead of adding an order.
         """
         book = self.position.instrument.book
         level = book.side(direction).levels.get(direction * price_ticks)
@@ -128,7 +131,9 @@ class Played:
             book.enter(self.new_order(-self.order_count, direction, price_ticks, lots, time_ns))
 
     def shrink(self, order: Order, lots: int) -> None:
-        """Reduce one of the market account's orders by `lots`, and remove the order if none are left."""
+        """Reduce a resting order of the recorded or simulated market by `lots`, and remove the order if no lots are
+        left.
+        """
         if lots < order.left:
             level = order.level
             assert level is not None
@@ -144,8 +149,8 @@ class Played:
             queue.remove(order)
 
     def remove(self, side: MarketSide, key: int, lots: int) -> None:
-        """Remove `lots` from the market account's orders at one price, newest first. It must have that many lots
-        there.
+        """Remove `lots` from the recorded or simulated market's orders at one price, newest first. Those orders must
+        total at least `lots`.
         """
         while lots:
             order = side.queues[key][-1]
@@ -154,17 +159,17 @@ class Played:
             lots -= part
 
     def note_taken(self, direction: int, price_ticks: int, lots: int) -> None:
-        """Record that users traded against the market account's lots at a price, so that the next market snapshot does
-        not refill them.
+        """Record that users traded against simulated liquidity at a price, so that the next market data snapshot does
+        not immediately restore those lots.
         """
         taken, key = self.side(direction).taken, direction * price_ticks
         taken[key] = taken.get(key, 0) + lots
 
     def fill(self, direction: int, price_ticks: int, lots: int) -> tuple[int, int]:
-        """Update the market account's position and cash for a trade with a user. Return the lots booked, and whether
-        they opened or closed a position (OPEN or CLOSE).
+        """Update the position and cash of the recorded or simulated market after it traded with a user. Return the lots
+        recorded, and whether they opened or closed a position (OPEN or CLOSE).
 
-        A fill either opens or closes, so fewer lots are booked if the net position would change its sign.
+        One fill cannot both close and open, so fewer lots are recorded if the net position would change its sign.
         """
         closable = -direction * self.net
         if 0 < closable < lots:
@@ -174,13 +179,17 @@ class Played:
         return lots, CLOSE if closable > 0 else OPEN
 
     def expire(self) -> None:
-        """Close the market account's net position at the last price, when the instrument has expired."""
+        """Close the recorded or simulated market's net position at the last price, because the instrument has
+        expired.
+        """
         self.cash_units = self.profit_units()
         self.net = self.open_interest = 0
 
 
 def clear_orders(instrument: Instrument, events: list[Event], lower: int = 0, upper: int = 0) -> None:
-    """Remove the market account's orders from a book, except those at prices from `lower` to `upper`."""
+    """Remove the orders of the recorded or simulated market from a book, except those priced from `lower` to
+    `upper`.
+    """
     played = instrument.played
     if played is None:
         return
@@ -196,7 +205,9 @@ def clear_orders(instrument: Instrument, events: list[Event], lower: int = 0, up
 
 
 def profit_units(instruments: dict[str, Instrument]) -> int:
-    """Return the market account's profit in all instruments, at the last prices."""
+    """Return the total profit that the recorded or simulated market has made against users, valued at the last
+    prices.
+    """
     total = 0
     for instrument in instruments.values():
         if instrument.played is not None:

@@ -1,7 +1,8 @@
-"""Plays one snapshot of a recorded or generated market as orders in the real book (RULES.md, market-snapshots).
+"""Applies a recorded or simulated market data snapshot to the real order book, by placing and removing orders
+(RULES.md, market-snapshots).
 
-The snapshot's trades are executed first, through the queues, so they fill users' orders in turn. Then each level is
-brought to its size in the snapshot, less what users have taken from it.
+The snapshot's trades are matched first, so they can fill users' orders in queue order. Then each price level is resized
+to match the snapshot, minus the lots that users have already traded against it.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ Levels = list[tuple[int, int]]  # (price in ticks, lots), best first
 
 
 def next_number(state: State, instrument_id: str) -> int:
-    """Return the number that an instrument's next PlaySnapshot must have."""
+    """Return the sequence number that an instrument's next recorded or simulated market snapshot must have."""
     played = state.instruments[instrument_id].played
     return 1 if played is None else played.number + 1
 
@@ -87,10 +88,11 @@ def _check_range(state: State, field: str, value: int, least: int, most: int) ->
 
 
 def play(state: State, instrument: Instrument, snapshot: PlaySnapshot, events: list[Event]) -> None:
-    """Apply a validated market snapshot to an instrument: execute its trades and make the book match its price levels.
+    """Apply a validated market data snapshot to an instrument: execute its trades and make the book match its price
+    levels.
 
-    An instrument that accepts no orders ignores the snapshot, except that an empty one removes the market account's
-    orders.
+    An instrument that accepts no orders ignores the snapshot, except that an empty snapshot removes the orders that
+    earlier snapshots placed.
     """
     played = instrument.played
     if played is None:
@@ -138,7 +140,9 @@ def _trade(
 
 
 def _remove_from(played: Played, side: MarketSide, least_key: int) -> None:
-    """Remove the market account's orders at one price and at all better prices."""
+    """Remove the recorded or simulated market's orders on one side of the book, at a given price and at all better
+    prices.
+    """
     if side.queues and max(side.queues) >= least_key:
         for key in [key for key in side.queues if key >= least_key]:
             played.remove(side, key, side.lots(key))
@@ -147,8 +151,8 @@ def _remove_from(played: Played, side: MarketSide, least_key: int) -> None:
 def _take(
     state: State, instrument: Instrument, played: Played, direction: int, price: int, lots: int, events: list[Event]
 ) -> int:
-    """Match `lots` of the market account against the opposite side of the book, up to a limit price. Return the
-    unfilled lots.
+    """Match an order of the recorded or simulated market for `lots` against the opposite side of the book, up to a
+    limit price. Return the unfilled lots.
     """
     opposite = instrument.book.opposite(direction)
     keys, limit_key = opposite.keys, -direction * price
@@ -171,9 +175,7 @@ def _take(
 def _offer(
     state: State, instrument: Instrument, played: Played, direction: int, price: int, lots: int, events: list[Event]
 ) -> None:
-    """Add lots of the market account to a price level, after matching them against any users' orders that they
-    cross.
-    """
+    """Add simulated liquidity to a price level. Any lots that cross users' resting orders trade with them first."""
     left = _take(state, instrument, played, direction, price, lots, events)
     if left < lots:
         played.note_taken(direction, price, lots - left)
@@ -182,8 +184,8 @@ def _offer(
 
 
 def _trim(instrument: Instrument, played: Played, side: MarketSide, levels: Levels, snapshot: PlaySnapshot) -> Levels:
-    """Remove the market account's lots on one side of the book that exceed the snapshot's levels. Return the lots that
-    must be added at each price to match the snapshot.
+    """Remove the simulated liquidity on one side of the book that exceeds the sizes in a market data snapshot. Return
+    the lots that must still be added at each price to match the snapshot.
     """
     direction, queues, taken = side.direction, side.queues, side.taken
     lower, upper = instrument.lower_limit_ticks, instrument.upper_limit_ticks
@@ -222,8 +224,8 @@ def _trim(instrument: Instrument, played: Played, side: MarketSide, levels: Leve
 def _join_auction(
     state: State, instrument: Instrument, played: Played, snapshot: PlaySnapshot, events: list[Event]
 ) -> None:
-    """Replace the market account's orders in a call auction with those of a snapshot: a buy and a sell for its traded
-    volume at its last price, followed by its bids and asks.
+    """Apply a market data snapshot during a call auction, replacing the previous snapshot's orders. Place a buy and a
+    sell for the snapshot's traded volume at its last price, then its bids and asks.
     """
     clear_orders(instrument, events)
     orders = [(1, price, lots) for price, lots in snapshot.bids] + [(-1, price, lots) for price, lots in snapshot.asks]

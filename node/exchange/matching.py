@@ -67,7 +67,7 @@ EVICTION_BATCH: Final = 64  # finished orders evicted together, to amortise the 
 
 
 class Matcher:
-    """Holds all orders in the state and matches them.
+    """The matching engine, which stores all orders and matches them.
 
     `orders` maps ids to the live orders and to each account's newest finished ones, which are kept for queries.
     """
@@ -86,7 +86,9 @@ class Matcher:
         return len(self.orders) - self.finished_count
 
     def accept(self, order: Order) -> object:
-        """Register a new order. Return its id as an object, which compiled code would otherwise create on each use."""
+        """Register a newly accepted order and return its id. The id is typed as `object`, so that mypyc-compiled code
+        does not allocate a new int each time it is used.
+        """
         number: Any = order.order_id
         account = order.account
         _put(self.orders, number, order)
@@ -98,10 +100,12 @@ class Matcher:
         return number
 
     def execute(self, order: Order, time_ns: int, deadline_ns: int, events: list[Event]) -> None:
-        """Match an accepted order, whose reservations are made, and rest the remainder if allowed.
+        """Match an accepted order, and rest any unfilled part in the book if its conditions allow. Its funds or lots
+        must already be reserved.
 
         An order cancelled by its own conditions (deadline, post-only, volume) never reaches the book and affects no
-        other order. Even with self-trade mode `cancel_both`, the user's order that made it unfillable stays.
+        other order. Even with self-trade mode `cancel_both`, the user's resting order that prevented the fill is not
+        cancelled.
         """
         if deadline_ns or order.price_type or order.post_only or order.volume_condition != ANY:
             if self._ends_at_once(order, time_ns, deadline_ns, events):
@@ -112,7 +116,9 @@ class Matcher:
         self.trade_or_rest(order, time_ns, events)
 
     def _ends_at_once(self, order: Order, time_ns: int, deadline_ns: int, events: list[Event]) -> bool:
-        """Cancel an order if its own conditions fail on arrival. Return True if it was cancelled."""
+        """Cancel an incoming order that cannot meet its deadline, post-only or volume condition. Return True if it was
+        cancelled.
+        """
         reason = 0
         if deadline_ns and time_ns > deadline_ns:
             reason = DEADLINE_PASSED
@@ -149,7 +155,9 @@ class Matcher:
             rest(order)
 
     def _make_way(self, order: Order, own: UserOrders, time_ns: int, events: list[Event]) -> int:
-        """Apply self-trade prevention in an auction. Return the reason to cancel the new order, or 0."""
+        """Apply self-trade prevention to a new order in a call auction. Return the reason for cancelling the new order,
+        or 0 if it may enter the book.
+        """
         mode, account = order.self_trade, order.account
         if mode not in (CANCEL_MAKER, CANCEL_BOTH) or order.instrument.phase == AUCTION_NO_CANCEL:
             return SELF_TRADE
@@ -249,7 +257,7 @@ class Matcher:
             self._forget_oldest(account)
 
     def evict_before(self, account: Account, time_ns: int) -> int:
-        """Evict the orders of an account that finished before a log time. Return how many."""
+        """Remove from memory the orders of an account that finished before a given time. Return the number removed."""
         finished = account.finished
         count = 0
         while finished and finished[0].update_ns < time_ns:
@@ -266,13 +274,15 @@ class Matcher:
         self.finished_count -= 1
 
     def forget(self, account: Account) -> None:
-        """Drop all finished orders of an account that is being evicted."""
+        """Discard the finished orders of a closed account that is being removed from memory."""
         self.keepers.add(account.user, -len(account.finished))
         while account.finished:
             self._forget_oldest(account)
 
     def _match(self, taker: Order, median: bool, time_ns: int, events: list[Event]) -> int:
-        """Trade while the best opposite price crosses. Return the types.CancelReason that stopped the taker, or 0."""
+        """Match an incoming order against the book for as long as the prices cross. Return the types.CancelReason if
+        matching had to stop early and the order must be cancelled, and otherwise 0.
+        """
         direction = taker.direction
         book = taker.instrument.book
         opposite = book.asks if direction == BUY else book.bids
@@ -308,7 +318,7 @@ class Matcher:
         return 0
 
     def _trade_with_market(self, taker: Order, maker: Order, price: int, time_ns: int, events: list[Event]) -> None:
-        """Make one trade between two orders, of which one or both belong to the market account."""
+        """Execute a trade in which one or both orders belong to the recorded or simulated market instead of a user."""
         instrument, lots = taker.instrument, taker.left if taker.left <= maker.left else maker.left
         played = instrument.played
         assert played is not None
@@ -324,7 +334,7 @@ class Matcher:
     def fill_from_market(
         self, order: Order, price: int, lots: int, taker_direction: int, time_ns: int, events: list[Event]
     ) -> None:
-        """Fill lots of a user's order with the market account as the counterparty."""
+        """Fill lots of a user's order, with the recorded or simulated market as the counterparty."""
         instrument = order.instrument
         played, venue = instrument.played, instrument.venue
         assert played is not None
@@ -356,7 +366,9 @@ class Matcher:
             self._finish(order)
 
     def trade_at(self, taker: Order, maker: Order, price: int, time_ns: int, events: list[Event]) -> None:
-        """Make one auction trade between two resting orders, at a price that may differ from both limits."""
+        """Execute one call auction trade between two resting orders. The auction price may differ from both orders'
+        limit prices.
+        """
         if taker.order_id < 0 or maker.order_id < 0:
             self._trade_with_market(taker, maker, price, time_ns, events)
             return
@@ -434,7 +446,9 @@ def _put(orders: dict[Any, Order], number: object, order: Order) -> None:
 def record_market_trade(
     matcher: Matcher, instrument: Instrument, price: int, lots: int, taker_direction: int, events: list[Event]
 ) -> None:
-    """Record a trade of the market account with itself. It changes no position and no open interest."""
+    """Record a trade from recorded or simulated market data in which no user takes part. It changes no position and no
+    open interest.
+    """
     instrument.record_trade(price, lots)
     if instrument.watched:
         matcher.moved.append(instrument)
@@ -497,7 +511,9 @@ def fillable(order: Order, enough: int) -> int:
 
 
 def _lots_of_others(order: Order, opposite: Side, limit_key: int, enough: int) -> tuple[int, int]:
-    """Count the fillable lots order by order. Return (lots, orders examined)."""
+    """Count the lots that an incoming order could fill against other users, by visiting each resting order. Return
+    (lots, orders examined).
+    """
     user, most = order.account.user, order.instrument.rules.order_matches_max
     lots = met = own = 0
     for key in reversed(opposite.keys):
@@ -523,7 +539,9 @@ def _lots_of_others(order: Order, opposite: Side, limit_key: int, enough: int) -
 
 
 def crossed_own_orders(user: User, instrument: Instrument, direction: int, price_ticks: int) -> UserOrders | None:
-    """Return the user's opposite orders if an auction order with this direction and price crosses any of them."""
+    """Return a user's resting orders on the opposite side if a new call auction order with this direction and price
+    would trade with any of them. Otherwise return None.
+    """
     if not crosses(instrument.book, direction, price_ticks):
         return None
     own = instrument.book.opposite(direction).by_owner().users.get(user.user_id)
@@ -531,7 +549,9 @@ def crossed_own_orders(user: User, instrument: Instrument, direction: int, price
 
 
 def _by_account_and_age(orders: list[Order]) -> list[Order]:
-    """Sort one user's orders by the order in which the user got the accounts, then by age."""
+    """Sort one user's orders by account (in the sequence in which the user acquired the accounts), and oldest first
+    within each account.
+    """
     if len(orders) == 1:
         return orders
     by_account: dict[str, list[Order]] = {}
@@ -547,7 +567,9 @@ def _number(order: Order) -> int:
 
 
 def meets_own_order(account: Account, instrument: Instrument, direction: int, price_ticks: int, volume: int) -> bool:
-    """Return True if an order would meet one of the user's own, now or in the auction (self-trade mode `reject`)."""
+    """Return True if an order would trade with another order of the same user, either now or when the call auction
+    matches. Self-trade mode `reject` uses this check.
+    """
     user = account.user
     if not user.live_orders:
         return False

@@ -1,4 +1,4 @@
-"""Messages as data: a code and named values, without any wording.
+"""Represents rejection messages and remarks as a code with named values, independent of language and wording.
 
 From rules level 7 on, events and the state hold a message as `MARK` followed by JSON, in the fields that held its text
 before. Codes, value names and the encoding are part of the state hash, so they never change once released.
@@ -25,19 +25,23 @@ class Message:
 
 
 def first_names(names: list[str], most: int) -> object:
-    """Return a message value that lists the first `most` names and counts the rest."""
+    """Shorten a list of names for a message: keep the first `most`, and add a count of the rest."""
     if len(names) <= most:
         return names
     return Message("names_and_more", names=names[:most], count=len(names) - most)
 
 
 def encode(message: Message) -> str:
-    """Encode a message. Strings are cut to DETAIL_MAX characters, because they may quote client input."""
+    """Encode a message's code and values as a string for an event or the state. String values are truncated to
+    DETAIL_MAX characters, because they may quote client input.
+    """
     return MARK + _encoder.encode(_to_json(message)).decode()
 
 
 def decode(recorded: str) -> Message | None:
-    """Decode a string from an event or the state. Return None if it is plain text."""
+    """Decode a message's code and values from a string stored in an event or the state. Return None if the string is
+    plain text.
+    """
     if not recorded.startswith(MARK):
         return None
     message = _from_json(msgspec.json.decode(recorded[1:]))

@@ -1,4 +1,6 @@
-"""The order object, kept while it is live and for a while afterwards (`types.FINISHED_ORDERS_MAX`)."""
+"""The Order class. An order stays in memory while it is live, and for a while afterwards so that it can be queried
+(`types.FINISHED_ORDERS_MAX`).
+"""
 
 from __future__ import annotations
 
@@ -72,7 +74,9 @@ class Order:
         time_ns: int,
         source: int,
     ) -> None:
-        """Create an accepted order. Without a `command`, it is a plain limit order whose terms the caller sets."""
+        """Create an accepted order from a PlaceOrder `command`. Without a command, create a plain limit order whose
+        fields the caller must set.
+        """
         self.order_id = order_id
         self.account = account
         self.instrument = instrument

@@ -1,4 +1,5 @@
-"""A per-user index of one book side, for self-trade prevention in auctions and for book quotas.
+"""Indexes the resting orders on one side of a book by user, for self-trade prevention in call auctions and for per-user
+order quotas.
 
 It is not part of the state and never changes a result. It is built when an auction or `quotas.check_book` first needs
 it, maintained by the book, and dropped when an auction ends.
@@ -28,12 +29,12 @@ class UserOrders:
         self.forced: dict[int, Order] = {}  # the subset placed by liquidations
 
     def first(self) -> Order:
-        """Return the order with the highest priority."""
+        """Return the user's order that would match first: the one at the best price and at the front of its queue."""
         return next(iter(self.levels[self.keys[-1]].values()))
 
     def down_to(self, limit_key: int, most: int) -> list[Order] | None:
-        """Return the user's orders at the price given by the sort key `limit_key` or better, or None if there are more
-        than `most`.
+        """Return the user's orders at a given price or better, or None if there are more than `most`. `limit_key` is
+        that price, negated for asks.
         """
         found: list[Order] = []
         for key in reversed(self.keys):
@@ -67,8 +68,8 @@ class OwnerIndex:
             own.forced[order.order_id] = order
 
     def move_ahead(self, order: Order, key: int, has_priority: Callable[[Order], bool]) -> None:
-        """Move a newly entered priority order ahead of the user's ordinary orders at its price, as `Book.enter_ahead`
-        does in the book.
+        """Move a new priority order (a closing order at a daily price limit) ahead of the user's other orders at that
+        price, so that this index keeps the same sequence as the book.
         """
         level = self.users[order.account.user.user_id].levels[key]
         behind: list[Order] = []

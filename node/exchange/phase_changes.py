@@ -1,4 +1,5 @@
-"""Auction trades and the expiry of GFS and GFA orders at a phase change.
+"""Does the work of a change of trading phase: matches the call auction, and expires good-for-session (GFS) and
+good-for-auction (GFA) orders.
 
 Either can involve the whole book, so each call handles at most `most` trades or orders. The instrument records the
 remaining work and accepts no orders until `resume` finishes it. The functions return the number of resting orders
@@ -36,7 +37,8 @@ def resume(state: State, instrument: Instrument, most: int, events: list[Event])
 
 
 def match(state: State, instrument: Instrument, most: int, events: list[Event]) -> int:
-    """Match all crossing orders at one price, by price and time priority, then expire the GFA orders.
+    """Match a call auction: trade all crossing orders at one price, by price and time priority, then expire the
+    good-for-auction (GFA) orders.
 
     Self-trades cannot occur, because they were prevented on entry. Remaining orders keep their time priority.
     """
@@ -46,7 +48,9 @@ def match(state: State, instrument: Instrument, most: int, events: list[Event]) 
 
 
 def _trade(state: State, instrument: Instrument, price: int, most: int, events: list[Event]) -> int:
-    """Make one batch of auction trades, preceded by an AuctionMatched with the batch's volume."""
+    """Execute up to `most` trades of a call auction at its price. An AuctionMatched event with their total volume
+    precedes the trade events.
+    """
     place, volume = len(events), 0
     pair = _next_pair(instrument, price)
     while pair is not None and most:
@@ -88,7 +92,9 @@ def expire(state: State, instrument: Instrument, time_condition: int, most: int,
 
 
 def _resting(instrument: Instrument, time_condition: int, most: int) -> tuple[list[Order], int]:
-    """Return up to `most` + 1 orders with a time condition, and the number of orders examined."""
+    """Return up to `most` + 1 of an instrument's resting orders that have the given time in force, and the number of
+    orders examined.
+    """
     found: list[Order] = []
     count = 0
     for side in (instrument.book.bids, instrument.book.asks):

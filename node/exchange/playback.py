@@ -1,7 +1,8 @@
-"""The playback of a recording: its position and pace, and the exchange's clock if that follows the recording
-(RULES.md, playback).
+"""Commands that control the replay of recorded market data: its position, its speed and, optionally, the exchange's
+clock (RULES.md, playback).
 
-The recording itself is not in the state. The leader reads it and proposes one PlayMoment for each moment.
+The recording itself is not in the state. The leader reads it and proposes one PlayMoment command for each timestamp in
+it.
 """
 
 from __future__ import annotations
@@ -25,7 +26,9 @@ NAME_MAX: Final = 200
 
 
 def start(state: State, command: StartPlayback, raw: bytes, events: list[Event]) -> None:
-    """Start to play a recording, in place of any other. A repeat with the same `request_id` changes nothing."""
+    """Start replaying recorded market data, replacing any replay in progress. A retry with the same `request_id`
+    changes nothing.
+    """
     check_known(state, command, state.rules.has_market)
     playback = state.playback
     if _is_repeated(state, command.request_id, events):
@@ -61,8 +64,8 @@ def start(state: State, command: StartPlayback, raw: bytes, events: list[Event])
 
 
 def stop(state: State, command: StopPlayback, raw: bytes, events: list[Event]) -> None:
-    """End the playback of a recording and remove its orders from the books. Stopping an ended playback changes
-    nothing.
+    """Stop replaying recorded market data, and remove its orders from the books. Nothing changes if the replay has
+    already ended.
     """
     check_known(state, command, state.rules.has_market)
     playback = state.playback
@@ -95,9 +98,11 @@ def set_pace(state: State, command: SetPace, raw: bytes, events: list[Event]) ->
 
 
 def play_moment(state: State, command: PlayMoment, raw: bytes, events: list[Event]) -> None:
-    """Move the playback to a later moment, run the timers that are due by then, and play the moment's snapshots.
+    """Advance the replay of recorded market data to a later timestamp, run the timers that are due by then, and apply
+    the snapshots recorded at that timestamp.
 
-    A command that does not start at the current position is refused, so each moment is played exactly once.
+    The command is rejected unless it continues from the replay's current position, so each timestamp is played exactly
+    once.
     """
     check_known(state, command, state.rules.has_market)
     playback = state.playback
@@ -122,8 +127,8 @@ def play_moment(state: State, command: PlayMoment, raw: bytes, events: list[Even
 
 
 def _is_repeated(state: State, request_id: str, events: list[Event]) -> bool:
-    """Return True if this request id repeats that of the last playback change. In that case, also append the response
-    event.
+    """Return True if a playback command is a retry of the previous one, with the same request id. In that case, also
+    append the response event.
     """
     check_note("request_id", request_id, rejects.BAD_PLAYBACK, TEXT_MAX)
     if not request_id or request_id != state.playback.request_id:
@@ -133,7 +138,9 @@ def _is_repeated(state: State, request_id: str, events: list[Event]) -> bool:
 
 
 def _clear_books(state: State, events: list[Event]) -> None:
-    """Remove the orders of the recording that is being played. Those in a call auction stay until it has matched."""
+    """Remove from the books the orders that the replay of recorded market data has placed. Orders in a call auction
+    stay until it has matched.
+    """
     for instrument_id in state.playback.instruments if state.playback.active else ():
         instrument = state.instruments.get(instrument_id)
         if instrument is not None and not Phase.AUCTION_ORDER <= instrument.phase <= Phase.AUCTION_MATCH:

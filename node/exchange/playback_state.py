@@ -1,4 +1,4 @@
-"""The replicated state of a playback. `playback` has the commands that change it."""
+"""The replicated state of a replay of recorded market data. `playback` has the commands that change it."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ TIME_NS_MAX: Final = 7_258_118_400 * 10**9  # 2200-01-01
 
 
 class Playback:
-    """The recording that is being played, or was played last. Times are those of the recording."""
+    """The progress of the current or most recent replay of recorded market data. All times are timestamps in the
+    recording.
+    """
 
     __slots__ = (
         "end_ns",
@@ -45,14 +47,14 @@ class Playback:
 
     @property
     def active(self) -> bool:
-        """True from the start of a playback until it has ended, even while it is paused."""
+        """True while a replay of recorded market data is in progress, even if it is paused."""
         return bool(self.recording) and not self.ended
 
     @property
     def running(self) -> bool:
-        """True if the playback may move forward in the recording."""
+        """True if the replay of recorded market data may advance now."""
         return self.active and (not self.paused or self.until_ns != 0)
 
     def plays(self, instrument_id: str) -> bool:
-        """Return True if a recording is being played on an instrument."""
+        """Return True if recorded market data is being replayed for an instrument."""
         return self.active and instrument_id in self.instruments

@@ -1,4 +1,5 @@
-"""Positions. Each side has two buckets of lots: today's, and history from earlier days (RULES.md, costs).
+"""Long and short positions. Each tracks the lots opened today separately from the lots opened on earlier days, which
+are called history lots (RULES.md, costs).
 
 Costs are exact, in ticks * lots. Today's lots are carried at their opening price, history at the last settlement price.
 """
@@ -118,7 +119,9 @@ class PositionSide:
         self.today = self.today_cost = self.frozen_today = 0
 
     def end(self) -> None:
-        """Remove all lots of an expired instrument. No order may still hold any."""
+        """Remove all lots of this position, because its instrument has expired. No closing order may still reserve any
+        of them.
+        """
         self.today = self.today_cost = 0
         self.his = self.his_cost = self.his_open_cost = 0
 
@@ -139,17 +142,19 @@ class Position:
 
     @property
     def empty(self) -> bool:
-        """True if there are no lots and no live opening orders."""
+        """True if the position has no long or short lots, and no live order that would open any."""
         long, short = self.long, self.short
         return not (long.today or long.his or long.opening or short.today or short.his or short.opening)
 
     @property
     def ordered(self) -> bool:
-        """True if the account has a live order in this instrument, either opening lots or reserving lots to close."""
+        """True if the account has a live opening or closing order in this instrument."""
         return any(side.opening or side.frozen_today or side.frozen_his for side in (self.long, self.short))
 
     def reprice(self, side: PositionSide) -> int:
-        """Recompute one side's margin and return the change in the account's margin."""
+        """Recompute the margin of the position's long or short side, and return the resulting change in the account's
+        margin.
+        """
         charge = self.instrument.margin_long if side.direction > 0 else self.instrument.margin_short
         margin = charge.of(side.today_cost + side.his_cost, side.today + side.his)
         moved = self.product.move(side.direction, margin - side.margin)

@@ -26,7 +26,9 @@ _nearness: Final = itemgetter(0, 1)
 
 
 class AccountFigures(NamedTuple):
-    """An account's funds at the last prices. The API computes `risk_ratio = margin / balance`."""
+    """An account's balance, margin, profit and other amounts, valued at the last prices. The API computes `risk_ratio =
+    margin / balance` from them.
+    """
 
     pre_balance: int
     deposit: int
@@ -47,7 +49,9 @@ class AccountFigures(NamedTuple):
 
 
 class Totals(NamedTuple):
-    """Totals of `AccountFigures` over all accounts. `frozen` is the margin and fees that orders reserve."""
+    """The balances, margins and other amounts of all accounts added together. `frozen` is the margin and fees reserved
+    for orders.
+    """
 
     deposit: int
     withdraw: int
@@ -90,7 +94,9 @@ class Census:
     """
 
     def __init__(self, near_max: int) -> None:
-        """Start a count that lists at most `near_max` high-risk accounts."""
+        """Start counting accounts by status and risk level. At most `near_max` of the riskiest accounts are listed
+        individually.
+        """
         self.levels = [0] * len(RiskLevel)  # open accounts, by types.RiskLevel at the last prices
         self.frozen = 0
         self.closed = 0
@@ -142,10 +148,10 @@ def lots(side: PositionSide) -> Lots:
 
 
 def all_of_order(order: Order, make: Callable[..., T]) -> T:
-    """Call `make` with all of an order's public fields.
+    """Pass all public fields of an order to the function `make`, and return its result.
 
-    This runs for every order that an entry touches. It is here because uncompiled code takes three times as long to
-    read an attribute of a compiled object.
+    This runs for every order that a log entry changes. It is in this compiled module because uncompiled code takes
+    three times as long to read an attribute of a compiled object.
     """
     account, instrument = order.account, order.instrument
     return make(
@@ -176,7 +182,9 @@ def all_of_order(order: Order, make: Callable[..., T]) -> T:
 
 
 class SideFigures(NamedTuple):
-    """One side of a position: volumes in lots, costs in ticks * lots, money in units. Volume includes frozen lots."""
+    """The volumes, costs, margin and profit of a long or short position. Volumes are in lots and include those reserved
+    by closing orders; costs are in ticks * lots; amounts are in money units.
+    """
 
     volume_today: int
     volume_his: int
@@ -194,7 +202,7 @@ class SideFigures(NamedTuple):
 
 
 class PositionFigures(NamedTuple):
-    """Both sides of one instrument in one account, at the last price."""
+    """An account's long and short positions in one instrument, valued at the last price."""
 
     instrument_id: str
     last_ticks: int
@@ -203,7 +211,7 @@ class PositionFigures(NamedTuple):
 
 
 def account_figures(account: Account) -> AccountFigures:
-    """Return an account's funds. O(positions)."""
+    """Compute an account's balance, margin, profit and available funds at the last prices. O(positions)."""
     profit = float_profit = 0
     for position in account.positions.values():
         long, short, instrument = position.long, position.short, position.instrument
@@ -243,14 +251,16 @@ def position_figures(position: Position) -> PositionFigures:
 def figures_at(
     instrument_id: str, tick_value: int, last: int, long: PositionSide | Lots, short: PositionSide | Lots
 ) -> PositionFigures:
-    """Value both sides of a position at the price `last`."""
+    """Value an account's long and short positions in one instrument at the price `last`."""
     return PositionFigures(
         instrument_id, last, _side_figures(long, last, tick_value), _side_figures(short, last, tick_value)
     )
 
 
 def _float_profit(side: PositionSide | Lots, last: int, value: int) -> int:
-    """Return a side's profit relative to its opening prices, in money units."""
+    """Return the unrealised profit of a long or short position, measured from the prices at which it was opened, in
+    money units.
+    """
     open_cost = side.today_cost + side.his_open_cost
     return side.direction * (last * (side.today + side.his) - open_cost) * value
 
@@ -286,7 +296,7 @@ class MarginFigures(NamedTuple):
 
 
 def margin_figures(account: Account) -> list[MarginFigures]:
-    """Return one row per instrument of an account, oldest position first."""
+    """Return the margin of each of an account's positions, one item per instrument, oldest position first."""
     products: dict[str, int] = {}
     for position in account.positions.values():
         shared, name = position.product, position.instrument.product_key
@@ -309,7 +319,7 @@ def margin_figures(account: Account) -> list[MarginFigures]:
 
 
 def statements(account: Account) -> list[AccountSettled]:
-    """Return an account's retained daily statements, oldest first."""
+    """Return the daily settlement statements that an account keeps in memory, oldest first."""
     kept = [event for encoded in account.statements for event in decode_events(encoded)]
     return [event for event in kept if isinstance(event, AccountSettled)]
 
@@ -326,7 +336,9 @@ def retained_expiries(account: Account, trading_day: int) -> list[ExpiryClosed] 
 
 
 class EquityPoint(NamedTuple):
-    """One settled day. `profit` is the trading profit after fees, and excludes deposits and withdrawals."""
+    """One settled trading day on an account's equity curve. `profit` is the trading profit after fees, and excludes
+    deposits and withdrawals.
+    """
 
     trading_day: int
     balance: int
@@ -335,7 +347,7 @@ class EquityPoint(NamedTuple):
 
 
 class EquityCurve(NamedTuple):
-    """An account's settled days, oldest first, and their totals.
+    """An account's equity curve: one point per settled trading day, oldest first, with summary statistics.
 
     `drawdown` is the maximum drawdown of cumulative profit, `drawdown_rate` that of the compounded return. Rates are
     scaled as in `EquityPoint`.

@@ -32,7 +32,9 @@ MARKET: Final = int(PriceType.MARKET)
 
 
 class Quota(NamedTuple):
-    """An exchange-wide limit (`whole`) and the per-user quotas within it."""
+    """The exchange-wide limit on a resource such as open orders (`whole`), and the quotas that each user gets within
+    that limit.
+    """
 
     whole: int
     plenty: int  # quota below 50% usage
@@ -72,7 +74,7 @@ def check(share: Quota, taken: int, own: int, administrator: bool, reject: Rejec
 
 
 def check_book(user: User, instrument: Instrument, order: PlaceOrder) -> None:
-    """Raise Refused if an order that may rest would exceed the user's quota on its side of the book."""
+    """Raise Refused if a new order could exceed the user's quota of resting orders on that side of the order book."""
     if not instrument.rules.bounds_books or order.time_condition == IOC or order.price_type == MARKET:
         return
     side = instrument.book.side(order.direction)
@@ -91,10 +93,10 @@ def check_book(user: User, instrument: Instrument, order: PlaceOrder) -> None:
 
 
 def check_order(state: State, user: User, order: PlaceOrder) -> None:
-    """Raise Refused if the user may not have another live order.
+    """Raise Refused if a new order would exceed the user's quota of live orders.
 
-    IOC orders never rest and are exempt. Closing orders get the `fair` quota until the exchange is completely full, so
-    users are not locked into their positions.
+    IOC orders never rest and are exempt. Closing orders keep the moderate quota (`fair`) until the exchange is
+    completely full, so users are not locked into their positions.
     """
     if not state.rules.fair_shares or order.time_condition == IOC:
         return
@@ -119,7 +121,7 @@ class UsageRanking:
         self.classes: dict[int, OrderedDict[str, User]] = {}  # by bit length of the count; never empty
 
     def add(self, user: User, count: int) -> None:
-        """Add `count`, which may be negative, to a user's total."""
+        """Add `count`, which may be negative, to the number of items that a user holds."""
         user_id = user.user_id
         before = self.counts.get(user_id, 0)
         now = before + count
@@ -138,8 +140,8 @@ class UsageRanking:
                 self.classes.setdefault(entered, OrderedDict())[user_id] = user
 
     def most(self) -> User:
-        """Return the user with the most items, to within a factor of two. Among such users, choose the one who got
-        there first. The ranking must not be empty.
+        """Return the user who holds the most items, accurate to within a factor of two. A tie goes to the user who
+        reached that size first. The ranking must not be empty.
         """
         return next(iter(self.classes[max(self.classes)].values()))
 

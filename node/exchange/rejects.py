@@ -13,7 +13,9 @@ from node.exchange.messages import Message, encode
 
 
 class Refused(Exception):
-    """A command is rejected. Nothing has changed except its idempotency record."""
+    """Raised to reject a command. The state is unchanged, except that the rejection may be stored under the command's
+    idempotency key.
+    """
 
     def __init__(self, reject: Reject, detail: Message | str) -> None:
         message = detail if isinstance(detail, Message) else Message("plain_text", text=detail)
@@ -23,7 +25,7 @@ class Refused(Exception):
 
     @property
     def detail(self) -> str:
-        """The encoded message, which `node.messages.render` turns into a sentence."""
+        """The rejection's message, encoded as a code and values. `node.messages.render` turns it into a sentence."""
         message = self.message
         return str(message.values["text"]) if message.code == "plain_text" else encode(message)
 

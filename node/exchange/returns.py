@@ -19,7 +19,9 @@ INWARD: Final = (int(FundsKind.DEPOSIT), int(FundsKind.BANK_IN))
 
 
 def growth(start: int, moved: Iterable[FundsMoved], end: int) -> int | None:
-    """Return the growth between two balances, given the cash flows in between. None if there never was capital."""
+    """Return the time-weighted growth factor from one account balance to a later one, excluding the effect of deposits
+    and withdrawals in between. Return None if the account never had any capital.
+    """
     total, base = None, start
     steps = [(flow.balance_units - _signed(flow), flow.balance_units) for flow in moved]
     for before, after in (*steps, (end, end)):

@@ -1,4 +1,4 @@
-"""Pre-trade checks (RULES.md, order-checks). Each has one rejection code, and none changes the state.
+"""Pre-trade checks on orders (RULES.md, order-checks). Each check has one rejection code, and none changes the state.
 
 They run in this order: format; instrument (known, listed, in a phase that accepts the order); price; volume; account
 status; lots to close; order limits; position limit; risk ratio and funds; self-trade in mode `reject`.
@@ -91,7 +91,8 @@ class RiskParameters(msgspec.Struct, frozen=True, gc=False):
 
 
 def check_format(command: PlaceOrder, instrument: Instrument | None = None) -> bool:
-    """Raise Refused if a field is out of range or two fields conflict. This needs no state.
+    """Raise Refused if a field of a new order is out of range, or two of its fields conflict. This check does not
+    depend on the exchange's state.
 
     Return True for a plain order: a GFD, IOC or GTC limit order without further conditions, which takes the fast path.
     """
@@ -142,7 +143,7 @@ def _check_ranges(command: PlaceOrder, instrument: Instrument | None) -> None:
 
 
 def _price(instrument: Instrument | None, ticks: int) -> Message | str:
-    """Format a price for a rejection; in ticks if the instrument is unknown."""
+    """Format a price for a rejection message. If the instrument is unknown, show the price as a number of ticks."""
     if instrument is None:
         return Message("price_in_ticks", count=ticks)
     words = instrument.rules.words
@@ -224,7 +225,9 @@ def check_change(instrument: Instrument, trading_day: int) -> None:
 
 
 def refuse_closed(instrument: Instrument, trading_day: int) -> None:
-    """Raise Refused with the reason why orders are not accepted: the instrument's status, or else its phase."""
+    """Reject an order for an instrument that is not accepting orders. Raises Refused, giving the instrument's status or
+    its trading phase as the reason.
+    """
     name, status, terms = instrument.instrument_id, instrument.status, instrument.terms
     if status == DELISTED:
         raise Refused(rejects.INSTRUMENT_NOT_LISTED, Message("instrument_delisted", instrument_id=name))
@@ -304,7 +307,8 @@ def effective_price(instrument: Instrument, direction: int, price_type: int) -> 
 def check_volume(
     instrument: Instrument, account: Account, volume: int, price_type: int, source: int, opening: bool
 ) -> None:
-    """Check a volume against the instrument's limits for this price type and against the account's limit.
+    """Raise Refused if an order's volume is outside the instrument's limits for its price type, or above the account's
+    limit.
 
     A forced close may be below the minimum volume, so that any remainder of a position can be closed.
     """
@@ -399,7 +403,8 @@ def check_opening(
     held: int,
     held_lots: int,
 ) -> tuple[int, int]:
-    """Check the limits and funds for opening `volume` lots, and return the (margin, fee) to reserve.
+    """Check the position limit and the available funds for an order that opens `volume` lots. Return the (margin, fee)
+    to reserve for it.
 
     `held` (money units) and `held_lots` are the current reservation of an order being modified, and otherwise 0. A sell
     may trade above its limit, at the best bid, so funds are checked at that price but reserved at the limit. A buy
@@ -458,8 +463,8 @@ def check_opening(
 def check_closing(
     instrument: Instrument, side: PositionSide | None, offset: int, volume: int, any_lots: bool = False
 ) -> tuple[int, int]:
-    """Return how many lots from earlier days and how many of today's lots a closing order takes. Raises Refused if too
-    few lots are free. Funds are not checked.
+    """Check that a position has enough unreserved lots for a closing order, and return the (lots from earlier days,
+    today's lots) that the order will close. Raises Refused otherwise. Funds are not checked.
 
     With `any_lots`, CLOSE also takes today's lots on exchanges that otherwise require CLOSETODAY.
     """
@@ -491,10 +496,10 @@ def pre_trade(
     source: int,
     any_lots: bool = False,
 ) -> tuple[int, int, int, int, int]:
-    """Check a new order. Raises Refused for the first check that fails.
+    """Run all pre-trade checks on a new order. Raises Refused for the first check that fails.
 
-    Return (limit price in ticks, margin, fee, history lots to close, today's lots to close). Liquidation orders skip
-    the account status and order limit checks. See `check_closing` for `any_lots`.
+    Return (limit price in ticks, margin, fee, lots from earlier days to close, today's lots to close). Liquidation
+    orders skip the account status and order limit checks. See `check_closing` for `any_lots`.
     """
     plain = check_format(command, instrument)
     if not plain and command.gtd_day and command.gtd_day < trading_day:

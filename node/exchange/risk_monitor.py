@@ -1,4 +1,5 @@
-"""The risk monitor: rates accounts at current prices and alerts on level changes (RULES.md, risk-levels).
+"""The risk monitor: periodically computes each account's risk level at current prices, and raises an alert when it
+changes (RULES.md, risk-levels).
 
 It adds no cost to a trade. At most once per `ROUND_NS` of log time, an AdvanceClock starts a round. The round visits
 accounts marked by `touch` and the holders of instruments whose price or volume changed, in the same order on every
@@ -51,7 +52,9 @@ LIQUIDATION: Final = int(RiskLevel.LIQUIDATION)
 
 
 class Alert(msgspec.Struct, frozen=True, gc=False):
-    """An alert retained for queries: the fields of `events.RiskAlerted` plus the time."""
+    """A risk alert for an account, stored so that it can be queried later. It has the fields of `events.RiskAlerted`,
+    and the time.
+    """
 
     alert_id: int
     time_ns: int
@@ -63,7 +66,7 @@ class Alert(msgspec.Struct, frozen=True, gc=False):
 
 
 class Announced:
-    """An account's last reported level, and when each level was last reported (ns, by types.RiskLevel)."""
+    """The risk level in an account's most recent alert, and the time (ns) of its last alert for each level."""
 
     __slots__ = ("alerted_ns", "level")
 
@@ -73,7 +76,9 @@ class Announced:
 
 
 class Monitor:
-    """The monitor's state: the current round, the work for the next one, and past alerts."""
+    """The risk monitor's state: the progress of its current pass over the accounts, the accounts to check in the next
+    pass, and past alerts.
+    """
 
     __slots__ = (
         "alert_count",
@@ -108,15 +113,15 @@ class Monitor:
 
 
 def touch(state: State, account: Account) -> None:
-    """Schedule an account for the risk monitor's next round, because its risk ratio may have changed without a
-    trade.
+    """Make the risk monitor recheck an account in its next pass, because the account's risk ratio may have changed
+    without a trade.
     """
     state.monitor.touched[account.account_id] = account
 
 
 def touch_holders(state: State, instrument: Instrument) -> None:
-    """Schedule every account that holds an instrument for the risk monitor's next round, because the instrument's
-    margins changed.
+    """Make the risk monitor recheck every account with a position in an instrument, because the instrument's margin
+    rates changed.
     """
     instrument.assessed_volume = -1
     state.monitor.trades = -1
@@ -142,7 +147,7 @@ def level_of(parameters: RiskParameters, margin: int, balance: int) -> int:
 
 
 def set_risk_parameters(state: State, command: SetRiskParameters, raw: bytes, events: list[Event]) -> None:
-    """Replace the risk parameters. The next round reassesses all positions."""
+    """Replace the exchange's risk parameters. The risk monitor then rechecks every account that has positions."""
     state.risk = checked_parameters(state, command)
     state.monitor.everything = True
     events.append(RiskParametersSet())
@@ -200,7 +205,9 @@ def _walking(monitor: Monitor) -> bool:
 
 
 def _has_changes(state: State) -> bool:
-    """Return True if a new round would have anything to assess."""
+    """Return True if anything that could affect an account's risk level has changed since the risk monitor's last
+    pass.
+    """
     monitor = state.monitor
     return (
         bool(monitor.touched)
@@ -215,7 +222,7 @@ def _trades(state: State) -> int:
 
 
 def advance(state: State, events: list[Event]) -> None:
-    """Continue the risk monitor's current round of account assessments, or start a new round if one is due."""
+    """Continue the risk monitor's current pass over the accounts, or start a new pass if one is due."""
     monitor = state.monitor
     if not _walking(monitor) and state.time_ns >= monitor.round_ns + ROUND_NS and _has_changes(state):
         _begin_round(state)
@@ -240,7 +247,9 @@ def advance(state: State, events: list[Event]) -> None:
 
 
 def _begin_round(state: State) -> None:
-    """Queue the touched accounts and the instruments that changed since the last round. O(instruments)."""
+    """Start a new pass of the risk monitor: queue the accounts marked for rechecking, and the instruments that changed
+    since the last pass. O(instruments).
+    """
     monitor = state.monitor
     everything = monitor.everything or monitor.assessed_day != state.trading_day
     monitor.round += 1
@@ -261,7 +270,7 @@ def _begin_round(state: State) -> None:
 
 def _assess(state: State, account: Account, events: list[Event]) -> int:
     """Compute an account's risk level, then raise an alert, start a liquidation or collect debts as needed. Return the
-    cost of this work, as a number of positions valued.
+    CPU cost of this call, counted in position valuations.
     """
     margin, cost = account.margin, len(account.positions)
     if margin or account.risk_level != NORMAL or state.rules.debts_bind:
@@ -280,7 +289,9 @@ def _assess(state: State, account: Account, events: list[Event]) -> int:
 
 
 def _announce(state: State, account: Account, level: int, margin: int, balance: int, events: list[Event]) -> None:
-    """Alert if the account's level differs from the last reported one, at most once per interval and level."""
+    """Raise an alert if an account's risk level differs from that in its last alert. Alerts for the same level are sent
+    at most once per alert interval.
+    """
     monitor, account_id, now_ns = state.monitor, account.account_id, state.time_ns
     announced = monitor.announced.get(account_id)
     if announced is None:

@@ -22,15 +22,15 @@ from node.exchange.wording import AS_CODES, AS_ENTERED, AS_ENTERED_WITH_LOTS, AS
 
 
 def _closes_history(exchange: str) -> int:
-    """Return which lots a plain CLOSE takes: only lots from earlier days on exchanges that require CLOSETODAY, and
-    those lots first on other exchanges.
+    """Return which lots an order with the offset CLOSE closes. On exchanges that require CLOSETODAY for today's lots,
+    it closes only lots from earlier days; on others it closes those first.
     """
     return int(CloseTakes.HISTORY if exchange in ("SHFE", "INE") else CloseTakes.HISTORY_FIRST)
 
 
 def _closes_today_first_at_cffex(exchange: str) -> int:
-    """Return which lots a plain CLOSE takes. CFFEX closes today's lots first (its circular of 2 February 2018); other
-    exchanges follow `_closes_history`.
+    """Return which lots an order with the offset CLOSE closes. The exchange CFFEX closes today's lots first (its
+    circular of 2 February 2018); other exchanges start with lots from earlier days.
     """
     return int(CloseTakes.TODAY_FIRST) if exchange == "CFFEX" else _closes_history(exchange)
 
@@ -306,11 +306,13 @@ NEWEST: Final = LEVELS[-1]
 
 
 class LaterRelease(Exception):
-    """The data needs a later release of qaexchange. The node must stop without applying it."""
+    """Raised for a log entry that only a newer release of qaexchange can apply. The node must stop without applying
+    it.
+    """
 
 
 def needs(what: str, level: int, release: str) -> str:
-    """Return the error message for data that needs a later release."""
+    """Return the error message for a log entry or snapshot that only a newer release of qaexchange can read."""
     return (
         f"{what} asks for level {level} of the exchange's rules, which qaexchange {release or 'of a later release'} "
         f"knows; this release knows up to {NEWEST.level}. Start the later release: nothing is lost"

@@ -1,6 +1,7 @@
-"""Activates the next rules level and migrates existing orders and accounts.
+"""Upgrades the exchange to the next rules level (version of its trading rules), and migrates existing orders and
+accounts.
 
-Run it between a settlement and the next opening, because the command may reprocess all resting closing orders of the
+Upgrade between a settlement and the next opening, because the command may reprocess all resting closing orders of the
 affected exchanges.
 """
 
@@ -35,8 +36,8 @@ CLOSE: Final = int(Offset.CLOSE)
 
 
 def raise_rules(state: State, command: RaiseRules, raw: bytes, events: list[Event]) -> None:
-    """Activate the next rules level. Raises Refused if the command asks for any other level, and LaterRelease if this
-    release does not support it.
+    """Upgrade the exchange to the next rules level (version of its trading rules). Raises Refused if the command asks
+    for any other level, and LaterRelease if this release does not support it.
     """
     following = state.rules.level + 1
     if command.level != following:
@@ -53,7 +54,7 @@ def raise_rules(state: State, command: RaiseRules, raw: bytes, events: list[Even
 
 
 def follow(state: State, rules: Rules) -> None:
-    """Activate `rules` and migrate the state to them."""
+    """Switch the exchange to a new version of its trading rules, and migrate existing orders and accounts to it."""
     if rules.fair_shares and not state.rules.fair_shares:
         _share(state)
     before_rules, state.rules = state.rules, rules
@@ -89,7 +90,9 @@ def follow(state: State, rules: Rules) -> None:
 
 
 def _share(state: State) -> None:
-    """Initialise the per-user usage counts. Closed accounts count against their quota for one more day."""
+    """Compute each user's initial resource usage when an upgrade turns on per-user quotas. Closed accounts count
+    against their user's quota for one more day.
+    """
     for account in state.accounts.values():
         state.matcher.keepers.add(account.user, len(account.finished))
         state.triggers.keepers.add(account.user, len(account.ended_conditionals))
@@ -98,9 +101,11 @@ def _share(state: State) -> None:
 
 
 def _choose_lots_anew(instrument: Instrument) -> None:
-    """Reassign the lots of resting CLOSE orders under the active rule, oldest order first.
+    """After a rules upgrade, recompute whether each resting CLOSE order closes today's lots or older ones, oldest order
+    first.
 
-    The total is unchanged, so there are enough lots. Fees are recomputed without a funds check, as for any close.
+    Each order's total is unchanged, so there are enough lots. Fees are recomputed without a funds check, as for any
+    closing order.
     """
     orders = [order for side in (instrument.book.bids, instrument.book.asks) for order in side.orders()]
     closing = sorted((order.order_id, order) for order in orders if order.offset == CLOSE)

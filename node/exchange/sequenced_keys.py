@@ -1,4 +1,5 @@
-"""Sequenced idempotency keys, which can be evicted early without risking a second execution (RULES.md, at-most-once).
+"""Idempotency keys that contain a sequence number. They can be evicted early without the risk of executing a request
+twice (RULES.md, at-most-once).
 
 A sequenced key is `~`, a session name, and a number of `DIGITS` digits that the client counts up. Once a session has
 advanced by `WINDOW`, its older keys fall below a floor. A key below the floor is never accepted as new, so its stored
@@ -21,8 +22,8 @@ SESSIONS_MAX: Final = 64  # per key store; the keys of further sessions are trea
 
 
 class KeySequence:
-    """The oldest idempotency key (`floor`) that one client session may still use. It moves up when the session uses
-    `next_key` or a later key.
+    """Tracks the numbered idempotency keys of one client session. `floor` is the oldest key that is still accepted; it
+    advances when the session uses `next_key` or a later key.
     """
 
     __slots__ = ("floor", "next_key", "raised_ns")
@@ -37,7 +38,9 @@ Sequences = dict[str, KeySequence]  # by the text that a session's keys start wi
 
 
 def is_below_floor(sequences: Sequences, key: str) -> bool:
-    """Return True if a sequenced idempotency key is too far behind its session's newest key to be accepted as new."""
+    """Return True if an idempotency key contains a sequence number that is too far behind the client's latest one for
+    the key to be accepted as new.
+    """
     if not sequences:
         return False
     sequence = sequences.get(key[:-DIGITS])
@@ -45,8 +48,8 @@ def is_below_floor(sequences: Sequences, key: str) -> bool:
 
 
 def advance(sequences: Sequences, key: str, time_ns: int) -> bool:
-    """Record the use of a sequenced idempotency key, and raise its session's oldest accepted key (the floor) if that is
-    due. Return True if the session has a floor.
+    """Record that a client session used a numbered idempotency key, and advance the oldest key number still accepted
+    from that session if necessary. Return True if the session has such a lower bound.
     """
     session = key[:-DIGITS]
     sequence = sequences.get(session)
@@ -74,8 +77,8 @@ def _key(session: str, number: int) -> str:
 
 
 def _drop_idle(sequences: Sequences, time_ns: int) -> None:
-    """Forget the sessions whose oldest accepted key last moved over a minute ago. Their older keys have expired by now,
-    like ordinary idempotency keys.
+    """Stop tracking the idempotency key sequences that have not advanced for over a minute. Their older keys have
+    expired by now, like ordinary idempotency keys.
     """
     for session in [name for name, one in sequences.items() if one.raised_ns < time_ns - REQUEST_MEMORY_NS]:
         del sequences[session]

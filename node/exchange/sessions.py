@@ -1,4 +1,5 @@
-"""Trading sessions: moves calendars and their instruments through phases in log time (RULES.md, sessions).
+"""Trading sessions: moves each calendar and its instruments through the phases of the day, such as auction, continuous
+trading and closed (RULES.md, sessions). The time comes from the log entries.
 
 A calendar changes phase at the scheduled times of the current trading day. Each of its instruments follows as far as
 its own status and listing dates allow. The first AdvanceClock opens the first trading day. After that, only settlement
@@ -52,10 +53,11 @@ def due_ns(state: State) -> int:
 
 
 def advance(state: State, events: list[Event]) -> None:
-    """Process all due phase changes in time order. The first call opens a trading day.
+    """Apply all trading phase changes that are due, in time order. The very first call also opens the exchange's first
+    trading day.
 
     The work is limited by STEPS_PER_COMMAND, and per instrument by `Rules.matches_max`. A later change waits until all
-    instruments have followed the previous one.
+    instruments have completed the previous one.
     """
     if state.trading_day == 0:
         open_next_day(state, trading_day_at(state.calendars.values(), state.time_ns), events)
@@ -93,7 +95,7 @@ def _first_due(state: State) -> Calendar | None:
 
 
 def _enter(state: State, calendar: Calendar, phase: int, events: list[Event]) -> None:
-    """Set a calendar's phase. Call `_follow` afterwards to move its instruments."""
+    """Set a calendar's trading phase. Call `_follow` afterwards to move the calendar's instruments to that phase."""
     if phase != calendar.phase:
         calendar.phase = phase
         calendar.following = True
@@ -143,7 +145,9 @@ def _begin_last_hour(state: State, calendar: Calendar) -> int:
 
 
 def _place(state: State, calendar: Calendar, events: list[Event]) -> None:
-    """Set a calendar to its scheduled phase at the current log time, ending any forced phase."""
+    """Put a calendar into the trading phase that is scheduled for the current time, ending any phase that an
+    administrator forced.
+    """
     day, now_ns = state.trading_day, state.time_ns
     calendar.forced = False
     if day == 0:
@@ -155,12 +159,16 @@ def _place(state: State, calendar: Calendar, events: list[Event]) -> None:
 
 
 def next_trading_day(state: State) -> int:
-    """Return the trading day that settlement opens next: the first later one whose sessions are not over."""
+    """Return the trading day to open after settlement: the first day after the current one whose sessions have not
+    already ended.
+    """
     return trading_day_at(state.calendars.values(), state.time_ns, state.trading_day)
 
 
 def expiry_cutoff(state: State) -> int:
-    """Return the latest `expiry_day` that a settlement now would expire. It need not be a valid date."""
+    """Return a cutoff date (YYYYMMDD) for a settlement that runs now: instruments whose last trading day is on or
+    before it expire. It is only for comparison and need not be a valid date.
+    """
     return next_trading_day(state) - 1 if state.rules.expires_overdue else state.trading_day
 
 
@@ -178,7 +186,8 @@ def open_next_day(state: State, trading_day: int, events: list[Event]) -> None:
 
 
 def follow_calendars(state: State, events: list[Event]) -> bool:
-    """Move the trading day if the calendars now require a different one. Return True if it moved.
+    """Change the current trading day if the calendars now require a different one, for example because it became a
+    holiday. Return True if it changed.
 
     This costs as much as the last step of a settlement, plus a scan of all orders.
     """
@@ -206,7 +215,7 @@ def refresh(state: State, instrument: Instrument, events: list[Event]) -> int:
 
 
 def effective_phase(state: State, instrument: Instrument) -> int:
-    """Return the types.Phase that an instrument should be in now."""
+    """Return the trading phase (types.Phase) that an instrument should be in now, given its status and its calendar."""
     terms, day = instrument.terms, state.trading_day
     if state.settlements.running is not None or terms.listing_day > day or 0 < terms.expiry_day < day:
         return CLOSED
@@ -257,7 +266,9 @@ def change_phase(state: State, instrument: Instrument, phase: int, events: list[
 
 
 def set_calendar(state: State, command: SetCalendar, raw: bytes, events: list[Event]) -> None:
-    """Define or replace a calendar. The trading day and instruments follow immediately, and a forced phase ends."""
+    """Define or replace a trading calendar. The current trading day and the instruments' phases are updated
+    immediately, and any phase that an administrator forced ends.
+    """
     check(command)
     calendar = state.calendars.get(command.calendar_id)
     if calendar is None:
@@ -284,8 +295,8 @@ def set_calendar(state: State, command: SetCalendar, raw: bytes, events: list[Ev
 
 
 def set_session(state: State, command: SetSession, raw: bytes, events: list[Event]) -> None:
-    """Force calendars into a phase until their next scheduled change. If the target matches both an exchange and a
-    calendar id, it means the exchange.
+    """Force trading calendars into a phase, such as CLOSED, until their next scheduled change. The command's `target`
+    is an exchange or a calendar id; if it could be either, it means the exchange.
 
     The response is the first calendar's SessionChanged, which is emitted even if its phase is unchanged.
     """

@@ -1,4 +1,5 @@
-"""Daily settlement: prices, the trading halt, and the pass over all accounts (RULES.md, settlement).
+"""Daily settlement: fixes the settlement prices, halts trading, and marks all accounts to market (RULES.md,
+settlement).
 
 `SettleDay` runs all checks and halts trading; nothing can fail after that. The work proceeds in steps: instruments
 (settlement price, daily statistics, next day's limits), then accounts in opening order (`mark_to_market`), then opening
@@ -169,7 +170,8 @@ class Running:
 
 
 class Settlements:
-    """The running settlement, the accounts listed for liquidation, and the results of past days.
+    """The exchange's settlement state: the settlement in progress, the accounts that the last settlement found
+    underfunded, and the results of past days.
 
     Manually set settlement prices are kept in `Instrument.settlement_ticks`.
     """
@@ -250,12 +252,16 @@ def _check_price(instrument: Instrument, ticks: int) -> None:
 
 
 def default_price(instrument: Instrument) -> int:
-    """Return the settlement price in ticks from the day's trades, by the instrument's rule, or 0 without trades."""
+    """Compute an instrument's settlement price in ticks from the day's trades, using its settlement rule. Return 0 if
+    it has not traded.
+    """
     return from_trades(instrument).ticks if instrument.day_volume else 0
 
 
 def checked_prices(state: State, assumed: dict[str, int] | None = None) -> dict[str, Price]:
-    """Return the settlement price of each instrument that has one. Raises Refused if a needed one is missing."""
+    """Return the settlement prices for today, by instrument. Raises Refused if an instrument that needs a price has
+    none.
+    """
     chosen = chosen_prices(state, assumed)
     missing: list[str] = []
     for instrument_id, instrument in state.instruments.items():
@@ -301,7 +307,8 @@ def settle_day(state: State, command: SettleDay, raw: bytes, events: list[Event]
 
 
 def check_sessions_over(state: State) -> None:
-    """Raise Refused unless every calendar has finished its last session. Round-the-clock instruments never block.
+    """Raise Refused if it is too early to settle, because a calendar has not finished its last session of the day.
+    Instruments that trade around the clock never prevent settlement.
 
     An administrator can end a day early, such as for a typhoon or an outage, by forcing the calendar to CLOSED.
     """
@@ -330,14 +337,14 @@ def _halt(state: State, events: list[Event]) -> None:
 
 
 def due_ns(state: State) -> int:
-    """Return the current log time if a settlement is running, because its next step is due at once. Otherwise return
+    """Return the time at which the next step of settlement is due: now if a settlement is in progress, and otherwise
     0.
     """
     return state.time_ns if state.settlements.running is not None else 0
 
 
 def advance(state: State, events: list[Event]) -> None:
-    """Continue the running settlement, if any."""
+    """Run the next steps of the daily settlement, if one is in progress."""
     if state.settlements.running is not None:
         _resume(state, state.settlements.running, events)
 
@@ -410,8 +417,8 @@ def _end_day(state: State, instrument: Instrument, trading_day: int, events: lis
 
 
 def expires(instrument: Instrument, cutoff: int) -> bool:
-    """Return True if an instrument expires when the current trading day is settled. `cutoff` is the latest last trading
-    day that expires (`sessions.expiry_cutoff`).
+    """Return True if an instrument expires in today's settlement, because its last trading day is on or before `cutoff`
+    (`sessions.expiry_cutoff`).
     """
     return 0 < instrument.terms.expiry_day <= cutoff
 

@@ -1,4 +1,4 @@
-"""Correction of the last settlement's prices (RULES.md, settlement-correction).
+"""Lets an administrator correct the prices of the most recent settlement (RULES.md, settlement-correction).
 
 An instrument that has not traded since the settlement has the same holders and lots as it had then. Moving the price
 difference into their settled balances therefore gives the result of settling at the right price. Longs equal shorts, so
@@ -41,7 +41,9 @@ LISTED: Final = 2
 
 
 class Plan(NamedTuple):
-    """The events of a valid correction: one per instrument, and one per instrument and holder."""
+    """The effect of correcting settlement prices, as events: one for each instrument, and one for each account's
+    position in it.
+    """
 
     instruments: list[SettlementCorrected]
     accounts: dict[str, list[StatementCorrected]]
@@ -58,7 +60,9 @@ def correct_settlement(state: State, command: CorrectSettlement, raw: bytes, eve
 
 
 def plan(state: State, command: CorrectSettlement) -> Plan:
-    """Check a correction and compute its effect, without changing the state. Raises Refused."""
+    """Validate a correction of settlement prices and compute its effect, without changing the state. Raises Refused if
+    it is not allowed.
+    """
     corrections.check_reason(command.reason)
     if command.trading_day != next(reversed(state.settlements.results), -1):
         raise Refused(rejects.SETTLEMENT_FINAL, Message("correction_not_last_day", day=command.trading_day))
@@ -211,7 +215,9 @@ def _resettle(state: State, account: Account, own: list[StatementCorrected]) -> 
 
 
 def _update_listed(state: State, planned: Plan) -> None:
-    """Update the settlement's list of accounts to liquidate. Newly listed accounts start at once."""
+    """After a settlement price is corrected, update the list of underfunded accounts to liquidate. The liquidation of
+    newly added accounts starts at once.
+    """
     settlements, liquidations = state.settlements, state.liquidations
     changed = {one: own[0].liquidation for one, own in planned.accounts.items() if own[0].liquidation != UNCHANGED}
     listed = settlements.listed

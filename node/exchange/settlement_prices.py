@@ -1,4 +1,5 @@
-"""Chooses settlement prices: set manually, computed from trades, or derived (RULES.md, settlement-prices).
+"""Chooses each instrument's settlement price: set by an administrator, computed from its trades, or derived from quotes
+or related contracts (RULES.md, settlement-prices).
 
 Nothing here changes the state, so previews use the same functions as settlement.
 """

@@ -29,7 +29,9 @@ HEADER: Final = 0
 
 
 class Summary(msgspec.Struct, frozen=True):
-    """The metadata of a complete, verified snapshot."""
+    """The metadata of a snapshot that has been read completely and verified, such as its log index, state hash and
+    size.
+    """
 
     index: int  # log index of the last applied entry
     time_ns: int
@@ -41,7 +43,8 @@ class Summary(msgspec.Struct, frozen=True):
 
 
 def take(machine: Machine) -> Iterator[bytes]:
-    """Yield the whole state in chunks of at most `snapshot_frames.FRAME_MAX` bytes. Apply no entries meanwhile.
+    """Serialise the whole state as a snapshot, yielding chunks of at most `snapshot_frames.FRAME_MAX` bytes. No log
+    entry may be applied until the last chunk is read.
 
     Raises SnapshotError if the state holds a value that cannot be stored, which is a bug.
     """
@@ -63,12 +66,14 @@ def _rows(machine: Machine) -> Rows:
 
 
 def verify(chunks: Iterable[bytes]) -> Summary:
-    """Read a whole stream without building a machine. Raises SnapshotError if it is incomplete or damaged."""
+    """Read and verify a whole snapshot without loading it into a state machine. Raises SnapshotError if it is
+    incomplete or damaged.
+    """
     return _read(chunks, None)
 
 
 def restore(machine: Machine, chunks: Iterable[bytes]) -> Summary:
-    """Load a snapshot into a fresh machine.
+    """Load a snapshot into a new, empty state machine.
 
     Raises SnapshotError if the stream is damaged, incomplete, inconsistent or from another version. Discard the machine
     in that case.
@@ -126,7 +131,9 @@ def _read(chunks: Iterable[bytes], machine: Machine | None) -> Summary:
 
 
 def _header(row: list[Any] | None) -> tuple[tuple[int, int, bytes, int], list[Any]]:
-    """Return ((index, time_ns, digest, trading_day), schema). Raises SnapshotError if the row is not a header."""
+    """Parse a snapshot's header row into ((index, time_ns, digest, trading_day), schema). Raises SnapshotError if the
+    row is not a header.
+    """
     if row is None:
         raise SnapshotError("the stream ends before its header")
     if len(row) != 6 or row[0] != HEADER or not isinstance(row[3], bytes) or len(row[3]) != 32:
@@ -136,8 +143,8 @@ def _header(row: list[Any] | None) -> tuple[tuple[int, int, bytes, int], list[An
 
 
 def _shape(schema: Any, rows: Iterator[list[Any]], levels: Sequence[Rules]) -> tuple[Shape, Iterator[list[Any]]]:
-    """Read the snapshot's rules level from its first section. Return the schema of that level, and all rows after the
-    header.
+    """Determine a snapshot's schema from the rules level recorded in its first section. Return the schema, and an
+    iterator over all rows after the header.
 
     Raises SnapshotError if this release cannot read the snapshot. If a later release can, the error names that release.
     """

@@ -44,7 +44,7 @@ class SnapshotError(ValueError):
 
 
 def write(rows: Iterable[Row]) -> Iterator[bytes]:
-    """Encode rows as a stream, in chunks of at most `FRAME_MAX` bytes.
+    """Encode the rows of a snapshot as a byte stream, yielding chunks of at most `FRAME_MAX` bytes.
 
     Raises SnapshotError if a row cannot be encoded or exceeds a frame (its section should have split it).
     """
@@ -81,9 +81,9 @@ def _frame(running: bytes, payload: bytearray, count: int) -> tuple[bytes, bytes
 
 
 def _widened(value: object) -> object:
-    """Return the value with every integer beyond 64 bits replaced by an extension.
+    """Prepare a value for MessagePack by replacing every integer that exceeds 64 bits with an extension type.
 
-    Structs are skipped: they come from commands, whose codec does not admit such integers.
+    Structs are skipped: they come from commands, which cannot contain such integers.
     """
     if isinstance(value, int):
         if -(2**63) <= value < 2**64:
@@ -107,7 +107,9 @@ _decoder: Final[msgspec.msgpack.Decoder[list[list[Any]]]] = msgspec.msgpack.Deco
 
 
 class Reader:
-    """Reads the rows of a stream, verifying each frame first. `frame` and `offset` give the current position."""
+    """Reads the rows of a snapshot from a byte stream, verifying each frame's hash first. `frame` and `offset` give the
+    current position.
+    """
 
     def __init__(self, chunks: Iterable[bytes]) -> None:
         self.frame = -1  # number of the current frame; -1: before the first
@@ -121,7 +123,7 @@ class Reader:
         return f"frame {self.frame} at byte {self.offset}"
 
     def rows(self) -> Iterator[list[Any]]:
-        """Yield the rows. Raises SnapshotError."""
+        """Yield the snapshot's rows in order. Raises SnapshotError if the stream is damaged."""
         prefix = self._take(len(PREFIX), "its beginning")
         if not prefix.startswith(MAGIC):
             raise SnapshotError(f"not a snapshot: it begins with {prefix!r}")

@@ -51,7 +51,9 @@ T = TypeVar("T")
 
 
 class Layout(Generic[T]):
-    """The layout of one class. `stored`, `linked` and `derived` are space-separated attribute names."""
+    """Describes how snapshots store the objects of one class. `stored`, `linked` and `derived` are space-separated
+    names of the attributes that are written as values, written as references, or rebuilt on restore.
+    """
 
     def __init__(self, kind: type[T], *, stored: str = "", linked: str = "", derived: str = "") -> None:
         self.kind = kind
@@ -61,18 +63,21 @@ class Layout(Generic[T]):
         self._get: Any = attrgetter(*self.stored) if self.stored else None
 
     def values(self, item: T) -> tuple[object, ...]:
-        """Return an object's stored attributes in the order that `fill` takes."""
+        """Return the attribute values that a snapshot stores for an object, in the order that `fill` expects."""
         found = self._get(item)
         return found if len(self.stored) > 1 else (found,)
 
     def fill(self, item: T, values: Sequence[object]) -> T:
-        """Set an object's stored attributes and return it. Raises ValueError for the wrong number of values."""
+        """Set an object's attributes from the values stored in a snapshot, and return the object. Raises ValueError for
+        the wrong number of values.
+        """
         for name, value in zip(self.stored, values, strict=True):
             setattr(item, name, value)
         return item
 
     def make(self, values: Sequence[object], *arguments: object) -> T:
-        """Construct an object from `arguments` and set its stored attributes. The caller sets the linked ones.
+        """Construct an object from `arguments`, and set its attributes from the values stored in a snapshot. The caller
+        must restore its references to other objects.
 
         The constructor cannot be bypassed with `__new__`, because classes compiled by mypyc need it.
         """

@@ -103,14 +103,16 @@ def _blocks(items: Iterable[Any], size: int = BLOCK) -> Iterator[list[Any]]:
 
 
 def _lists(items: Iterable[Any]) -> Iterator[list[Any]]:
-    """Like `_blocks`, but yield one empty list for an empty container, to record that it exists."""
+    """Split a container's items into lists for snapshot rows. An empty container yields one empty list, so that the
+    snapshot records that it exists.
+    """
     blocks = _blocks(items)
     yield next(blocks, [])
     yield from blocks
 
 
 def _single(name: str, layout: Layout[T], find: Callable[[Machine], T]) -> Section:
-    """Return a one-row section for a singleton object."""
+    """Return a snapshot section that stores a single object in one row."""
 
     def rows(machine: Machine) -> Rows:
         yield layout.values(find(machine))
@@ -169,7 +171,9 @@ def _list_of_each(
 def _requests_of_each(
     name: str, key_column: str, owners: Callable[[Machine], Mapping[str, T]], requests: Callable[[T], IdempotencyKeys]
 ) -> Section:
-    """Return a section for each owner's idempotency keys, one row per key, oldest first."""
+    """Return a snapshot section that stores the idempotency keys of each account or user, one row per key, oldest
+    first.
+    """
 
     def rows(machine: Machine) -> Rows:
         for key, owner in owners(machine).items():
@@ -197,7 +201,7 @@ def _load_key_sequence(machine: Machine, row: list[Any]) -> None:
 
 
 def _users_by(name: str, column: str, find: Callable[[Machine], dict[str, User]]) -> Section:
-    """Return a section for an index of users by a unique value."""
+    """Return a snapshot section that stores a dict from a unique value, such as a phone number, to its user."""
 
     def rows(machine: Machine) -> Rows:
         for text, user in find(machine).items():
@@ -267,7 +271,9 @@ def _load_user(machine: Machine, row: list[Any]) -> None:
 def _of_users(
     name: str, layout: Layout[T], make: Callable[[], T], key: str, find: Callable[[User], dict[str, T]]
 ) -> Section:
-    """Return a section for a per-user dict of objects, keyed by their attribute `key`."""
+    """Return a snapshot section that stores a dict that every user has, such as the user's API keys. The objects in the
+    dict are keyed by their attribute named `key`.
+    """
 
     def rows(machine: Machine) -> Rows:
         for user in machine.users.values():
@@ -466,7 +472,9 @@ def _order(machine: Machine, row: list[Any]) -> Order:
 
 
 def drop_emptied(machine: Machine) -> None:
-    """Remove the placeholder positions that were created for finished orders during the restore."""
+    """Finish restoring a snapshot by removing the empty positions that were created only so that finished orders could
+    refer to them.
+    """
     for account in machine.accounts.values():
         for instrument_id, position in list(account.positions.items()):
             if account.products.get(position.instrument.margin_group) is not position.product:
@@ -484,7 +492,9 @@ def _add_finished(machine: Machine, account: Account, ids: list[int]) -> None:
 
 
 def _queued(book: Book) -> Iterator[int]:
-    """Yield the resting order ids of both sides, level by level in dict order, oldest first."""
+    """Yield the ids of a book's resting orders, bids first. Price levels come in the order they were created, and each
+    level in queue order.
+    """
     for side in (book.bids, book.asks):
         for order in side.orders():
             yield order.order_id
@@ -799,8 +809,8 @@ def _keepers(machine: Machine) -> dict[str, UsageRanking]:
 
 
 def _keepers_rows(machine: Machine) -> Rows:
-    """Yield the snapshot rows for the rankings of users by usage: first the (user, count) pairs, marked as class 0,
-    then the users in each size class.
+    """Yield the snapshot rows for the rankings of users by resource usage. The (user, count) pairs come first, marked
+    as bucket 0, followed by the users in each power-of-two bucket of counts.
     """
     for name, keepers in _keepers(machine).items():
         for pairs in _blocks(keepers.counts.items()):

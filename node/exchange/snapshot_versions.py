@@ -1,4 +1,4 @@
-"""The snapshot schema at each rules level.
+"""Defines which sections and columns a snapshot has at each rules level (version of the trading rules).
 
 A snapshot has only the sections and columns of its level. At level 1 its bytes are those of the first release, so older
 nodes in a mixed cluster can read it and a downgrade works. Reading an older snapshot fills in the defaults below.
@@ -17,7 +17,9 @@ from node.exchange.snapshot_sections import SECTIONS, Section
 
 
 class Since(NamedTuple):
-    """The first level that has a section or column, and the default for older snapshots."""
+    """The rules level that added a section or column to snapshots, and the default value to use when reading older
+    snapshots.
+    """
 
     level: int
     default: Any = None
@@ -60,8 +62,8 @@ COLUMNS_SINCE: Final[Mapping[tuple[str, str], Since]] = {  # by section and colu
 
 
 class Part(NamedTuple):
-    """A snapshot section as written at one rules level. `kept` lists the columns that exist at that level, or is None
-    if all do.
+    """A snapshot section in the format of one rules level (version of the trading rules). `kept` lists the columns that
+    exist at that level, or is None if all do.
     """
 
     section: Section
@@ -74,12 +76,12 @@ class Part(NamedTuple):
         return list(names) if self.kept is None else [names[place] for place in self.kept]
 
     def cut(self, row: tuple[object, ...]) -> tuple[object, ...]:
-        """Reduce a snapshot row to the columns that exist at this rules level."""
+        """Convert a snapshot row to an older format, by dropping the columns that were added later."""
         return row if self.kept is None else tuple(row[place] for place in self.kept)
 
     def complete(self, row: list[Any]) -> list[Any]:
-        """Expand a snapshot row written at this rules level to a full row, using defaults for the columns added
-        later.
+        """Convert a snapshot row from an older format to the current one, using defaults for the columns that were
+        added later.
         """
         for place, default in self.added:
             row.insert(place, default)
@@ -87,8 +89,8 @@ class Part(NamedTuple):
 
 
 class Shape(NamedTuple):
-    """The schema of the snapshots of one rules level: their sections, in order. Each row starts with a tag that gives
-    the position of its section.
+    """The snapshot schema of one rules level (version of the trading rules): an ordered list of sections. Each row
+    starts with a tag that gives the position of its section.
     """
 
     parts: tuple[Part, ...]
@@ -101,7 +103,7 @@ def shape_of(
     sections_since: Mapping[str, int] = SECTIONS_SINCE,
     columns_since: Mapping[tuple[str, str], Since] = COLUMNS_SINCE,
 ) -> Shape:
-    """Return the sections and columns of the snapshots written at a rules level."""
+    """Return the sections and columns that snapshots have at a given rules level (version of the trading rules)."""
     parts = tuple(
         _part(section, level, columns_since) for section in sections if sections_since.get(section.name, 1) <= level
     )

@@ -1,4 +1,6 @@
-"""The replicated state and its lookups. Only the command handlers that `machine` calls may change it."""
+"""The exchange's replicated state, with methods to look up users, accounts and instruments. Only the command handlers
+that `machine` calls may change it.
+"""
 
 from __future__ import annotations
 

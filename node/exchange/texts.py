@@ -17,7 +17,9 @@ PHONE_DIGITS_MAX: Final = 15  # ITU-T E.164
 
 
 def is_label(text: str, most: int = TEXT_MAX) -> bool:
-    """Return True for a valid name. This avoids Python's Unicode tables, which differ between versions."""
+    """Return True if the text is a valid name: 1 to `most` characters, with no control characters and no leading or
+    trailing spaces. The check avoids Python's Unicode tables, which differ between versions.
+    """
     if not 1 <= len(text) <= most or text[0] == " " or text[-1] == " ":
         return False
     return is_printable(text)

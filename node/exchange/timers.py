@@ -1,4 +1,5 @@
-"""Timed work. The leader proposes AdvanceClock when `due_ns` is reached.
+"""Schedules the exchange's timed work, such as session changes and liquidations. The leader proposes an AdvanceClock
+command when the time returned by `due_ns` is reached.
 
 This module reads no clock: `due_ns` depends only on the state, and `advance_clock` uses the entry's time.
 """
@@ -24,7 +25,9 @@ from node.exchange.state import Handlers, State
 
 
 def due_ns(state: State) -> int:
-    """Return the log time at which an AdvanceClock next has work, or 0 if nothing is scheduled."""
+    """Return the time at which the leader must next propose an AdvanceClock command to run scheduled work, or 0 if
+    nothing is scheduled.
+    """
     if state.playback.recorded_time:
         return _due_in_recorded_time(state)
     due = [
@@ -46,9 +49,11 @@ def due_ns(state: State) -> int:
 
 
 def _due_in_recorded_time(state: State) -> int:
-    """Return the real time at which an AdvanceClock next has work, while the exchange's clock follows a recording.
+    """Return the wall-clock time at which an AdvanceClock command is next needed, while the exchange's clock follows a
+    replay of recorded market data.
 
-    Only PlayMoment reaches later times. What remains is unfinished work, and the timers that keep to real time.
+    Only PlayMoment advances that clock, so AdvanceClock is needed just for unfinished work and for the timers that use
+    wall-clock time.
     """
     for moment in (
         sessions.due_ns(state),
@@ -76,8 +81,8 @@ def advance_clock(state: State, command: AdvanceClock, raw: bytes, events: list[
 
 
 def run_due(state: State, events: list[Event], checks_risk: bool) -> None:
-    """Run the timers that are due. While the exchange's clock follows a recording, risk is checked only at the
-    recording's snapshots, so that every run liquidates at the same moments.
+    """Run the timers that are due. While the exchange's clock follows recorded market data, risk is checked only at the
+    recorded snapshots, so that every replay liquidates accounts at the same times.
     """
     settlement.advance(state, events)
     if state.settlements.running is None:  # everything else waits until the day is settled

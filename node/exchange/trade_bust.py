@@ -1,7 +1,7 @@
-"""Trade busts: an administrator cancels a trade of the open trading day (RULES.md, trade-bust).
+"""Trade busts: lets an administrator cancel a trade of the current trading day (RULES.md, trade-bust).
 
-The state keeps no trades, so the command carries the trade as the API found it in the history. `plan` checks it against
-the state and changes nothing, which makes it the preview as well.
+The state stores no trades, so the command carries the trade's details, which the API reads from the history. `plan`
+checks them against the state and changes nothing, so it also serves as a preview.
 
 A bust conserves money: it refunds the two fees, and it changes the cost and the close profit of the two sides by
 amounts that cancel out at any price.
@@ -39,7 +39,9 @@ BY_ADMINISTRATOR: Final = int(CancelReason.BY_ADMINISTRATOR)
 
 
 class Prices(NamedTuple):
-    """An instrument's prices of the day, in ticks. Without trades, only `last` is set."""
+    """An instrument's open, high, low and last prices for the day, in ticks. If it has not traded, only `last` is
+    set.
+    """
 
     open: int
     high: int
@@ -48,7 +50,7 @@ class Prices(NamedTuple):
 
 
 class Reversal(NamedTuple):
-    """The effect of a bust on one account."""
+    """The changes to the buyer's or the seller's account when an administrator cancels (busts) a trade."""
 
     account: Account
     after: PositionSide  # a new object with the side's lots and costs after the bust
@@ -57,7 +59,7 @@ class Reversal(NamedTuple):
 
 
 class Plan(NamedTuple):
-    """The effect of a valid bust."""
+    """All changes that cancelling (busting) a trade will make, computed before any is applied."""
 
     instrument: Instrument
     prices: Prices
@@ -66,7 +68,7 @@ class Plan(NamedTuple):
 
 
 def busted_today(state: State) -> list[str]:
-    """Return the `trade_key` of each trade that was busted on the open trading day."""
+    """Return the key (`trade_key`) of each trade that an administrator cancelled on the current trading day."""
     return state.busted if state.busted_day == state.trading_day else []
 
 
@@ -87,7 +89,9 @@ def bust_trade(state: State, command: BustTrade, raw: bytes, events: list[Event]
 
 
 def plan(state: State, command: BustTrade) -> Plan:
-    """Check a bust and compute its effect, without changing the state. Raises Refused."""
+    """Validate a request to cancel (bust) a trade and compute its effect, without changing the state. Raises Refused if
+    it is not allowed.
+    """
     instrument = _checked_instrument(state, command)
     prices = _prices(state, instrument, command)
     market = _market_direction(command)
@@ -111,7 +115,9 @@ def plan(state: State, command: BustTrade) -> Plan:
 
 
 def _market_direction(command: BustTrade) -> int:
-    """Return +1 if the market account bought in the trade, -1 if it sold, and 0 if two users traded."""
+    """Return +1 if the buyer in a trade was the recorded or simulated market, -1 if the seller was, and 0 if two users
+    traded.
+    """
     return 1 if command.buy_account_id == MARKET_ACCOUNT else -1 if command.sell_account_id == MARKET_ACCOUNT else 0
 
 
@@ -147,12 +153,16 @@ def _checked_instrument(state: State, command: BustTrade) -> Instrument:
 
 
 def _highest(instrument: Instrument) -> int:
-    """Return an upper bound of today's trade prices. The price limit may have been lowered since a trade."""
+    """Return a price that none of today's trades exceeds. The upper price limit alone is not enough, because it may
+    have been lowered after a trade.
+    """
     return max(instrument.upper_limit_ticks, instrument.day_high_ticks)
 
 
 def _require(condition: bool, state: State, command: BustTrade) -> None:
-    """Raise Refused if the command's description of the trade contradicts the state."""
+    """Raise Refused unless `condition` holds. Used to check that the details of a trade to be cancelled are consistent
+    with the state.
+    """
     if not condition:
         raise Refused(
             rejects.BUST_REJECTED, Message("bust_mismatch", trade_id=state.rules.words.numbered("T", command.trade_id))
@@ -160,8 +170,8 @@ def _require(condition: bool, state: State, command: BustTrade) -> None:
 
 
 def _prices(state: State, instrument: Instrument, command: BustTrade) -> Prices:
-    """Return the day's prices as they would be without the busted trade, allowing for trades made since the API built
-    the command.
+    """Return the day's open, high, low and last prices without the trade that is being cancelled, taking into account
+    trades made since the API built the command.
     """
     low, high, last = instrument.day_low_ticks, instrument.day_high_ticks, instrument.last_ticks
     if instrument.day_volume == command.volume:
@@ -250,10 +260,11 @@ def _lots_closed(state: State, instrument: Instrument, command: BustTrade, accou
 
 
 def _remove(instrument: Instrument, command: BustTrade, side: PositionSide) -> int:
-    """Remove the lots that the trade opened, and return the change in close profit.
+    """Remove the lots that a cancelled (busted) trade had opened, and return the change in realised profit.
 
-    Later closes took their cost at the side's average, which included this trade. If the remaining lots would then cost
-    more or less than any trade of the day, they keep the average, and the difference corrects the close profit.
+    Later closing trades used the position's average cost, which included this trade. If removing it would leave the
+    remaining lots with a cost outside the day's price range, they keep the average cost, and the difference goes to the
+    realised profit.
     """
     cost, left = command.price_ticks * command.volume, side.today - command.volume
     taken = cost
@@ -265,7 +276,9 @@ def _remove(instrument: Instrument, command: BustTrade, side: PositionSide) -> i
 
 
 def _restore(state: State, instrument: Instrument, command: BustTrade, side: PositionSide) -> int:
-    """Restore the lots that the trade closed, at their former cost, and return the change in close profit."""
+    """Restore the lots that a cancelled (busted) trade had closed, at their former cost, and return the change in
+    realised profit.
+    """
     if side.direction < 0:
         profit, credited, his = command.buy_profit_units, command.buy_credited_units, command.buy_history_volume
     else:
@@ -294,8 +307,8 @@ def _restore(state: State, instrument: Instrument, command: BustTrade, side: Pos
 
 
 def _closing_orders(account: Account, side: PositionSide, today: int) -> list[Order]:
-    """Return the closing orders to cancel, newest first, so that the remaining ones reserve at most `today` of the
-    position's lots opened today.
+    """Return the closing orders that must be cancelled, newest first, when a position shrinks to `today` lots opened
+    today. The remaining orders then reserve no more than that.
     """
     excess, orders = side.frozen_today - today, []
     for order in reversed(account.live.values()):

@@ -1,4 +1,6 @@
-"""Order commands: place, modify and cancel. All checks run before the first change."""
+"""Handlers for the commands that place, modify and cancel orders. Each runs all its checks before it changes the
+state.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +32,9 @@ SCANNED_PER_LOOK: Final = 2  # orders scanned per unit of `work_budget`
 
 
 def place_order(state: State, command: PlaceOrder, raw: bytes, events: list[Event]) -> None:
-    """Place a client's order, at most once per client order id."""
+    """Place a client's order. A retry with the same client order id returns the first result instead of placing another
+    order.
+    """
     client_order_id = command.client_order_id
     if not client_order_id:
         enter_order(state, command, CLIENT, events)
@@ -56,9 +60,7 @@ def place_order(state: State, command: PlaceOrder, raw: bytes, events: list[Even
 
 
 def first_result(state: State, order: Order, fingerprint: int, events: list[Event]) -> Request:
-    """Build the result to store under an order's idempotency key, for replies to retries, from the order and its
-    command's events.
-    """
+    """Build the result that is stored under an order's idempotency key and returned if the client retries."""
     if order.left == order.volume and order.state == ACCEPTED:  # fast path: the order rests unfilled
         return Request(fingerprint, state.index, state.real_ns, order_id=order.order_id)
     trades = [e.trade_id for e in events if type(e) is TradeExecuted]
@@ -80,7 +82,8 @@ def first_result(state: State, order: Order, fingerprint: int, events: list[Even
 
 
 def enter_order(state: State, command: PlaceOrder, source: int, events: list[Event], any_lots: bool = False) -> Order:
-    """Check, accept and execute an order from any source. Raises Refused without changing anything.
+    """Check, accept and match a new order, whether it comes from a client, a conditional order or a liquidation. Raises
+    Refused, without changing anything, if a check fails.
 
     See `risk.check_closing` for `any_lots`. Plain limit orders from clients usually take `direct_orders` instead.
     """
@@ -221,7 +224,9 @@ def _cancel(state: State, account: Account, command: CancelOrder, events: list[E
 
 
 def indicate(account: Account, instrument: Instrument, events: list[Event]) -> None:
-    """Publish the indicative price if the instrument is in an auction, and charge the work to this account."""
+    """If the instrument is in a call auction, publish the price at which it would match now. The CPU cost counts
+    against the work budget of the account's user.
+    """
     if instrument.phase in (risk.AUCTION_ORDER, risk.AUCTION_NO_CANCEL):
         account.work.walked(account.user, auction.crossed_levels(instrument.book))
         auction.indicate(instrument, events)
@@ -240,7 +245,9 @@ def cancel_all(state: State, command: CancelAll, raw: bytes, events: list[Event]
 
 
 def _cancel_all(state: State, account: Account, command: CancelAll, events: list[Event]) -> int:
-    """Cancel all cancellable orders and return the count. Raises Refused if all are locked in an auction."""
+    """Cancel all of an account's orders that can be cancelled now, and return their number. Raises Refused if it has
+    orders but all are in an auction phase that forbids cancels.
+    """
     if account.closed:
         raise Refused(rejects.ACCOUNT_CLOSED, Message("trading_account_closed", account_id=account.account_id))
     instrument = state.instrument(command.instrument_id) if command.instrument_id else None
@@ -266,7 +273,7 @@ def _own_orders(account: Account, instrument: Instrument | None) -> list[Order]:
 
 
 def cancel_each(state: State, orders: list[Order], reason: int, events: list[Event]) -> None:
-    """Cancel live orders, then publish each affected auction's indicative price once."""
+    """Cancel the given live orders, then publish the new indicative price once for each affected call auction."""
     touched: dict[str, Order] = {}
     for order in orders:
         touched[order.instrument.instrument_id] = order
@@ -287,7 +294,9 @@ def modify_order(state: State, command: ModifyOrder, raw: bytes, events: list[Ev
 
 
 def _modify(state: State, account: Account, command: ModifyOrder, events: list[Event]) -> Order:
-    """Modify an order atomically. Only a pure volume reduction keeps its priority (RULES.md, modify)."""
+    """Change an order's price or volume atomically. The order keeps its queue position only if its volume is reduced
+    and its price is unchanged (RULES.md, modify).
+    """
     order = live_order(
         account, command.order_id, command.client_order_id, rejects.ORDER_NOT_MODIFIABLE, state.rules.words
     )

@@ -82,7 +82,8 @@ COMPARISONS: Final = tuple(comparison.name for comparison in Comparison)
 
 
 def place_conditional(state: State, command: PlaceConditional, raw: bytes, events: list[Event]) -> None:
-    """Place a conditional order, at most once per client order id. The day's last price may trigger it at once.
+    """Place a conditional order, which triggers at once if today's last price has already reached its trigger price. A
+    retry with the same client order id places nothing.
 
     Before a day's first trade there is only the previous settlement price, which triggers nothing.
     """
@@ -108,7 +109,9 @@ def add_conditional(
     fingerprint: int,
     events: list[Event],
 ) -> Conditional:
-    """Create a pending conditional order from a checked command. The caller puts it in a queue."""
+    """Create a pending conditional order from a validated command. The caller must queue it to wait for its trigger
+    price.
+    """
     triggers = state.triggers
     triggers.count += 1
     conditional = Conditional(triggers.count, command, account, instrument, fingerprint, state.index, state.time_ns)
@@ -134,7 +137,9 @@ def _wait(state: State, conditional: Conditional, events: list[Event]) -> None:
 
 
 def check_conditional(state: State, command: PlaceConditional, account: Account) -> Instrument:
-    """Run the checks that are possible before triggering. The rest run when the order is entered."""
+    """Validate a new conditional order as far as is possible before it triggers. The remaining pre-trade checks run
+    when it becomes a real order.
+    """
     if command.offset == CLOSEANY and not state.rules.closes_any:
         raise Refused(rejects.BAD_ORDER_PARAMETERS, Message("offset_unknown", value=command.offset))
     order = _as_order(command)
@@ -179,7 +184,7 @@ def check_conditional(state: State, command: PlaceConditional, account: Account)
 
 
 def check_room(state: State, account: Account, count: int = 1) -> None:
-    """Raise Refused unless the account may have `count` more pending conditional orders."""
+    """Raise Refused if `count` more pending conditional orders would exceed a limit for this account."""
     pending = account.pending_conditionals()
     if pending + count > CONDITIONALS_ALIVE_PER_ACCOUNT_MAX:
         raise Refused(
@@ -203,7 +208,9 @@ def check_room(state: State, account: Account, count: int = 1) -> None:
 
 
 def _as_order(source: PlaceConditional | Conditional) -> PlaceOrder:
-    """Return the order that a conditional order becomes: GFD with a limit price, otherwise IOC."""
+    """Build the real order for a triggered conditional order. It is good for the day (GFD) if it has a limit price, and
+    otherwise immediate-or-cancel (IOC).
+    """
     if isinstance(source, Conditional):
         account_id, instrument_id = source.account.account_id, source.instrument.instrument_id
     else:
@@ -241,12 +248,12 @@ def cancel_conditional(state: State, command: CancelConditional, raw: bytes, eve
 
 
 def cancel_with_detail(state: State, conditional: Conditional, detail: str, events: list[Event]) -> None:
-    """Cancel a pending conditional order on the exchange's initiative."""
+    """Cancel a pending conditional order without a request from its owner, and record `detail` as the reason."""
     queues.withdraw(state, conditional, CANCELLED, 0, detail, events)
 
 
 def find_pending(state: State, command: CancelConditional | ModifyConditional | CancelByAdministrator) -> Conditional:
-    """Return the conditional order that a command names. Raises Refused unless it is pending."""
+    """Look up the conditional order to which a command refers. Raises Refused unless it is still pending."""
     account = state.account(command.account_id)
     conditional = account.conditionals.get(command.conditional_id)
     if conditional is None:
@@ -287,7 +294,9 @@ def check_takes_request_id(command: CancelConditionalOnce | ModifyConditionalOnc
 def change_once(
     state: State, command: CancelConditionalOnce | ModifyConditionalOnce, raw: bytes, events: list[Event]
 ) -> None:
-    """Cancel or modify a conditional order at most once per request id."""
+    """Cancel or modify a conditional order. A retry with the same request id returns the first result instead of
+    repeating the change.
+    """
     check_takes_request_id(command, state)
     account = state.account(command.account_id)
     malformed = rejects.BAD_ORDER_PARAMETERS
@@ -303,8 +312,8 @@ def change_once(
 
 
 def modify_conditional(state: State, command: ModifyConditional, raw: bytes, events: list[Event]) -> None:
-    """Modify a pending conditional order. With a new trigger it waits again, even if the old trigger price was reached;
-    otherwise it keeps its place in the queue.
+    """Modify a pending conditional order. If its trigger changes, it waits for the new trigger price even if the old
+    one was already reached. Otherwise it keeps its queue position.
     """
     check_changeable(state)
     conditional = find_pending(state, command)
@@ -368,7 +377,7 @@ def cancel_of_instrument(state: State, instrument: Instrument, events: list[Even
 
 
 def _end_instruments(state: State, events: list[Event]) -> None:
-    """Cancel up to ENDED_PER_COMMAND pending orders of ended instruments."""
+    """Cancel up to ENDED_PER_COMMAND pending conditional orders whose instruments were delisted or have expired."""
     triggers = state.triggers
     left = ENDED_PER_COMMAND
     while triggers.ending:
@@ -390,17 +399,20 @@ def _end_instruments(state: State, events: list[Event]) -> None:
 
 
 def fire(state: State, events: list[Event]) -> None:
-    """Enter the conditional orders that a command's trades triggered, including cascades.
+    """Place the conditional orders that a command's trades triggered, and any that those orders' trades trigger in
+    turn.
 
-    Also report fills of liquidation orders to their liquidations.
+    Also update forced liquidations with the fills of their orders.
     """
     _enter_fired(state, events, 0)
 
 
 def _scan_trades(state: State, events: list[Event], start: int) -> int:
-    """Check the trades in `events[start:]` for triggers, brackets and liquidation fills. Return the index reached.
+    """Process the trades in `events[start:]`: trigger conditional orders, resize stop losses and take profits, and
+    update forced liquidations. Return the index at which the next scan should start.
 
-    An AdvanceClock may pass the same trades twice, but brackets must see each only once.
+    An AdvanceClock command may pass the same trades twice, but stop losses and take profits must be resized only once
+    per trade.
     """
     triggers, follow = state.triggers, state.liquidations.follow
     for event in events[start:]:
@@ -479,7 +491,8 @@ def _enter_fired(state: State, events: list[Event], start: int) -> None:
 def predicted_rejection(state: State, conditional: Conditional) -> str:
     """Return the rejection that a conditional order would get if it triggered now, or "" if there is none.
 
-    Outside continuous trading, only the lots to close are checked. A bracket leg fits itself to its position.
+    Outside continuous trading, only the lots to close are checked. A bracket's stop loss or take profit adjusts its
+    volume to the position, so it never lacks lots.
     """
     if conditional.bracket_id:
         return ""
@@ -499,7 +512,9 @@ def predicted_rejection(state: State, conditional: Conditional) -> str:
 
 
 def _enter(state: State, conditional: Conditional, events: list[Event]) -> None:
-    """Turn a conditional order into an order. Its ConditionalEnded event precedes the order's events."""
+    """Turn a triggered conditional order into a real order. The ConditionalEnded event precedes the new order's
+    events.
+    """
     position = len(events)
     try:
         order = trading.enter_order(state, _as_order(conditional), SOURCE, events, conditional.offset in ANY_LOTS)
@@ -549,7 +564,9 @@ def due_ns(state: State) -> int:
 
 
 def advance(state: State, events: list[Event]) -> None:
-    """Expire conditional orders, and enter those that were queued or waiting for trading to resume."""
+    """Expire the conditional orders whose time is up, and place the triggered ones that were still queued or were
+    waiting for trading to resume.
+    """
     triggers = state.triggers
     for conditional_id in triggers.expiries.take(state.time_ns, ENDED_PER_COMMAND):
         queues.withdraw(state, triggers.conditionals[conditional_id], EXPIRED, 0, "", events)

@@ -22,12 +22,14 @@ SEALED_MAX: Final = 256  # characters
 
 
 def _check_level(state: State, command: Command) -> None:
-    """Raise Refused if the rules level does not support these commands."""
+    """Raise Refused if the cluster's rules level (the version of its trading rules) is too old for two-factor
+    authentication and password reset codes.
+    """
     check_known(state, command, state.rules.has_factors)
 
 
 def _of(user: User) -> SecondFactor:
-    """Return the user's second factor. Raises Refused if there is none."""
+    """Return a user's two-factor authentication setup. Raises Refused if the user has none."""
     if user.factor is None:
         raise Refused(rejects.FACTOR_NOT_FOUND, Message("no_second_factor", user_id=user.user_id))
     return user.factor

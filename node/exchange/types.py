@@ -58,14 +58,14 @@ REQUESTS_OF_ALL_KEPT: Final = 500_000  # from level 6 on; see `idempotency_evict
 
 
 class Direction(IntEnum):
-    """The sign of a position side: +1 buys and longs, -1 sells and shorts."""
+    """The direction of an order or a position: +1 for buy or long, -1 for sell or short."""
 
     BUY = 1
     SELL = -1
 
 
 class Offset(IntEnum):
-    """开平: whether an order opens or closes a position."""
+    """The open/close flag (开平) of an order, which says whether it opens or closes a position."""
 
     OPEN = 0
     CLOSE = 1
@@ -75,8 +75,8 @@ class Offset(IntEnum):
 
 
 class CloseTakes(IntEnum):
-    """The rule by which a plain CLOSE order chooses between today's lots and older ones. It differs by exchange;
-    CLOSETODAY and CLOSEYESTERDAY choose explicitly.
+    """The rule that decides whether an order with the offset CLOSE closes lots opened today or older ones. It differs
+    by exchange. The offsets CLOSETODAY and CLOSEYESTERDAY choose explicitly.
     """
 
     HISTORY = 0  # history only; today's lots need CLOSETODAY
@@ -149,7 +149,7 @@ EXPIRY_REASONS: Final = (
 
 
 class OrderSource(IntEnum):
-    """The origin of an order."""
+    """The source of an order: a client, a triggered conditional order or a forced liquidation."""
 
     CLIENT = 0
     CONDITIONAL = 1
@@ -157,7 +157,9 @@ class OrderSource(IntEnum):
 
 
 class SelfTrade(IntEnum):
-    """Self-trade prevention between all accounts of one user, chosen per order (RULES.md, self-trade)."""
+    """The self-trade prevention mode of an order: what happens if it would trade with another order of the same user,
+    in any account (RULES.md, self-trade).
+    """
 
     CANCEL_TAKER = 0
     CANCEL_MAKER = 1
@@ -178,7 +180,9 @@ class InstrumentClass(IntEnum):
 
 
 class InstrumentStatus(IntEnum):
-    """An instrument's administrative status. An ACTIVE instrument follows its calendar."""
+    """An instrument's administrative status, such as suspended or delisted. An ACTIVE instrument trades during its
+    calendar's hours.
+    """
 
     ACTIVE = 0
     SUSPENDED = 1
@@ -189,7 +193,7 @@ class InstrumentStatus(IntEnum):
 
 
 class Phase(IntEnum):
-    """The state of a session calendar (RULES.md, sessions)."""
+    """A phase of the trading day, such as call auction, continuous trading or closed (RULES.md, sessions)."""
 
     CLOSED = 0
     PRE_OPEN = 1
@@ -201,14 +205,18 @@ class Phase(IntEnum):
 
 
 class AuctionRule(IntEnum):
-    """The call auction's final tie-break between prices (RULES.md, call-auction)."""
+    """The rule that chooses a call auction's price when several prices give the same volume and imbalance (RULES.md,
+    call-auction).
+    """
 
     NEAREST_REFERENCE = 0  # nearest to the previous settlement price
     MIDDLE = 1  # the middle of the remaining prices
 
 
 class SettlementRule(IntEnum):
-    """The source of the settlement price when none is set manually (RULES.md, settlement-prices)."""
+    """How an instrument's settlement price is computed from its trades, unless an administrator sets the price
+    (RULES.md, settlement-prices).
+    """
 
     DAY_AVERAGE = 0  # volume-weighted, whole day
     LAST_HOUR_AVERAGE = 1
@@ -243,7 +251,9 @@ class UserStatus(IntEnum):
 
 
 class RiskLevel(IntEnum):
-    """Bands of the risk ratio. `risk.RiskParameters` has the thresholds (RULES.md, risk-levels)."""
+    """An account's risk level, determined by its ratio of margin to balance. `risk.RiskParameters` has the thresholds
+    (RULES.md, risk-levels).
+    """
 
     NORMAL = 0
     ELEVATED = 1
@@ -295,7 +305,9 @@ class AnnouncementPriority(IntEnum):
 
 
 class MarginRule(IntEnum):
-    """The way a product's long and short margins combine (RULES.md, margin)."""
+    """How an account's long and short margins in one product are combined: their sum, or only the larger one (RULES.md,
+    margin).
+    """
 
     LARGER_SIDE = 0
     SUM = 1
@@ -309,7 +321,7 @@ class FundsKind(IntEnum):
 
 
 class Role(IntEnum):
-    """Users' roles, as bits of the mask that the state keeps."""
+    """A user's roles, stored as bits of an integer mask."""
 
     TRADER = 0x01
     ANALYST = 0x02
@@ -336,5 +348,5 @@ def half_even(numerator: int, denominator: int) -> int:
 
 
 def saturate(units: int) -> int:
-    """Clamp an unbounded sum to 64 bits for an event. The state keeps the exact value."""
+    """Clamp an integer to the 64-bit range, so that it can be encoded in an event. The state keeps the exact value."""
     return min(max(units, -ENCODABLE_MAX), ENCODABLE_MAX)

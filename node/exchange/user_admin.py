@@ -126,7 +126,9 @@ def set_password(state: State, command: SetPassword, raw: bytes, events: list[Ev
 
 
 def change_password(state: State, command: ChangePassword, raw: bytes, events: list[Event]) -> None:
-    """Set a password if the requester is still authorised. Of two concurrent changes, the second is rejected."""
+    """Set a user's password, unless the requester's credentials were revoked after the request was sent. Of two
+    concurrent changes, the second is rejected.
+    """
     check_level(state, command)
     user = existing_user(state, command.user_id)
     check_requester(state, command.by, command.generation, command.login_id)
@@ -143,8 +145,8 @@ def change_password_end_keys(state: State, command: ChangePasswordEndKeys, raw: 
 
 
 def reset_password(state: State, command: ResetPassword, raw: bytes, events: list[Event]) -> None:
-    """Set a password with a reset code. The token generation need not be checked here, because revoking a user's tokens
-    also invalidates the code.
+    """Set a user's password using a password reset code. No check for revoked tokens is needed here, because revoking a
+    user's tokens also invalidates the code.
     """
     check_known(state, command, state.rules.checks_askers)
     user = existing_user(state, command.user_id)
@@ -267,7 +269,9 @@ def _check_roles(roles: int) -> None:
 
 
 def _check_profile(state: State, user: User | None, phone: str, email: str, real_name: str) -> None:
-    """Raise Refused if a value is malformed or belongs to another user. Empty values are skipped."""
+    """Raise Refused if a user's contact details are malformed, or if the phone number or email address belongs to
+    another user. Empty values are not checked.
+    """
     if phone and not is_phone(phone):
         raise Refused(
             rejects.BAD_USER_PARAMETERS,

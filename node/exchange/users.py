@@ -1,4 +1,6 @@
-"""The user object: name, roles, password hash and token generation. Hashing happens outside the state machine."""
+"""The User class, which holds a user's name, roles, password hash and login state. Passwords are hashed outside the
+state machine.
+"""
 
 from __future__ import annotations
 
@@ -98,7 +100,9 @@ class User:
         self.reset_until_ns = 0
 
     def revoke(self, but_for: str = "") -> None:
-        """Revoke all tokens and logins. The login `but_for` may continue with a new token."""
+        """Revoke all of the user's tokens and login sessions. The session `but_for`, if given, stays signed in with a
+        new token.
+        """
         goes_on = self.logins.get(but_for)
         self.generation += 1
         self.reset_digest, self.reset_until_ns = "", 0
@@ -107,7 +111,9 @@ class User:
             self.logins[but_for] = goes_on
 
     def record_login(self, success: bool, time_ns: int) -> None:
-        """Count consecutive failures. The fifth blocks for a second; the delay then doubles, up to 15 minutes."""
+        """Count the user's consecutive failed logins. The fifth blocks logins for a second, and each further failure
+        doubles the delay, up to 15 minutes.
+        """
         if success:
             self.login_failures = 0
             self.blocked_until_ns = 0

@@ -1,6 +1,7 @@
-"""How each rules level formats numbers in messages and records messages in events.
+"""Defines how each version of the trading rules (rules level) formats the numbers in rejection messages, and how it
+stores those messages in events.
 
-Recorded messages are part of the state hash, so a `Wording` never changes once its level is released.
+Stored messages are part of the state hash, so a `Wording` never changes once its level is released.
 """
 
 from __future__ import annotations
@@ -23,7 +24,9 @@ _NAMES: Final = {  # command field -> its name in the API and the configuration
 
 
 class Wording(NamedTuple):
-    """The number formats and message encoding of a rules level."""
+    """How one version of the trading rules formats the numbers in rejection messages, and how it stores those
+    messages.
+    """
 
     money: Callable[[int], str]  # an amount in money units
     currency: str  # suffix of an amount
@@ -36,7 +39,9 @@ class Wording(NamedTuple):
     coded: bool = False  # events and state hold a message's code and values instead of its text
 
     def record(self, message: Message) -> str:
-        """Return the string that stands for a message in events and in the state."""
+        """Convert a message to the string that is stored in events and in the state: an encoded code with values, or
+        English text under older rules.
+        """
         if self.coded:
             return encode(message)
         return frozen_text(message, self.currency, self.ticks)[:DETAIL_MAX]

@@ -39,7 +39,7 @@ class WorkBudget:
             self._add(user, looks)
 
     def made(self, user: User, events: list[Event]) -> None:
-        """Charge a user's work budget for the events that a command produced beyond the free allowance."""
+        """Charge a user's CPU budget for the events that a command produced, not counting the first `FREE_EVENTS`."""
         count = 0
         for event in events[FREE_EVENTS:]:
             count += EVENTS_PER_TRADE if type(event) is TradeExecuted else 1
@@ -57,7 +57,9 @@ class WorkBudget:
         return self.looks.get(user.user_id, 0) >= EVENTS_PER_ENTRY * LOOKS_PER_EVENT
 
     def block_user(self, user: User) -> None:
-        """Spend a user's whole budget after a rejection, so that later commands cannot overtake the rejected one."""
+        """Mark a user's CPU budget for this log entry as used up. Call this after rejecting one of the user's commands,
+        so that later ones are rejected too and do not run out of order.
+        """
         self.looks[user.user_id] = EVENTS_PER_ENTRY * LOOKS_PER_EVENT
 
     def clear(self) -> None:

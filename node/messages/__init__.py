@@ -1,1 +1,1 @@
-"""Sentences for the message codes that the exchange records, in English and Chinese."""
+"""The English and Chinese texts of the exchange's rejection messages and remarks, looked up by message code."""

@@ -1,6 +1,6 @@
-"""Turn a message from an event or the state into a sentence.
+"""Renders the exchange's stored messages (a code with values) as English or Chinese text.
 
-Both functions also take plain text: a user's own remark, or a message recorded at rules levels 1 to 6.
+Both functions also accept plain text: a user's own remark, or a message stored at rules levels 1 to 6.
 """
 
 from __future__ import annotations
@@ -44,12 +44,14 @@ _CHINESE: Final = _Language(1, "、")
 
 
 def english(recorded: str) -> str:
-    """Return the English sentence of a recorded message. Plain text is returned unchanged."""
+    """Render a stored message (a code with values) in English. A message stored as plain text is returned unchanged."""
     message = decode(recorded)
     return recorded if message is None else _ENGLISH.sentence(message)
 
 
 def chinese(recorded: str) -> str:
-    """Return the Chinese sentence of a recorded message, or an empty string for plain text."""
+    """Render a stored message (a code with values) in Chinese. Return an empty string for a message stored as plain
+    text.
+    """
     message = decode(recorded)
     return "" if message is None else _CHINESE.sentence(message)
