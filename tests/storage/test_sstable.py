@@ -93,7 +93,7 @@ def test_an_unreadable_block_is_damage(tmp_path: Path) -> None:
     reader = TableReader(tmp_path, info, Cache(10**6))
     assert reader.find(rows[0][0]) == rows[0][1]
     os.truncate(table_path(tmp_path, info.number), 0)
-    with pytest.raises(DamagedHistory, match="it ends after 0 of"):
+    with pytest.raises(DamagedHistory, match=r"expected \d+ bytes at this offset, but found only 0"):
         reader.find(rows[0][0])
 
 
