@@ -45,9 +45,9 @@ def is_loopback(host: str) -> bool:
 
 
 class DnsCache:
-    """DNS cache for the hosts that one node dials.
+    """DNS cache for the host names of the peers that this node connects to.
 
-    Its methods import trio themselves, because every command loads this module to validate the configuration.
+    Its methods import trio themselves, because every CLI command loads this module to validate the configuration.
     """
 
     def __init__(self) -> None:
@@ -93,7 +93,7 @@ def _addresses_of(host: str) -> list[str]:
 
 
 def check_secured(host: str, *, secured: bool) -> None:
-    """Raise Fatal if TLS is off and any member has an address other than loopback."""
+    """Raise Fatal if TLS is off for peer connections and any cluster member has an address other than loopback."""
     if not (secured or is_loopback(host)):
         raise Fatal(
             f"{host} is not a loopback address, and these links are plain TCP: anyone who can reach the port could "

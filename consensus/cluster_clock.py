@@ -1,4 +1,4 @@
-"""Cluster time, taken from the clocks of a majority (P24).
+"""The cluster's time, taken from the clocks of a majority of its members (hazard P24 in DESIGN.md).
 
 The leader stamps entries with its clock, and log time never goes back. One clock that jumps hours ahead would therefore
 stop the cluster's time for hours. To prevent that, members exchange clock readings, and a node whose clock disagrees
@@ -75,11 +75,15 @@ class ClusterClock:
         return before is not None and abs(distance_ns - before) > TOLERANCE_NS
 
     def members_changed(self) -> None:
-        """Drop the cached majority time, because the voters may have changed."""
+        """Discard the cached cluster time (the median of the voters' clocks), because the set of voters may have
+        changed.
+        """
         self._distance_ns = None
 
     def time_ns(self) -> int:
-        """Return this node's clock if it agrees with the majority, otherwise the majority's time."""
+        """Return this node's wall clock time, or the time of the majority of the cluster if this node's clock is too
+        far from it.
+        """
         own = self.own_ns()
         now_ns = int(self._now() * 1e9)
         # Fast path: this is called for every entry and every request.
@@ -98,8 +102,8 @@ class ClusterClock:
         return {name: time_ns - reached for name, time_ns in shown.items()}
 
     def watch(self, now: float, log_time_ns: int) -> None:
-        """Log a warning when a member's clock or the log's time drifts from the majority's time, and a message when it
-        recovers.
+        """Log a warning when a member's clock, or the timestamps in the Raft log, drift from the time of the cluster's
+        majority. Log again when the drift ends.
 
         `log_time_ns` is the time of the newest applied entry. A clock must be off in two successive checks, because the
         readings of a machine that was suspended are stale when it resumes.

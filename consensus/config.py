@@ -89,8 +89,8 @@ class ReplicaConfig:
         return next(member for member in self.members if member.name == self.node)
 
     def first_membership(self) -> Membership:
-        """Return the configured list of members, which applies until the log has a membership entry. It has no disk ids
-        yet.
+        """Return the cluster members from the configuration file. They apply until the Raft log has a membership entry,
+        and have no disk ids (ids of their data directories) yet.
         """
         return Membership.first(
             replace(

@@ -73,7 +73,7 @@ _GATHER_COMMANDS = 100  # ...unless there are this many
 _PING_S = 0.1  # a link that is idle for this long is pinged
 _AHEAD_PACE = 0.1  # speed of log time while it is ahead of the clocks: they catch up, and timers still fire
 _HELD_S = 0.5  # interval of the message with the index that all members have on disk
-_UNNOTICED = float("inf")
+_NOT_DUE = float("inf")
 _REPLAY_ENTRIES = 1000  # a node with more entries to apply does not stand for election...
 _REPLAY_PATIENCE_S = 10.0  # ...for this long after its start; after that a slow leader is better than none
 
@@ -96,9 +96,9 @@ class Core:
         remembers: Callable[[], bool] = lambda: True,
         extends: Callable[[], bool] = lambda: True,
     ) -> None:
-        """Create the replica. `sound` lists the verified snapshots, newest first; `machine` and `journal` must already
-        match the newest.
+        """Create the Raft logic of one node.
 
+        `sound` lists the verified snapshots, newest first; `machine` and `journal` must already match the newest.
         Without a `store`, no snapshot is sent or received. `MembershipChanges` describes `remembers` and `extends`.
         """
         self._config = config
@@ -162,7 +162,7 @@ class Core:
         self._role: tuple[Role, str | None, int] = ("follower", None, journal.getCurrentTerm())
         self._role_listeners: list[RoleListener] = []
         self._heartbeat_at = started
-        self._notice_at = _UNNOTICED
+        self._notice_at = _NOT_DUE
         self._expiry_at = started
         self._replay_patience_ends = started + _REPLAY_PATIENCE_S
         self._caught_up_once = False
@@ -204,9 +204,9 @@ class Core:
         self._wake()
 
     def read_by_lease(self) -> int | None:
-        """Return the applied index if the lease allows a linearizable read now (`lease`), otherwise None.
+        """Return the last applied log index if the leader lease allows a linearizable read now, otherwise None.
 
-        The state never goes back, so the read itself may happen later, however long this process pauses.
+        The state only moves forward, so the read itself may happen later, however long this process pauses.
         """
         applied: int = self.raft.raftLastApplied
         current = applied == self.raft.raftCommitIndex and self._applied_own_term()
@@ -261,7 +261,7 @@ class Core:
             self._wake_to_commit()  # only this node's own copy was missing
 
     def _wake(self) -> None:
-        """Ask for a full step of the consensus loop, which also runs elections, timers, reads and membership
+        """Schedule a full iteration of the consensus loop: one that also runs elections, timers, reads and membership
         changes.
         """
         self._full_step_at = lease.NEVER
@@ -307,7 +307,7 @@ class Core:
         term = self._journal.term_at(index)
         if term is None:
             raise Fatal(
-                f"entry {index} was applied, and the log does not hold it any more; this is a bug, report it to the "
+                f"entry {index} was applied but is no longer in the Raft log; this is a bug, report it to the "
                 "qaexchange maintainers"
             )
         membership = self._journal.membership_at(index) or self._config.first_membership()
@@ -319,7 +319,7 @@ class Core:
         self.trim()
 
     def trim(self) -> None:
-        """Drop the log prefix that is no longer needed."""
+        """Delete the oldest Raft log entries, which snapshots have made unnecessary."""
         limit = self.snapshots.trim_to(self.transport.held, self.sending.kept_from(), self.unshipped_after)
         self.raft.drop_prefix(limit)
 
@@ -347,7 +347,7 @@ class Core:
             yield PinnedLog(self._journal, end)
 
     def entry(self, index: int) -> LoggedEntry | None:
-        """Return an applied entry, or None if it is not applied yet or no longer in the log."""
+        """Return the Raft log entry at `index`, or None if it is not applied yet or was compacted away."""
         if not self._journal.first_index <= index <= self.applied_index:
             return None
         data, _, term = self._journal.at(index)
@@ -359,7 +359,8 @@ class Core:
         return LoggedEntry(index, term, time_ns, commands, None)
 
     def stalled(self, stall_s: float) -> None:
-        """Record that this process did not run for `stall_s` seconds, so that peers are not blamed for the silence.
+        """Record that this process was paused for `stall_s` seconds, so that the pause is not mistaken for silent
+        peers.
 
         Frames that arrived meanwhile must be received before the next step.
         """
@@ -384,8 +385,11 @@ class Core:
             self._full_step(now)
 
     def _short_step(self, now: float) -> bool:
-        """Commit, apply, log and deliver, on a leader that has had only commands and acknowledgements since its last
-        full step. Return False if a full step is needed after all.
+        """Run the leader's fast path of the consensus loop: commit and apply entries, append queued commands, and
+        return results.
+
+        It is enough when only commands and acknowledgements have arrived since the last full step. Return False if a
+        full step is needed after all.
         """
         raft, batch = self.raft, self.batch
         self._watch_majority(now)
@@ -404,7 +408,7 @@ class Core:
             chosen = self._fanout.choose(queued - batch.queued, now)
             raft.send_now(None if chosen is None else {peer.node for peer in chosen})
             if chosen is None:
-                self._notice_at = _UNNOTICED  # the entries carry the commit index
+                self._notice_at = _NOT_DUE  # the entries carry the commit index
             if batch.undelivered:
                 self.send_early()
         self.admission.look(now, batch.oldest_s(now), batch.waiting, batch.admitted)
@@ -416,23 +420,26 @@ class Core:
         self._fanout.committed(self.raft.raftCommitIndex == self._journal.last_index, now)
 
     def _send_to_all(self) -> None:
-        """Make the next tick send every follower the entries that it lacks, or else a heartbeat."""
+        """Make PySyncObj's next tick send each follower its missing log entries, or a heartbeat if it has them all."""
         self.raft.send_soon()
         self._fanout.sent_to_all()
 
     def _gathered_at(self) -> float:
-        """Return when the queued commands are due for the log, or infinity if only a commit can make room for them.
+        """Return the time at which to append the queued commands to the Raft log. Return infinity if none are queued,
+        or if they must wait for an earlier entry to commit.
 
         An entry costs as much as a dozen commands, on every node. So a few commands wait briefly for more while an
         earlier entry is in flight, as in Nagle's algorithm.
         """
         batch = self.batch
         if not batch.queued or batch.in_flight >= self._config.entries_in_flight_max:
-            return _UNNOTICED
+            return _NOT_DUE
         return self._logged_at + _GATHER_S if batch.in_flight and batch.queued < _GATHER_COMMANDS else lease.NEVER
 
     def _full_step(self, now: float) -> None:
-        """Do the work of a short step, and also run elections, timers, reads and membership changes."""
+        """Run a full iteration of the consensus loop: replication, plus elections, timers, reads and membership
+        changes.
+        """
         self._full_step_at = now + self._idle_s  # `_wake` resets it
         self._tick_wanted, self.stepped_at, self._unapplied_bytes = False, now, 0
         if self.elections.hears_leader(now):
@@ -470,7 +477,9 @@ class Core:
         self._follows = self.transport.following if steady else None
 
     def _leads_steadily(self) -> bool:
-        """Return True if this node leads, and nothing but commands waits for a commit or for the peers' responses."""
+        """Return True if this node is an established leader with only client commands pending: no reads, leadership
+        transfer or membership change.
+        """
         return (
             self.raft.is_leader
             and self._leads_term == self.raft.term
@@ -511,7 +520,7 @@ class Core:
         if now >= self._heartbeat_at or now >= self._notice_at:
             self._send_to_all()
             self._heartbeat_at = now + self._heartbeat_s
-            self._notice_at = _UNNOTICED
+            self._notice_at = _NOT_DUE
         self._watch_majority(now)
         self.transfers.lead(now, self._journal.last_index, self.batch.in_flight == 0)
         self._lead_members(now)
@@ -530,9 +539,10 @@ class Core:
                 self.transfers.begin(None, _ignore, now, self._min_s, self.raft.term, self._journal.last_index)
 
     def _watch_majority(self, now: float) -> None:
-        """Stop logging while no majority answers within the lease, and reject queued commands if that lasts (P8).
+        """Stop appending to the Raft log while the leader lease has expired, and reject the queued commands if a
+        majority stays silent (hazard P8).
 
-        The outcome of anything that a partitioned leader logs would be unknown.
+        The outcome of any command that a partitioned leader appends would be unknown.
         """
         answered = self.peer_set.confirmed()
         if answered > self._answered:
@@ -561,7 +571,7 @@ class Core:
         if late_s < self._min_s and self._slow_warning_term != self.raft.term:
             self._slow_warning_term = self.raft.term
             log.warning(
-                "a majority last answered a request sent %d ms ago, but a leader commits only if answered within %d "
+                "the newest request that a majority answered is %d ms old, but a leader needs answers within %d "
                 "ms. Set raft.election_min_ms on all nodes to at least four times the round trip between them, or "
                 "find out what is slow",
                 late_s * 1000,
@@ -582,8 +592,8 @@ class Core:
         return any_logged
 
     def log_time_ns(self) -> int:
-        """Return the time that a new entry would get (P24): the majority's time, but always later than the log's last
-        time.
+        """Return the timestamp for a new log entry: the time of the majority of the cluster's clocks, but always later
+        than the previous entry's (hazard P24).
         """
         if not self.raft.is_leader:
             return max(self._applied_time_ns + 1, self.clocks.time_ns())
@@ -636,7 +646,7 @@ class Core:
         if ended and not self.transfers.electing(now):
             lost = NotLeader(self.leader(now) or self.transfers.successor(self.raft.term), self.raft.term)
             led = "a term" if self._leads_term is None else f"term {self._leads_term}"
-            self.batch.fail_all(lost, f"the leadership of {led} ended before the outcome was seen")
+            self.batch.fail_all(lost, f"the leadership of {led} ended before the command's outcome was known")
             self.reads.fail_all(lost)
             self._leads_term = None
         self.changes.settle(self.raft.raftCommitIndex, self.raft.term if self.raft.is_leader else None, now)
@@ -668,17 +678,17 @@ class Core:
             self._announce_role(now)
 
     def removed(self, now: float) -> str | None:
-        """Return the reason why this node is no longer a member, or None."""
+        """Return the reason why this node was removed from the cluster, or None if it was not."""
         return None if self.raft.is_leader or self.elections.hears_leader(now) else self.peer_set.removed()
 
     def stop(self) -> None:
-        """Fail everything that is pending, because this node is stopping."""
+        """Fail all pending requests, because this node is stopping."""
         self.transfers.stop()
         self.sending.stop()
         self.receiving.stop()
         self.changes.stop()
         gone = NotLeader(None, self.raft.term)
-        self.batch.fail_all(gone, "this node stopped before the outcome was seen")
+        self.batch.fail_all(gone, "this node stopped before the command's outcome was known")
         self.reads.fail_all(gone)
         self.batch.deliver()
 
@@ -702,7 +712,9 @@ class Core:
     # Status.
 
     def role(self) -> Role:
-        """Return this node's role. `candidate` also covers a node that knows no leader and waits for its timer."""
+        """Return this node's Raft role. `candidate` includes a node that knows no leader and waits for its election
+        timeout.
+        """
         if self.raft.is_leader:
             return "leader"
         return "follower" if self.elections.leader is not None else "candidate"
@@ -724,7 +736,9 @@ class Core:
         )
 
     def _hears_majority(self, now: float) -> bool:
-        """Return True if a majority has answered a request that was sent within the lease time."""
+        """Return True if a majority of voters has responded recently: to a request no older than the length of the
+        leader lease.
+        """
         return now - self.peer_set.confirmed() < self._lease_s
 
     def _cut_off(self, now: float) -> bool:
@@ -734,7 +748,7 @@ class Core:
         return self.peer_set.reachable(now, self._patience_s)
 
     def can_commit(self, now: float) -> bool:
-        """Return True if this node leads, hears a majority, and has applied an entry of its own term."""
+        """Return True if this node is the leader, can reach a majority, and has applied an entry of its own term."""
         return (
             self.raft.is_leader and self.reachable(now) >= self.peer_set.membership.quorum and self._applied_own_term()
         )
@@ -761,7 +775,9 @@ class Core:
         )
 
     def ready(self) -> bool:
-        """Return True if this node can commit, or hears a leader and has caught up with it at least once."""
+        """Return True if this node is a leader that can commit, or a follower that is in contact with the leader and
+        has caught up at least once.
+        """
         now = self._now()
         if self.raft.is_leader:
             return self.can_commit(now)
@@ -835,8 +851,8 @@ class Core:
             raise self._no_quorum(now)
 
     def _no_quorum(self, now: float) -> NoQuorum:
-        """Build the NoQuorum error for a leader that gets too few responses. Peers that reach it may still not receive
-        its requests.
+        """Build the NoQuorum error for a leader that gets too few responses. A peer may be able to send to the leader
+        and still not receive from it.
         """
         answering = self.peer_set.answering(now - self._lease_s)
         least = min(answering, self.reachable(now))
@@ -856,4 +872,4 @@ class Core:
 
 
 def _ignore(outcome: object) -> None:
-    """Discard the outcome of a transfer that no client requested."""
+    """Discard the result of a leadership transfer that no client requested."""

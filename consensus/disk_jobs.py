@@ -46,18 +46,20 @@ class DiskJobs:
         self._running: DiskJob | None = None
 
     def add(self, work: Callable[[], T], then: Callable[[T | StorageError], None]) -> None:
-        """Queue `work`. `then` receives its result, or the StorageError that it raised."""
+        """Queue the disk operation `work`. The callback `then` receives its result, or the StorageError that it
+        raised.
+        """
         self._waiting.append(DiskJob(work, then))
 
     def begin(self) -> DiskJob | None:
-        """Return the next job, or None if the queue is empty or a job is running."""
+        """Return the next disk job to run, or None if the queue is empty or another job is running."""
         if self._running is not None or not self._waiting:
             return None
         self._running = self._waiting.popleft()
         return self._running
 
     def finish(self, job: DiskJob) -> None:
-        """Report the outcome of `job` after its `run` has returned."""
+        """Pass the result of a finished disk job to its callback."""
         self._running = None
         job.report()
 

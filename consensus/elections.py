@@ -73,7 +73,7 @@ class Elections:
             self.deadline = min(self.deadline, earliest + self._rng.random() * _CRASH_JITTER_S)
 
     def postpone(self, now: float) -> None:
-        """Restart the election timer after a vote or a change of role."""
+        """Restart the election timer after this node has voted or changed its Raft role."""
         self.deadline = now + self._timeout()
         self._round = None
         self.gate_open = False

@@ -37,11 +37,11 @@ _REGULAR, _MEMBERSHIP = bytes((REGULAR,)), bytes((MEMBERSHIP,))
 
 
 class MalformedEntry(ValueError):
-    """The bytes are not a valid entry: they are damaged, foreign, or from a later release."""
+    """The bytes are not a valid Raft log entry: they are damaged, from another program, or from a later release."""
 
 
 class LaterEntry(MalformedEntry, LaterFormat):
-    """An intact entry that was written by a later release."""
+    """A Raft log entry is intact but cannot be read, because a later release wrote it."""
 
 
 class Entry(NamedTuple):
@@ -50,7 +50,7 @@ class Entry(NamedTuple):
 
 
 def encode(time_ns: int, commands: Sequence[bytes]) -> bytes:
-    """Encode commands as an entry with the leader's timestamp `time_ns`."""
+    """Encode commands as a Raft log entry with the leader's timestamp `time_ns`."""
     count = len(commands)
     body = b"".join(
         (
@@ -63,7 +63,7 @@ def encode(time_ns: int, commands: Sequence[bytes]) -> bytes:
 
 
 def decode(data: bytes) -> Entry:
-    """Decode an entry. Raises MalformedEntry for any bytes that `encode` would not have written."""
+    """Decode a Raft log entry. Raises MalformedEntry for any bytes that `encode` would not have written."""
     time_ns, lengths = _check(data)
     commands = io.BytesIO(data)
     commands.seek(_HEAD.size + 4 * len(lengths))
@@ -71,16 +71,16 @@ def decode(data: bytes) -> Entry:
 
 
 def encode_membership(value: Membership) -> bytes:
-    """Encode a membership entry."""
+    """Encode a Raft log entry that lists the cluster's members."""
     body = _KIND.pack(MEMBERSHIP, VERSION) + membership.encode(value)
     return body + _CHECKSUM.pack(google_crc32c.value(body))
 
 
 def decode_membership(data: bytes) -> Membership:
-    """Decode a membership entry. Raises MalformedEntry."""
+    """Decode a Raft log entry that lists the cluster's members. Raises MalformedEntry."""
     end = len(data) - _CHECKSUM.size
     if end < _KIND.size or not is_membership(data):
-        raise MalformedEntry(f"an entry of {len(data)} bytes that begins with {data[:2]!r} is not a membership")
+        raise MalformedEntry(f"not a membership entry: it has {len(data)} bytes and begins with {data[:2]!r}")
     if google_crc32c.value(data[:end]) != _CHECKSUM.unpack_from(data, end)[0]:
         raise MalformedEntry("the checksum of a membership entry in the Raft log is wrong")
     if data[1] != VERSION:
@@ -98,12 +98,16 @@ def is_membership(data: bytes) -> bool:
 
 
 def is_commands(data: bytes) -> bool:
-    """Return True if the entry carries commands for the state machine, unlike a no-op or a membership."""
+    """Return True if a Raft log entry carries commands for the state machine, rather than a no-op or a membership
+    change.
+    """
     return data[:1] == _REGULAR
 
 
 def verify(data: bytes) -> None:
-    """Raise MalformedEntry unless `data` is a no-op or an intact entry of either kind."""
+    """Check that `data` is an intact Raft log entry (commands, a membership change or a no-op). Raises
+    MalformedEntry.
+    """
     if is_membership(data):
         decode_membership(data)
     elif data != NO_OP:
@@ -111,7 +115,7 @@ def verify(data: bytes) -> None:
 
 
 def time_of(data: bytes) -> int | None:
-    """Return the leader's timestamp of a verified entry, or None if it has none."""
+    """Return the leader's timestamp in an already verified Raft log entry, or None if the entry has none."""
     return _HEAD.unpack_from(data)[2] if is_commands(data) else None
 
 
@@ -126,17 +130,19 @@ def _check(data: bytes) -> tuple[int, tuple[int, ...]]:
         raise MalformedEntry(f"invalid entry header: {count} commands, time {time_ns}")
     fixed = _HEAD.size + 4 * count + _CHECKSUM.size
     if size < fixed:
-        raise MalformedEntry("the entry ends inside its table of lengths")
+        raise MalformedEntry("the log entry is truncated: it ends inside its table of command lengths")
     lengths: tuple[int, ...] = struct.unpack_from(f"<{count}I", data, _HEAD.size)
     if fixed + sum(lengths) != size:
-        raise MalformedEntry("the lengths of the commands do not add up to the entry")
+        raise MalformedEntry("the lengths of the commands do not add up to the size of the log entry")
     if google_crc32c.value(data[: -_CHECKSUM.size]) != _CHECKSUM.unpack_from(data, size - _CHECKSUM.size)[0]:
         raise MalformedEntry("the checksum of the entry is wrong")
     return time_ns, lengths
 
 
 def _unknown(data: bytes) -> MalformedEntry:
-    """Build the error for an unknown type or version. The checksum distinguishes a later release from damage."""
+    """Build the error for a log entry of unknown type or version. A valid checksum means that a later release wrote the
+    entry; an invalid one means damage.
+    """
     kind, version = _KIND.unpack_from(data)
     what, end = f"entry type {kind}, version {version}", len(data) - _CHECKSUM.size
     if google_crc32c.value(data[:end]) != _CHECKSUM.unpack_from(data, end)[0]:

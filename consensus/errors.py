@@ -19,7 +19,7 @@ from __future__ import annotations
 
 
 class ConsensusError(Exception):
-    """Base class of the errors that callers may catch."""
+    """Base class of the consensus errors that callers may catch."""
 
 
 class NotLeader(ConsensusError):
@@ -32,7 +32,9 @@ class NotLeader(ConsensusError):
 
 
 class Overloaded(ConsensusError):
-    """The command queue is full, or admission control rejected the command. Nothing was logged."""
+    """The leader's command queue is full, or admission control rejected the command. Nothing was written to the Raft
+    log.
+    """
 
     def __init__(self, waiting: int, limit: int, retry_after_ms: int, why: str = "") -> None:
         why = why or f"{waiting} commands are waiting, the limit is {limit}"
@@ -43,7 +45,7 @@ class Overloaded(ConsensusError):
 
 
 class NoQuorum(ConsensusError):
-    """This node cannot reach a majority. Nothing was logged."""
+    """This node cannot reach a majority of the cluster. Nothing was written to the Raft log."""
 
     def __init__(self, reachable: int, members: int, quorum: int) -> None:
         super().__init__(f"{reachable} of {members} members reachable, {quorum} needed")
@@ -57,7 +59,7 @@ class OutcomeUnknown(ConsensusError):
 
 
 class CommandTooLarge(ConsensusError):
-    """A command exceeds the size limit of an entry. Nothing was logged."""
+    """A command is too large for a Raft log entry, and was rejected."""
 
 
 class LogReplaced(ConsensusError):
@@ -73,11 +75,13 @@ class TransferRefused(ConsensusError):
 
 
 class TransferFailed(ConsensusError):
-    """The target did not take over the leadership. The message names the current leader."""
+    """A leadership transfer failed: the target node did not become leader. The message names the current leader."""
 
 
 class ChangeRefused(ConsensusError):
-    """The requested membership change is not possible, or not now. Nothing was logged."""
+    """The requested change of the cluster's members is invalid, or not possible at the moment. Nothing was written to
+    the Raft log.
+    """
 
 
 class ChangeUncertain(ConsensusError):

@@ -1,4 +1,4 @@
-"""The thread that syncs the WAL.
+"""The thread that syncs the write-ahead log (WAL) to disk.
 
 Syncing on the consensus thread would be faster on an idle disk, but would stop the whole node on a busy one. So one
 long-lived thread syncs, and the consensus thread may block on it for at most `INLINE_WAIT_S`. A slower sync is reported
@@ -28,7 +28,7 @@ _STOP_S = 5.0  # at shutdown, a sync that takes longer is abandoned
 
 
 class _SyncResult(NamedTuple):
-    """The result of one sync."""
+    """The result of one sync of the write-ahead log."""
 
     job: SyncJob
     failure: BaseException | None
@@ -60,7 +60,8 @@ class Flusher:
         threading.Thread(target=self._work, name="wal-sync", daemon=True).start()
 
     def kick(self, *, patient: bool = False) -> None:
-        """Start a sync if there is unsynced data and no sync is running. Raises Fatal if the last one failed.
+        """Start syncing the write-ahead log if it has unsynced data and no sync is running. Raises Fatal if the last
+        sync failed.
 
         With `patient`, block briefly for the result, because this thread has nothing else to do.
         """
@@ -85,10 +86,10 @@ class Flusher:
         if self._failure is not None:
             known = isinstance(self._failure, (Fatal, StorageError))
             what = str(self._failure) if known else f"syncing the log failed ({self._failure!r}); keep the traceback"
-            raise Fatal(f"{what}. Nothing that was not synced was acknowledged") from self._failure
+            raise Fatal(f"{what}. No unsynced data was acknowledged") from self._failure
 
     async def stop(self) -> bool:
-        """Stop the thread. Return False if it did not stop because the disk hangs."""
+        """Stop the thread that syncs the log. Return False if it did not stop because the disk hangs."""
         self._jobs.put(None)
         with trio.CancelScope(shield=True), trio.move_on_after(_STOP_S):
             await self._stopped.wait()

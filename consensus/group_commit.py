@@ -69,7 +69,7 @@ class Batch:
         self.queues, self.acknowledgements, self.commits = (Histogram(WAITS_S) for _ in range(3))
 
     def admit(self, commands: Sequence[bytes], done: Done, now: float, timeout_s: float) -> None:
-        """Queue a submission, or raise Overloaded or CommandTooLarge with nothing queued."""
+        """Queue a client's commands for the Raft log, or raise Overloaded or CommandTooLarge and queue nothing."""
         config, count = self._config, len(commands)
         if count == 0:
             raise ValueError("a submission needs at least one command")
@@ -89,14 +89,16 @@ class Batch:
             insort_right(deadlines, submission, key=_deadline_of)
 
     def oldest_s(self, now: float) -> float:
-        """Return the age of the oldest unresolved submission."""
+        """Return how many seconds the oldest submitted command has been waiting for its result."""
         deadlines = self._deadlines
         while deadlines and deadlines[0].resolved:
             deadlines.popleft()
         return now - deadlines[0].started if deadlines else 0.0
 
     def pack(self) -> tuple[list[bytes], Parts] | None:
-        """Return the commands of the next entry, or None if the queue is empty or enough entries are in flight."""
+        """Take queued commands for the next Raft log entry. Return None if the queue is empty or too many entries are
+        uncommitted.
+        """
         if not self._queue or len(self._in_flight) >= self._config.entries_in_flight_max:
             return None
         commands: list[bytes] = []
@@ -135,20 +137,20 @@ class Batch:
 
     @property
     def in_flight(self) -> int:
-        """Number of entries that were logged here and are not applied yet."""
+        """The number of log entries that this leader has appended but not applied yet."""
         return len(self._in_flight)
 
     @property
     def undelivered(self) -> bool:
-        """True if `deliver` has submissions to call back."""
+        """True if some submitted commands have a result that has not been passed to their callback yet."""
         return bool(self._outcomes)
 
     def awaits(self, index: int) -> bool:
         return index in self._in_flight
 
     def applied(self, index: int, term: int, time_ns: int, digest: bytes, results: Sequence[Any], now: float) -> None:
-        """Complete the submissions in an applied log entry. They fail if another leader has replaced the entry that
-        this node logged.
+        """Record the results of the submitted commands in an applied log entry. The commands fail if another leader has
+        replaced the entry that this node appended.
         """
         logged_term, parts, logged_at = self._in_flight.pop(index)
         if logged_term != term:
@@ -168,22 +170,24 @@ class Batch:
             start += count
 
     def expire(self, now: float, not_logged: ConsensusError) -> None:
-        """Fail every submission whose deadline has passed. Those still in the queue fail with `not_logged`."""
+        """Fail the submitted commands whose deadline has passed. Those not yet in the Raft log get the error
+        `not_logged`.
+        """
         deadlines = self._deadlines
         while deadlines and (deadlines[0].resolved or deadlines[0].deadline <= now):
             submission = deadlines.popleft()
             if not submission.resolved:
-                unknown = OutcomeUnknown("the deadline passed before the commands were seen to be committed")
+                unknown = OutcomeUnknown("timed out waiting for the commands to commit; they may still commit")
                 self._resolve(submission, unknown if submission.logged else not_logged)
 
     def refuse_queued(self, error: ConsensusError) -> None:
-        """Fail every submission of which no command has reached the log yet."""
+        """Fail the queued client requests that have no command in the Raft log yet."""
         for submission in self._queue:
             if not (submission.resolved or submission.logged):
                 self._resolve(submission, error)
 
     def fail_all(self, not_logged: ConsensusError, why: str) -> None:
-        """Fail all submissions because the leadership has ended."""
+        """Fail all pending commands, because this node is no longer the leader."""
         for submission in self._deadlines:
             if not submission.resolved:
                 self._resolve(submission, OutcomeUnknown(why) if submission.logged else not_logged)
@@ -192,7 +196,7 @@ class Batch:
         self._in_flight.clear()
 
     def deliver(self) -> None:
-        """Run the callbacks of the completed submissions. An exception from a callback stops the node."""
+        """Pass the results of completed commands to their callbacks. An exception from a callback stops the node."""
         while self._outcomes:
             outcomes, self._outcomes = self._outcomes, []
             for done, outcome in outcomes:

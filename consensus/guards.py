@@ -14,7 +14,7 @@ from consensus.wire import MalformedFrame, Message
 
 
 def rebase(journal: Journal, message: Message) -> int | None:
-    """Rewrite an append_entries so that PySyncObj handles it correctly (P2, P5).
+    """Rewrite an incoming AppendEntries message so that PySyncObj handles it correctly (hazards P2 and P5).
 
     PySyncObj always truncates its log after `prevLogIdx`, so a resend from further back would remove acknowledged
     entries; Raft (section 5.3) truncates only at a conflict. It also commits up to its own last entry, verified or not.
@@ -76,7 +76,8 @@ def _skip_dropped(journal: Journal, message: Message) -> None:
 
 
 def next_index_hint(journal: Journal, refused: int, commit_index: int) -> int:
-    """Return the index at which the leader should retry after a mismatch: the start of the conflicting term.
+    """Return the index from which the leader should resend entries after a follower's log did not match: the first
+    index of the conflicting term.
 
     PySyncObj would go back one entry per round trip. Committed entries always match, so the hint is never below them.
     """
@@ -104,7 +105,7 @@ class Votes:
         return True
 
     def __len__(self) -> int:
-        """Return the number of votes admitted in the newest term."""
+        """Return the number of distinct votes received in the newest term."""
         return len(self._seen)
 
 
@@ -134,7 +135,9 @@ class Progress:
         self.confirmed = max(self.confirmed, sent)
 
     def acknowledge(self, index: int, last_index: int) -> None:
-        """Note that the follower holds everything up to `index`. Raises MalformedFrame for more than was sent."""
+        """Record that the follower has stored the log up to `index`. Raises MalformedFrame if that is past the end of
+        the leader's log.
+        """
         if index > last_index:
             raise MalformedFrame(
                 f"a follower claims that entry {index} was acknowledged, but this leader's log ends at {last_index}"

@@ -30,7 +30,10 @@ class HandshakeSlots:
 
     @contextmanager
     def place(self, most: int, patience_s: float) -> Iterator[None]:
-        """Hold one of `most` slots for up to `patience_s`. Raises TooSlowError on timeout, or Evicted."""
+        """Reserve one of `most` slots for a connection's handshake, for up to `patience_s` seconds.
+
+        Raises TooSlowError on timeout, or Evicted if a newer connection takes the slot.
+        """
         with trio.move_on_after(patience_s) as scope:
             self._standing[scope] = None
             if len(self._standing) > most:

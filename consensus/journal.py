@@ -1,4 +1,5 @@
-"""PySyncObj's journal on our WAL: the Raft log, the hard state, and how much of each is durable.
+"""The Raft log, term and vote of one node, stored in our write-ahead log (WAL) behind PySyncObj's journal interface. It
+also tracks how much of them is on disk.
 
 PySyncObj's own `FileJournal` writes through mmap, never syncs and has no checksums (hazard P3). This journal keeps the
 entries in memory as `(command, index, term)`, as PySyncObj expects, and writes every change as a WAL record.
@@ -55,7 +56,7 @@ LogEntry = tuple[bytes, int, int]  # (command, index, term), as PySyncObj reads 
 
 
 class Journal(PySyncObjJournal):  # type: ignore[misc]
-    """The log of one node. Only `SyncJob.run` may be called outside the consensus thread."""
+    """The Raft log of one node. It is not thread-safe: only the disk sync (`SyncJob.run`) may run in another thread."""
 
     def __init__(
         self,
@@ -116,7 +117,7 @@ class Journal(PySyncObjJournal):  # type: ignore[misc]
         index = self._entries[entryFrom][1]
         if index <= self._commit_index:
             raise Fatal(
-                f"entry {index} was to be cut from the log, and {self._commit_index} entries are committed: two nodes "
+                f"cannot truncate the log at entry {index}, as {self._commit_index} entries are committed: two nodes "
                 "disagree about committed data. Stop the cluster and keep the data directories of all nodes"
             )
         self._wal.append(TRUNCATE_FROM, INDEX.pack(index))
@@ -193,12 +194,12 @@ class Journal(PySyncObjJournal):  # type: ignore[misc]
 
     @property
     def first_index(self) -> int:
-        """The index of the first entry that the log holds, or will hold."""
+        """The index of the oldest entry in the Raft log, or of the next entry if the log is empty."""
         return self._base.index + 1
 
     @property
     def size_bytes(self) -> int:
-        """Size of the log's segments, which is about what its entries take in memory."""
+        """The total size of the log's segment files, which is also roughly the memory that its entries use."""
         return self._wal.end_position - self._wal.segments[0].start
 
     @property
@@ -217,7 +218,7 @@ class Journal(PySyncObjJournal):  # type: ignore[misc]
         return self._wal.durable_position >= self.hard_state_position
 
     def at(self, index: int) -> LogEntry:
-        """Return entry `index`. Raises Fatal if the log does not hold it."""
+        """Return the Raft log entry at `index`. Raises Fatal if the log does not hold it."""
         if not self.first_index <= index <= self.last_index:
             raise Fatal(
                 f"entry {index} was requested, but the log holds {self.first_index} to {self.last_index}; this is a "
@@ -226,19 +227,23 @@ class Journal(PySyncObjJournal):  # type: ignore[misc]
         return self._entries[index - self._entries[0][1]]
 
     def term_at(self, index: int) -> int | None:
-        """Return the term of entry `index`, which may be the base, or None if the log has no such entry."""
+        """Return the term of the log entry at `index`, or None if it is unknown. The term of the last entry that was
+        compacted away is still known.
+        """
         if not self._entries:
             return None
         offset = index - self._entries[0][1]
         return self._entries[offset][2] if 0 <= offset < len(self._entries) else None
 
     def last_time_ns(self) -> int:
-        """Return the timestamp of the newest entry that has one, or 0."""
+        """Return the timestamp of the newest log entry that has one, or 0."""
         return self._time_up_to(self.last_index)
 
     @property
     def membership(self) -> Membership | None:
-        """The newest membership in the log, or None while the configured one applies."""
+        """The newest list of cluster members in the Raft log, or None if the list from the configuration file still
+        applies.
+        """
         return self._memberships[-1][1] if self._memberships else None
 
     @property
@@ -310,25 +315,25 @@ class Journal(PySyncObjJournal):  # type: ignore[misc]
             self.durable_index = self._pending.popleft()[0]
 
     def close(self) -> None:
-        """Sync everything and release the directory."""
+        """Sync the log to disk, close it, and unlock its directory."""
         self.closed = True
         self._wal.close()
 
     def abandon(self) -> None:
-        """Release the directory without syncing, as a crash would."""
+        """Close the log and unlock its directory without syncing, as a crash would."""
         self.closed = True
         self._wal.abandon()
 
     # The in-memory log.
 
-    def _begin_behind(self, base: Base) -> None:
+    def _start_after(self, base: Base) -> None:
         self._base = base
         self._entries = [(b"", base.index, base.term)] if base.index else []
         self._memberships = [] if base.membership is None else [(base.index, base.membership)]
         self._commit_index = max(self._commit_index, base.index)
 
     def _begin_anew(self, base: Base) -> None:
-        self._begin_behind(base)
+        self._start_after(base)
         # The log must not start at a segment whose base is a later, uncommitted entry: replay would treat it as
         # committed.
         self._starts = [item for item in self._starts if item[1] <= base.index]
@@ -338,7 +343,7 @@ class Journal(PySyncObjJournal):  # type: ignore[misc]
         assert term is not None
         rest = self._entries[index + 1 - self._entries[0][1] :]
         later = [item for item in self._memberships if item[0] > index]
-        self._begin_behind(Base(index, term, self._time_up_to(index), self.membership_at(index)))
+        self._start_after(Base(index, term, self._time_up_to(index), self.membership_at(index)))
         self._entries += rest
         self._memberships += later
 
@@ -411,7 +416,7 @@ class Journal(PySyncObjJournal):  # type: ignore[misc]
         elif kind == DROP_PREFIX:
             (index,) = INDEX.unpack(payload)
             if index > self.last_index:
-                raise ValueError(f"a prefix up to {index} was dropped; the log ends at {self.last_index}")
+                raise ValueError(f"entries up to {index} were compacted, but the log ends at {self.last_index}")
             if index > self._base.index:
                 self._drop(index)
         elif kind == HARD_STATE:
@@ -435,7 +440,7 @@ class Journal(PySyncObjJournal):  # type: ignore[misc]
         ones must match the log.
         """
         if not self._entries and self._base.index == 0:
-            self._begin_behind(base)  # earlier segments were deleted, so their entries were committed
+            self._start_after(base)  # earlier segments were deleted, so their entries were committed
         elif (base.index, base.term) != (self.last_index, self.last_term):
             raise ValueError(
                 f"the segment begins after entry {base.index} of term {base.term}, but the previous segment ends "

@@ -60,5 +60,5 @@ class Histogram:
         self.sum_s += duration_s
 
     def seen(self) -> Durations:
-        """Return the cumulative count for each bucket, and the sum of all durations."""
+        """Return the cumulative count for each histogram bucket, and the sum of all recorded durations."""
         return Durations(tuple(zip((*self._bounds_s, inf), accumulate(self._counts), strict=True)), self.sum_s)

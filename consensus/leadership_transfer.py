@@ -43,8 +43,10 @@ class Transfers:
     """Carries out leadership transfers, one at a time."""
 
     def __init__(self, node: str, transport: Transport, repeat_s: float, heard_within_s: float) -> None:
-        """Set the timing. The request to take over (TIMEOUT_NOW) is repeated every `repeat_s`, and the target must have
-        responded within the last `heard_within_s`.
+        """Set the timeouts for leadership transfers.
+
+        The request to take over (TIMEOUT_NOW) is repeated every `repeat_s`. The target node must have responded within
+        the last `heard_within_s`.
         """
         self._node = node
         self._transport = transport
@@ -58,9 +60,10 @@ class Transfers:
     def begin(
         self, target: str | None, done: TransferDone, now: float, timeout_s: float, term: int, last_index: int
     ) -> None:
-        """Start a transfer on a leader that can commit. Calls `done` once, with the new leader's name or an error.
+        """Start a leadership transfer; this node must be a leader that can commit. Calls `done` once, with the new
+        leader's name or an error.
 
-        Raises TransferRefused with nothing changed.
+        Raises TransferRefused, and changes nothing, if the transfer cannot start.
         """
         if self._running is not None:
             raise TransferRefused(f"a transfer to {self._running.target.member.name} is under way; wait for it to end")
@@ -87,7 +90,7 @@ class Transfers:
         return peer
 
     def _choose(self, now: float) -> Peer:
-        """Return the most up-to-date connected voter."""
+        """Choose the next leader: the connected voter with the most up-to-date log."""
         connected = [peer for peer in self._transport.peer_set.voters if self._connected(peer, now)]
         if not connected:
             raise TransferRefused("no other member is connected to this leader")
@@ -97,8 +100,8 @@ class Transfers:
         return peer.outgoing and peer.incoming and peer.heard is not None and now - peer.heard <= self._heard_within_s
 
     def lead(self, now: float, last_index: int, idle: bool) -> None:
-        """Advance the leadership transfer; the leader calls this in every step. `idle` means that every logged command
-        has its result.
+        """Advance the leadership transfer; the leader calls this in every iteration of the consensus loop. `idle` means
+        that no command in the log is still waiting for its result.
         """
         running = self._running
         if running is None:
@@ -182,7 +185,7 @@ class Transfers:
         return self._running is not None and self._running.term != term
 
     def stop(self) -> None:
-        """Fail a running transfer, because this node is stopping or leads a new term."""
+        """Fail the running leadership transfer, because this node is stopping or has become leader in a new term."""
         if self._running is not None:
             self._end(TransferFailed(f"the leadership of term {self._running.term} ended before the transfer finished"))
 

@@ -75,7 +75,9 @@ class SentTimes:
                 marks.popleft()
 
     def at(self, sequence: int) -> float:
-        """Return a lower bound on the send time of request `sequence`, or NEVER if it is too old or was never sent."""
+        """Return the earliest time at which the leader can have sent request number `sequence`, or NEVER if that
+        request is too old or was never sent.
+        """
         if sequence > self._newest:
             return NEVER
         position = bisect_right(self._marks, sequence, key=_number) - 1

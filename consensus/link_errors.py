@@ -40,7 +40,7 @@ class LinkRejected(Exception):
 
 
 class RejectionLog:
-    """Counts and rate-limits the log lines for rejected links. `now` is a monotonic clock in seconds."""
+    """Counts rejected peer connections, and logs them at a limited rate. `now` is a monotonic clock in seconds."""
 
     def __init__(self, now: Callable[[], float]) -> None:
         self.counts: Counter[str] = Counter()

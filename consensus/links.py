@@ -77,10 +77,10 @@ class Links:
         arrived: Callable[[], None],
         security: LinkSecurity | None = None,
     ) -> None:
-        """Set up the connections. `drained` is called when a full connection accepts data again, and `arrived` after
-        the messages of one read were delivered.
+        """Set up the connections to the peers.
 
-        `security` holds the credentials from `config.tls`, or is None for plain links.
+        `drained` is called when a full connection accepts data again, and `arrived` after the messages of one socket
+        read were delivered. `security` holds the credentials from `config.tls`, or is None for plain TCP.
         """
         self.refusals = RejectionLog(trio.current_time)
         self.on_reading: Callable[[bool], None] = lambda _: None  # called before a read, and after its `arrived`
@@ -109,7 +109,7 @@ class Links:
             await self._accept(listener, nursery)
 
     def members_changed(self) -> None:
-        """Dial new peers and disconnect departed ones."""
+        """Connect to new cluster members, and disconnect from removed ones."""
         if self._nursery is None:
             return
         peers = self._transport.peers
@@ -413,7 +413,7 @@ class _Outgoing:
         if self._rest or self._closed:
             return
         if self._peer.outbox.overfull:
-            log.error("%s is not reading; dropping the link to it", self._peer.member.name)
+            log.error("peer %s is not reading our messages; dropping the link to it", self._peer.member.name)
             self.close()
         elif self._peer.outbox:
             self._write(self._peer.outbox.take())
@@ -442,7 +442,7 @@ class _Outgoing:
             with trio.move_on_after(STUCK_S) as patience:
                 await trio.lowlevel.wait_writable(self._socket)
             if patience.cancelled_caught:
-                log.error("%s is not reading; dropping the link to it", self._peer.member.name)
+                log.error("peer %s is not reading our messages; dropping the link to it", self._peer.member.name)
                 self.close()
                 return
             if self._closed:
@@ -456,16 +456,16 @@ class _Outgoing:
                 self._drained()
 
     async def close_when_silent(self) -> None:
-        """Close the link when the peer stays silent, so that it is redialled.
+        """Close the connection if the peer stays silent, so that a new one is opened.
 
-        This counts checks rather than seconds, so a stall of this process is not mistaken for silence.
+        This counts checks rather than seconds, so a pause of this process is not mistaken for silence.
         """
         heard, looks = self._peer.heard, 0
         while looks < SILENT_CHECKS:
             await trio.sleep(SILENT_S)
             looks = looks + 1 if self._peer.heard == heard else 0
             heard = self._peer.heard
-        log.info("%s is silent; dropping the link to it", self._peer.member.name)
+        log.info("peer %s has stopped responding; dropping the link to it", self._peer.member.name)
         self.close()
 
     def close(self) -> None:
@@ -476,7 +476,7 @@ class _Outgoing:
 
 
 async def _until_closed(sock: socket.socket) -> None:
-    """Wait until an outgoing link is closed. Raises OSError if it was reset."""
+    """Wait until an outgoing peer connection is closed. Raises OSError if it was reset."""
     while True:
         await trio.lowlevel.wait_readable(sock)
         try:
@@ -500,7 +500,7 @@ async def _receive_exactly(sock: socket.socket, count: int) -> bytes:
             await readiness(sock, error)
             continue
         if not piece:
-            raise ConnectionError("the peer closed the link before its hello was complete")
+            raise ConnectionError("the peer closed the connection before its handshake message was complete")
         data += piece
     return data
 
@@ -522,7 +522,7 @@ def _caller(sock: socket.socket) -> str:
 
 
 def _placeholder_info(name: str) -> PeerInfo:
-    """Return a default description, without a disk id, for a peer that sent none in its handshake."""
+    """Return default peer information (only the node's name) for a peer that sent none in its handshake."""
     return PeerInfo(Member(name, "", 0, ""), joining=False, version=0)
 
 

@@ -59,7 +59,9 @@ class Base:
 
     @staticmethod
     def decode(payload: bytes) -> Base:
-        """Decode the record. Raises ValueError or struct.error if the bytes are invalid."""
+        """Decode the WAL record that identifies the last compacted log entry. Raises ValueError or struct.error if the
+        bytes are invalid.
+        """
         who = payload[_BASE.size :]
         index, term, time_ns = _BASE.unpack_from(payload)
         return Base(index, term, time_ns, membership.decode(who) if who else None)
@@ -81,8 +83,8 @@ def decode_entry(payload: bytes) -> LogEntryRecord:
 
 
 def describe(kind: int, payload: bytes) -> dict[str, Any]:
-    """Return a record's fields by name, with commands as bytes. Raises ValueError if the payload does not fit its
-    kind.
+    """Decode a WAL record into a dict of its fields, leaving commands as bytes. Raises ValueError if the payload is
+    invalid for the record's type.
     """
     try:
         if kind == ENTRY:

@@ -43,12 +43,12 @@ _TRIES: Final = 3  # attempts to read a log while its node trims it
 
 
 class LogGone(StorageError):
-    """A requested entry is not in the log."""
+    """A requested entry is not in the Raft log."""
 
 
 @dataclass(slots=True)
 class SegmentSummary:
-    """Summary of one segment file."""
+    """Summary of one segment file of the write-ahead log."""
 
     number: int
     path: Path
@@ -61,7 +61,7 @@ class SegmentSummary:
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A problem found in a log."""
+    """A problem found while checking a Raft log: the file, the byte offset and a description."""
 
     path: Path
     offset: int  # byte offset in the file
@@ -116,7 +116,7 @@ class LogScan:
             self._note(segment.path, record.position - segment.start, f"kind {record.kind}: {error}")
 
     def damaged(self, error: Damaged) -> None:
-        """Record damage that ends the scan of the current segment."""
+        """Record that a WAL segment is damaged, so the rest of that segment cannot be checked."""
         self._note(error.path, error.offset, error.reason)
         self._lost = True
 
@@ -166,7 +166,7 @@ class LogScan:
                 raise ValueError(
                     f"the log restarts after entry {index}, but entries up to {self.commit_index} are committed"
                 )
-            self._begin_behind(index, fields["term"], fields["time_ns"])
+            self._start_after(index, fields["term"], fields["time_ns"])
             self.commit_index = index
 
     def _take_entry(self, found: LogEntryRecord, summary: SegmentSummary) -> None:
@@ -177,7 +177,7 @@ class LogScan:
         before = (self.last_index, self.last_term)
         follows = index == self.last_index + 1 and term >= self.last_term
         if not follows:  # resume from here, so that one gap gives one finding
-            self._begin_behind(index - 1, term, 0)
+            self._start_after(index - 1, term, 0)
         if not self._terms or self._terms[-1][1] != term:
             self._terms.append((index, term))
         self.last_index = index
@@ -191,7 +191,7 @@ class LogScan:
         if self._lost:
             self._lost = False
             if (index, term) != (self.last_index, self.last_term):
-                self._begin_behind(index, term, time_ns)
+                self._start_after(index, term, time_ns)
             if not self.findings:  # earlier segments were deleted, so their entries were committed
                 self.commit_index = max(self.commit_index, index)
         elif (index, term) != (self.last_index, self.last_term):
@@ -200,7 +200,7 @@ class LogScan:
                 f"{self.last_index} of term {self.last_term}"
             )
 
-    def _begin_behind(self, index: int, term: int, time_ns: int) -> None:
+    def _start_after(self, index: int, term: int, time_ns: int) -> None:
         self.base_index, self.base_term, self.base_time_ns = index, term, time_ns
         self.last_index = index
         self._terms.clear()
@@ -212,7 +212,7 @@ class LogScan:
 
     def _drop(self, index: int) -> None:
         if index > self.last_index:
-            raise ValueError(f"a prefix up to {index} was dropped; the log ends at {self.last_index}")
+            raise ValueError(f"entries up to {index} were compacted, but the log ends at {self.last_index}")
         if index <= self.base_index:
             return
         term = self.term_at(index)
@@ -224,7 +224,9 @@ class LogScan:
 
 
 def log_directory(path: Path) -> Path:
-    """Return the segment directory, given that directory or a node's data directory. Raises StorageError."""
+    """Return the directory that holds the WAL segment files. `path` may be that directory or a node's data directory.
+    Raises StorageError.
+    """
     for directory in (path / LOG_DIRECTORY, path):
         if any(directory.glob("*.wal")):
             return directory
@@ -232,7 +234,10 @@ def log_directory(path: Path) -> Path:
 
 
 def scan_log(directory: Path) -> LogScan:
-    """Scan the whole log in `directory`. Damage is returned as findings; raises Overtaken or WriteFailed."""
+    """Check the whole Raft log in `directory`, and return its state and any damage found.
+
+    Raises Overtaken if the running node deletes segments before they are read, or WriteFailed on an I/O error.
+    """
     for _ in range(_TRIES - 1):
         with suppress(Overtaken):  # the node trimmed the next segment, so start again
             return _survey(directory)
@@ -261,8 +266,8 @@ def _survey(directory: Path) -> LogScan:
 
 
 def entries(directory: Path, of: LogScan, first: int, last: int) -> Iterator[LogEntryRecord]:
-    """Yield the log entries `first` to `last`, skipping any that the scan `of` found to be overwritten. Only one batch
-    is in memory at a time.
+    """Yield the Raft log entries `first` to `last` from disk, one batch in memory at a time. `of` is an earlier scan of
+    the log, used to skip entries that were overwritten.
 
     Raises LogGone, Overtaken, Damaged, UnknownFormat or WriteFailed.
     """

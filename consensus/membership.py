@@ -37,7 +37,9 @@ DISK_SHOWN: Final = 8  # digits of a disk id in messages
 
 @dataclass(frozen=True)
 class Membership:
-    """The members, sorted by name. `version` counts the changes since the configured membership, which is 0."""
+    """The cluster's members, sorted by name. `version` is 0 for the list in the configuration file, and grows by one
+    with each change.
+    """
 
     version: int
     members: tuple[Member, ...]
@@ -45,7 +47,7 @@ class Membership:
 
     @staticmethod
     def first(members: Iterable[Member]) -> Membership:
-        """Return the configured membership, version 0."""
+        """Return the cluster's initial membership (version 0), built from the members in the configuration file."""
         return Membership(0, tuple(sorted(members, key=lambda member: member.name)))
 
     @cached_property
@@ -54,7 +56,7 @@ class Membership:
 
     @cached_property
     def quorum(self) -> int:
-        """Voters needed for a majority."""
+        """The number of voters that make a majority."""
         return len(self.voters) // 2 + 1
 
     @cached_property
@@ -63,7 +65,9 @@ class Membership:
 
     @cached_property
     def marks(self) -> str:
-        """Hashes of the members' identities. A peer can recognise a member by them without learning its disk id."""
+        """A hash of each member's name and disk id (the id of its data directory). A peer can recognise a member by its
+        hash without learning the disk id.
+        """
         return " ".join(mark(member.name, member.disk) for member in self.members)
 
     @cached_property
@@ -75,7 +79,9 @@ class Membership:
         return next((member for member in self.members if member.name == name), None)
 
     def is_out(self, member: Member, joining: bool) -> bool:
-        """Return True if the node with that name and disk id was removed and not added again."""
+        """Return True if the node with this name and disk id (the id of its data directory) was removed from the
+        cluster and not added again.
+        """
         return any(one.name == member.name and is_disk(one.disk, member.disk, joining) for one in self.removed)
 
     # Changes. Each raises ChangeRefused with the reason, or returns the next membership.
@@ -98,15 +104,15 @@ class Membership:
         return self._next((member for member in self.members if member.name != name), out)
 
     def replacing(self, name: str, member: Member) -> Membership:
-        """Replace `name` with `member` as a learner. This is a single change, because one voter leaves and none
-        joins.
+        """Return a new membership in which `member` replaces the node `name`, as a learner. This counts as a single
+        change, because one voter leaves and none joins.
         """
         self._check_leaving(name)
         rest = self.removing(name)
         rest._check_new(member)
         old = self.get(name)
         if old is not None and old.disk == member.disk:
-            raise ChangeRefused(f"{name} has this disk already; a replacement must have another disk")
+            raise ChangeRefused(f"{name} already has this disk id; a replacement needs a new data directory")
         return replace(rest._next((*rest.members, replace(member, voter=False))), version=self.version + 1)
 
     def promoting(self, name: str) -> Membership:
@@ -117,8 +123,8 @@ class Membership:
         return self._next(replace(one, voter=True) if one.name == name else one for one in self.members)
 
     def described(self, cards: Iterable[Member]) -> Membership:
-        """Return the membership updated with the addresses and disk ids that the members have reported, or self if
-        nothing changed.
+        """Return the membership updated with the addresses and data directory ids that the members have reported, or
+        self if nothing changed.
         """
         reported = {info.name: info for info in cards}
 
@@ -177,7 +183,7 @@ def one_change(before: Membership, after: Membership) -> bool:
 
 
 def is_disk(known: str, disk: str, joining: bool) -> bool:
-    """Return True if a node's disk id matches the one recorded for that member.
+    """Return True if a node's disk id (the id of its data directory) matches the one recorded for that cluster member.
 
     If none is recorded yet, the member is a founding member, so a data directory that was created later does not match.
     """
@@ -214,7 +220,7 @@ def describe_fault_tolerance(count: int) -> str:
 
 
 def validate_member(member: Member) -> str | None:
-    """Validate the fields of one member. Return the problem, or None."""
+    """Validate the fields of one cluster member. Return a description of the problem, or None."""
     for key, text, empty in (
         ("name", member.name, False),
         ("host", member.host, False),
@@ -241,7 +247,9 @@ def names_host(member: Member) -> bool:
 
 
 def encode(membership: Membership) -> bytes:
-    """Encode a membership canonically, for log entries, base records and snapshot headers."""
+    """Encode the cluster's list of members for the Raft log or a snapshot header. Equal lists always give the same
+    bytes.
+    """
     value: dict[str, Any] = {"version": membership.version}
     value["members"] = [serialized_fields(member) for member in membership.members]
     if membership.removed:
@@ -250,7 +258,7 @@ def encode(membership: Membership) -> bytes:
 
 
 def decode(data: bytes) -> Membership:
-    """Decode a membership. Raises ValueError for any bytes that `encode` would not have written.
+    """Decode the cluster's list of members. Raises ValueError for any bytes that `encode` would not have written.
 
     Raises LaterFormat for unknown fields: ignoring them would erase them from the cluster at the next change.
     """
@@ -280,4 +288,6 @@ def _check_known(value: dict[str, Any]) -> None:
     keys = {key for member in value["members"] for key in member} - known
     keys |= {key for one in value.get("removed", ()) for key in one} - {one.name for one in fields(FormerMember)}
     if unknown := sorted((value.keys() - {one.name for one in fields(Membership)}) | keys):
-        raise LaterFormat(f"a membership that says {', '.join(unknown)}", f"{', '.join(sorted(known))} of a member")
+        raise LaterFormat(
+            f"a membership with the unknown fields {', '.join(unknown)}", f"{', '.join(sorted(known))} of a member"
+        )

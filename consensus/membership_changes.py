@@ -41,7 +41,7 @@ class _PendingChange:
 
 
 class MembershipChanges:
-    """Carries out membership changes while this node leads."""
+    """Adds, removes and promotes cluster members while this node is the leader."""
 
     def __init__(
         self,
@@ -55,10 +55,10 @@ class MembershipChanges:
         remembers: Callable[[], bool],
         extends: Callable[[], bool],
     ) -> None:
-        """Set the callbacks. `append` writes a membership to the log, where it takes effect at once, and returns its
-        index.
+        """Store the callbacks that membership changes need.
 
-        `remembers` returns True if all members can read a list of removed nodes; `extends`, if all can read host names
+        `append` writes a membership to the log, where it takes effect at once, and returns its index. `remembers`
+        returns True if all members can read a list of removed nodes. `extends` returns True if all can read host names
         and token keys.
         """
         self._remembers = remembers
@@ -114,9 +114,10 @@ class MembershipChanges:
                 )
 
     def _may_extend(self, current: Membership) -> bool:
-        """Return True if all members can read host names and token keys, which stop nodes of earlier releases.
+        """Return True if all members run a release that can read host names and token keys in a membership entry. Older
+        releases stop on such an entry.
 
-        A membership that already contains host names cannot include such nodes.
+        If the membership already contains host names, no member can be running an older release.
         """
         return self._extends() or current.names_hosts
 
@@ -125,8 +126,10 @@ class MembershipChanges:
         return self._append(after if self._remembers() else replace(after, removed=before.removed))
 
     def lead(self, now: float) -> None:
-        """Record members' details and promote learners. Called in each step of a leader that has committed in its
-        term.
+        """Log the addresses and disk ids that members have reported, and promote learners that have caught up to
+        voters.
+
+        The leader calls this in each iteration of the consensus loop, once it has committed an entry of its own term.
         """
         if now < self._look_at:
             return

@@ -1,4 +1,4 @@
-"""Bounded send queue of one outgoing link. A frame that a newer one supersedes is dropped."""
+"""The bounded send queue of one peer connection. A queued message is dropped when a newer one supersedes it."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class Outbox:
         self.overfull = False
 
     def put(self, frame: bytes, replaces: str | None = None) -> None:
-        """Add a frame. It replaces the last queued frame if both have the same `replaces` key."""
+        """Queue a message for the peer. It replaces the last queued message if both have the same `replaces` key."""
         if self._frames and replaces is not None and self._frames[-1][1] == replaces:
             self.size -= len(self._frames.pop()[0])
         if self.size + len(frame) > BYTES_MAX:

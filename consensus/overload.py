@@ -64,15 +64,16 @@ class WindowedMinimum:
 
     @property
     def value(self) -> float:
-        """The minimum, or 0 before the first sample."""
+        """The smallest recent sample, or 0 before the first sample."""
         least = min(self._least, self._before)
         return least if least < inf else 0.0
 
 
 class AdmissionController:
-    """Decides which commands a leader admits. Call `look` once per iteration and `refusal` for each command.
+    """Decides which client commands the leader accepts under overload.
 
-    One instance lasts across terms.
+    Call `look` once per iteration of the consensus loop, and `refusal` for each command. One instance lasts across
+    terms.
     """
 
     def __init__(self) -> None:
@@ -104,7 +105,9 @@ class AdmissionController:
 
     @property
     def target_delay_s(self) -> float:
-        """The delay target: how long a command may wait for its result before others are shed."""
+        """The target queueing delay: how long a command may wait for its result before the leader starts to reject new
+        ones.
+        """
         return self._slowdown * self.usual_s
 
     def lead(self, now: float) -> None:
@@ -114,9 +117,9 @@ class AdmissionController:
         self._refused_at = now
 
     def look(self, now: float, oldest_s: float, waiting: int, taken: int) -> None:
-        """Adjust how many commands may wait, based on the current queueing delay.
+        """Update the limit on the number of waiting commands from the current queueing delay.
 
-        `oldest_s` is the age of the oldest command without a result; `taken` is the total of admitted commands.
+        `oldest_s` is the age of the oldest command without a result; `taken` is the total number of admitted commands.
         """
         if self.refused > self._refused_before:
             self._refused_before, self._refused_at = self.refused, self._looked_at
@@ -188,7 +191,9 @@ class AdmissionController:
         return refusal
 
     def _adjust(self, now: float, taken: int) -> None:
-        """Scale the retry delay so that rejected commands return at the rate at which commands are admitted."""
+        """Scale the retry delay that rejected clients are given, so that their retries arrive about as fast as commands
+        are admitted.
+        """
         refused, served = self.refused - self._refused_then, taken - self._taken_then
         if refused or now - self._refused_at <= CALM_S:
             factor = min(2.0, max(0.5, refused / max(1, served)))

@@ -33,7 +33,9 @@ T = TypeVar("T", "PeerInfo", "PeerRejection", Member)
 
 @dataclass(frozen=True, slots=True)
 class PeerInfo:
-    """A node's description of itself in the link handshake."""
+    """The description of itself that a node sends when it connects to a peer: its addresses, data directory id and
+    membership version.
+    """
 
     member: Member  # name, addresses and disk id
     joining: bool  # its data directory was created after the cluster
@@ -44,7 +46,7 @@ class PeerInfo:
     members: str = added_field("")  # fingerprints of the members of that membership (`Membership.marks`)
 
     def names(self, other: PeerInfo) -> bool:
-        """Return True if this node's membership includes the node `other`."""
+        """Return True if the peer that sent this description lists the node `other` as a cluster member."""
         name, disk = other.member.name, other.member.disk
         marks = self.members.split()
         return mark(name, disk) in marks or (not other.joining and mark(name, "") in marks)
@@ -52,7 +54,7 @@ class PeerInfo:
 
 @dataclass(frozen=True, slots=True)
 class PeerRejection:
-    """The reason why a link was rejected, which both ends log."""
+    """The reason why a peer connection was rejected. Both nodes log it."""
 
     why: Why
     reason: str
@@ -60,8 +62,8 @@ class PeerRejection:
 
 
 def is_disk_of(member: Member, disk: str, joining: bool) -> bool:
-    """Return True if a node with the disk id `disk` is the given `member`, rather than a replacement with the same
-    name.
+    """Return True if the node whose data directory has the id `disk` is the given `member`, rather than a replacement
+    with the same name.
     """
     return is_disk(member.disk, disk, joining)
 
@@ -75,7 +77,8 @@ def classify_peer(
     vouched: bool = False,
     trusted: bool = False,
 ) -> Standing | PeerRejection:
-    """Classify the connecting node as a member or a non-member peer ("guest"), or reject it.
+    """Classify a connecting node as a cluster member or as a non-member that may stay connected ("guest"), or reject
+    it.
 
     `committed` is the newest membership known here to be committed. `vouched` means that other nodes confirm that the
     peer belongs to a newer membership. `trusted` means that no linked node could confirm it, so the peer's own claim is
@@ -149,13 +152,14 @@ def _lost_disk_message(name: str, known: str, found: str) -> str:
 
 
 def encode(value: PeerInfo | PeerRejection, protocol: int = protocols.OLDEST) -> bytes:
-    """Encode peer info or a rejection for a link of that protocol."""
+    """Encode a node's description or a connection rejection for the peer handshake, in the given protocol version."""
     fields = serialized_fields(value, first=protocol < protocols.EXTENSIBLE)
     return json.dumps(fields, sort_keys=True, separators=(",", ":")).encode()
 
 
 def decode_peer_info(data: bytes, name: str | None, protocol: int = protocols.OLDEST) -> PeerInfo:
-    """Decode the peer info of the node `name`, or of any node if `name` is None.
+    """Decode the description that a peer sent in its handshake. If `name` is given, it must describe the node of that
+    name.
 
     Raises ValueError for invalid data. On protocol 2 that includes any bytes that `encode` would not have written.
     """
@@ -177,7 +181,7 @@ def decode_peer_info(data: bytes, name: str | None, protocol: int = protocols.OL
 
 
 def decode_rejection(data: bytes, protocol: int = protocols.OLDEST) -> PeerRejection:
-    """Decode a rejection. Raises ValueError like `decode_peer_info`."""
+    """Decode a peer's reason for rejecting our connection. Raises ValueError for invalid data."""
     fields = _fields(data)
     if protocol >= protocols.EXTENSIBLE and fields.get("why") not in _WHYS:
         fields["why"] = "other"

@@ -64,10 +64,12 @@ class Peer:
 
 
 class PeerSet:
-    """The peers of one node by name: members and non-member peers."""
+    """The other nodes that this node knows, by name: cluster members, and connected nodes outside its membership."""
 
     def __init__(self, me: PeerInfo, first: Membership, journal: Journal, now: Callable[[], float]) -> None:
-        """Create the peer set. `first` is the configured membership, which applies until the log has one."""
+        """Create the set of peers. `first` is the list of members from the configuration file, which applies until the
+        Raft log has one.
+        """
         self.peers: dict[str, Peer] = {}
         self.membership = journal.membership or first  # the current one, committed or not
         self.own_vote = 0  # 1 if this node is a voter
@@ -111,11 +113,11 @@ class PeerSet:
     # Membership.
 
     def committed(self) -> Membership:
-        """Return the newest membership that is known here to be committed."""
+        """Return the newest list of cluster members that this node knows to be committed."""
         return self._journal.membership_at(self._journal.getRaftCommitIndex()) or self._first
 
     def settled(self) -> bool:
-        """Return True if the current membership is committed."""
+        """Return True if the latest change of the cluster's members is committed."""
         return self._journal.membership_index <= self._journal.getRaftCommitIndex()
 
     def refresh(self) -> None:
@@ -195,7 +197,7 @@ class PeerSet:
     def introduce(self, card: PeerInfo) -> Peer | PeerRejection:
         """Accept a connecting node and return its Peer, or return the reason for rejecting it."""
         name = card.member.name
-        standing = self._meet(card)
+        standing = self._classify(card)
         if isinstance(standing, PeerRejection):
             return standing
         peer = self.peers.get(name)
@@ -219,9 +221,9 @@ class PeerSet:
 
     def awaits_confirmation(self, card: PeerInfo) -> bool:
         """Return True if the connecting node claims a newer membership that no other node has confirmed yet."""
-        return card.version > self.membership.version and isinstance(self._meet(card), PeerRejection)
+        return card.version > self.membership.version and isinstance(self._classify(card), PeerRejection)
 
-    def _meet(self, card: PeerInfo) -> Standing | PeerRejection:
+    def _classify(self, card: PeerInfo) -> Standing | PeerRejection:
         name, committed = card.member.name, self.committed()
         if card.version > self.membership.version and not committed.is_out(card.member, card.joining):
             self._claims.pop(name, None)
@@ -251,19 +253,19 @@ class PeerSet:
         return any(info is not None and not info.members for info in linked)
 
     def renewed(self, peer: Peer, card: PeerInfo) -> None:
-        """Update the description of `peer` after it reported a new membership."""
+        """Replace the stored description of `peer` with the one that it sent after a membership change."""
         if peer.card is not None and peer.card.member.disk == card.member.disk:
             peer.card = card
 
     def refused(self, peer: Peer, refusal: PeerRejection) -> None:
-        """Handle `peer` rejecting our connection. Its claim that this node was removed counts only if its membership is
-        up to date.
+        """Handle a peer's rejection of our connection. If the peer says that this node was removed from the cluster,
+        believe it only if its membership is up to date.
         """
         if refusal.why == "removed" and refusal.version >= self.membership.version:
             self._refused = f"{peer.member.name} says: {refusal.reason}"
 
     def clear_removal(self) -> None:
-        """Forget any report of removal, because a leader is replicating to this node."""
+        """Discard any report that this node was removed from the cluster, because a leader is replicating to it."""
         self._refused = None
 
     def dismiss(self, leader: str | None) -> None:
@@ -302,14 +304,16 @@ class PeerSet:
         return self.own_vote + sum(peer.progress.echoed > since for peer in self.voters)
 
     def confirmed(self) -> float:
-        """Return the latest send time for which a majority, including this node, has answered a request.
+        """Return the latest time T such that a majority of voters, including this node, has answered a request sent at
+        T or later. The leader lease counts from T.
 
         Returns NEVER before the first responses of a term.
         """
         return self._of_majority([peer.progress.confirmed for peer in self.voters], self._now())
 
     def leased_until(self, lease_s: float) -> float:
-        """Return the end of the lease: the time until which a majority, including this node, votes for no one.
+        """Return when the leader lease ends. Until then, a majority of voters, including this node, has promised not to
+        vote for another leader.
 
         Each voter counts for `lease_s` after the request that it last answered, or less if its own guarantee is
         shorter.
@@ -336,8 +340,8 @@ class PeerSet:
         return self.own_vote + sum(peer.heard_within(now, within_s) for peer in self.voters)
 
     def countable(self, durable_index: int) -> int:
-        """Return how far PySyncObj may count a follower's log as replicated, given that it always counts this node's
-        own copy.
+        """Return the highest log index that may be reported to PySyncObj as stored on a follower. The limit is needed
+        because PySyncObj always counts the leader's own copy, even before it is on disk.
 
         That is this node's durable index (P4). If this node is not a voter, it is also at most what a majority of
         voters holds.
@@ -367,7 +371,8 @@ class PeerSet:
 
 
 def _may_be(known: Peer, member: Member) -> bool:
-    """Return True if the `known` peer is the node that a membership lists as `member`.
+    """Return True if the connected peer `known` can be the cluster member `member`, judging by the ids of their data
+    directories (disk ids).
 
     If its disk id was unknown, the one from its handshake is used. The first memberships, which a new node replays from
     the log, list no disk ids.

@@ -33,9 +33,10 @@ class PinnedLog:
         self.end = end
 
     def entries(self, first: int, bytes_max: int) -> list[LogEntry]:
-        """Return entries from `first` on, up to `bytes_max` bytes but at least one, or none past the end.
+        """Return log entries starting at index `first`: as many as fit in `bytes_max` bytes, but at least one.
 
-        Raises LogReplaced.
+        Returns an empty list if `first` is past the end of the pinned range. Raises LogReplaced if the entries are
+        gone.
         """
         if self._journal.closed or self._journal.base.index > self.base.index:
             raise LogReplaced(

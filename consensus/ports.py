@@ -34,11 +34,12 @@ class StateMachine(Protocol):
         ...
 
     def digest(self) -> bytes:
-        """Return the chained state hash (32 bytes) after the last applied entry."""
+        """Return the state hash (32 bytes), which covers all log entries applied so far."""
         ...
 
     async def snapshot(self, fd: int) -> None:
-        """Write the state as of this call to `fd`. Entries continue to be applied meanwhile.
+        """Write a snapshot of the current state to the file descriptor `fd`. Log entries continue to be applied while
+        it is written.
 
         It must capture the state before its first trio checkpoint. An exception fails the snapshot but does not stop
         the node.
@@ -46,8 +47,8 @@ class StateMachine(Protocol):
         ...
 
     def restore(self, index: int, chunks: Iterable[bytes]) -> None:
-        """Load the state at entry `index` that `snapshot` wrote, on any node. Entries up to `index` are never applied
-        here.
+        """Load the state from a snapshot taken at log entry `index`, possibly on another node. Entries up to `index`
+        are then never applied on this node.
 
         Called at most once, before the first `apply`, in another thread. An exception stops the node, because the data
         has been verified already.
@@ -67,7 +68,7 @@ class Receipt(msgspec.Struct, gc=False):
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """One node of the cluster: its name, Raft address, API URL and disk id."""
+    """One node of the cluster: its name, Raft address, API URL and disk id (the id of its data directory)."""
 
     name: str
     host: str
@@ -80,7 +81,7 @@ class Member:
 
 @dataclass(frozen=True, slots=True)
 class FormerMember:
-    """A node that was removed or replaced."""
+    """A node that was removed from the cluster or replaced."""
 
     name: str
     disk: str  # empty if it was never known
@@ -88,7 +89,7 @@ class FormerMember:
 
 @dataclass(frozen=True, slots=True)
 class AddMember:
-    """Add a node as a learner. It becomes a voter once it has caught up."""
+    """A request to add a node to the cluster as a learner. It becomes a voter once it has caught up."""
 
     member: Member
 
@@ -100,7 +101,9 @@ class RemoveMember:
 
 @dataclass(frozen=True, slots=True)
 class ReplaceMember:
-    """Replace `name` with `member` in one change. The new node may reuse the name with a new disk."""
+    """A request to replace the cluster member `name` with `member` in one change. The new node may reuse the name with
+    a new data directory.
+    """
 
     name: str
     member: Member
@@ -121,7 +124,7 @@ class Changed:
 
 @dataclass(frozen=True, slots=True)
 class LearnerStatus:
-    """A learner's progress, as the leader sees it."""
+    """The replication progress of a learner (a member that does not vote yet), as the leader sees it."""
 
     name: str
     lacks: int  # entries behind the leader
@@ -130,7 +133,7 @@ class LearnerStatus:
 
 @dataclass(frozen=True, slots=True)
 class LoggedEntry:
-    """One applied entry of the log."""
+    """One applied entry of the Raft log, decoded."""
 
     index: int
     term: int
@@ -149,7 +152,7 @@ class Durations:
 
 @dataclass(frozen=True, slots=True)
 class Timings:
-    """Latency histograms of consensus. Only a leader records submissions and acknowledgements."""
+    """Latency histograms of the consensus layer. Queueing and commit times are recorded only on the leader."""
 
     queue: Durations  # from submission until its first command is in an entry
     acknowledgement: Durations  # from logging an entry until it is committed and applied

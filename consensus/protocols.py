@@ -1,4 +1,4 @@
-"""Versions of the link protocol, and their negotiation.
+"""Versions of the protocol between cluster nodes, and their negotiation.
 
 * Protocol 2 streams snapshots. Peer info and rejections have exactly the fields of the first release, and a message of
   an unknown kind closes the link.
@@ -24,7 +24,7 @@ OFFERED: Final = tuple(f"{_PREFIX}{number}" for number in range(NEWEST, OLDEST -
 
 
 def agreed(link: socket.socket) -> int:
-    """Return the protocol version of a link whose TLS handshake, if any, is complete."""
+    """Return the protocol version negotiated on a peer connection. Its TLS handshake, if any, must be complete."""
     if not isinstance(link, ssl.SSLSocket):
         return PLAIN
     chosen = link.selected_alpn_protocol()

@@ -72,9 +72,10 @@ class _NoSockets:
 
 
 class Raft(SyncObj):  # type: ignore[misc]
-    """PySyncObj with manual ticks. `apply(index, term, command)` returns the number of commands in the entry.
+    """A PySyncObj node that runs only when we tick it. For each committed entry it calls `apply(index, term, command)`,
+    which returns the number of commands in the entry.
 
-    It holds no exchange state, so the library's own dumps (P19, P20) are turned off.
+    It holds no exchange state, so the library's own snapshots ("dumps"; hazards P19 and P20) are turned off.
     """
 
     def __init__(
@@ -155,7 +156,7 @@ class Raft(SyncObj):  # type: ignore[misc]
         return index
 
     def drop_prefix(self, index: int) -> None:
-        """Drop the log up to `index`, and move followers' next indexes past the dropped part.
+        """Delete the Raft log entries up to `index`, and advance each follower's next index past them.
 
         Otherwise the library would try to send its own dumps (P2). A follower that needs dropped entries rejects the
         next append and gets a snapshot (`snapshot_sender`).
@@ -191,11 +192,13 @@ class Raft(SyncObj):  # type: ignore[misc]
         self._SyncObj__otherNodes, self._SyncObj__readonlyNodes = voters, learners
 
     def send_soon(self) -> None:
-        """Make the next tick send append_entries, with new entries, a new commit index or as a heartbeat."""
+        """Make PySyncObj's next tick send AppendEntries to the followers, with new entries, a new commit index or as a
+        heartbeat.
+        """
         self._send_wanted = True
 
     def send_now(self, only: set[Node] | None = None) -> None:
-        """Send append_entries to the given nodes, or to all, without the rest of a tick."""
+        """Send AppendEntries to the given followers, or to all, without running a full PySyncObj tick."""
         assert self.is_leader
         if only is None:
             self._SyncObj__sendAppendEntries()

@@ -26,7 +26,7 @@ class _Read:
 
 
 class Reads:
-    """The pending reads of one leader."""
+    """The linearizable reads that are waiting on the leader."""
 
     def __init__(self) -> None:
         self._waiting: list[_Read] = []
@@ -43,7 +43,9 @@ class Reads:
         self._waiting = [read for read in self._waiting if read.done is not done]
 
     def advance(self, confirmed: Callable[[int], bool], commit_index: int | None, applied_index: int) -> None:
-        """Complete the reads that may be served. `commit_index` is None until an entry of this term is committed."""
+        """Complete the waiting linearizable reads that are now safe to serve. `commit_index` is None until the leader
+        has committed an entry of its own term.
+        """
         if commit_index is None or not self._waiting:
             return
         waiting, self._waiting = self._waiting, []

@@ -26,7 +26,9 @@ SNAPSHOTS_DIRECTORY: Final = "snapshots"
 
 
 class Opened(NamedTuple):
-    """The result of recovery. The journal is open and locked; the caller must close or abandon it."""
+    """The result of startup recovery. The Raft log in it is open and locked, and the caller must close or abandon
+    it.
+    """
 
     journal: Journal
     store: SnapshotStore
@@ -78,7 +80,7 @@ def _restore(machine: StateMachine, snapshot: Snapshot) -> None:
         ) from error
     if machine.digest().hex() != snapshot.header.digest:
         raise Fatal(
-            f"{snapshot.path}: the restored state has another state hash than the one recorded in this snapshot; this "
+            f"{snapshot.path}: the hash of the restored state differs from the one recorded in this snapshot; this "
             "is a bug, report it to the qaexchange maintainers"
         )
     log.info("restored the state of entry %d from a snapshot", snapshot.header.index)

@@ -185,7 +185,7 @@ class Replica:
             idle = await self._flusher.stop()
             core.stop()
             with trio.CancelScope(shield=True):
-                await _work_off(core.disk_jobs)
+                await _run_disk_jobs(core.disk_jobs)
             asks, self._snapshot_asks = self._snapshot_asks, []
             _answer(asks, NotLeader(None, 0))
             if failed:
@@ -210,7 +210,7 @@ class Replica:
             )
 
     def propose(self, commands: Sequence[bytes], done: Done, *, timeout_s: float | None = None) -> None:
-        """Submit commands with a callback instead of a task.
+        """Submit commands for replication without waiting; the callback `done` receives the result.
 
         Raises NotLeader, Overloaded, NoQuorum or CommandTooLarge with nothing logged, and then never calls `done`.
         Otherwise calls `done` exactly once, later, on the trio thread, with one Receipt per command or an error (see
@@ -259,9 +259,10 @@ class Replica:
         return outcome
 
     async def pulse(self) -> None:
-        """Wait for the next full consensus step. A task that polls with this causes no wake-ups of its own.
+        """Wait for the next full iteration of the consensus loop. A task can poll with this instead of a timer, and so
+        causes no extra wake-ups.
 
-        A leader takes one with every heartbeat, and at most 20 ms after a commit.
+        A leader runs a full iteration with every heartbeat, and at most 20 ms after a commit.
         """
         await self._pulse.park()
 
@@ -277,7 +278,9 @@ class Replica:
         return self._core is None or self._scheduler.at_once()
 
     async def rest(self) -> None:
-        """Like `turn`, but first pause briefly so that other clients' tasks go first (`consensus.scheduler`)."""
+        """Pause briefly so that other clients' tasks go first, then wait until the calling task may handle a request
+        without delaying consensus (`consensus.scheduler`).
+        """
         if self._core is not None:
             await self._scheduler.rest()
 
@@ -312,7 +315,7 @@ class Replica:
         return outcomes[0]
 
     async def read_now(self, *, timeout_s: float = 1.0) -> ReadBasis:
-        """Wait until a read of the state machine, now or later in the same request, is linearizable.
+        """Wait until it is safe to serve a linearizable read from the state machine, now or later in the same request.
 
         Returns "lease" at once if the lease holds. Otherwise runs `read_barrier`, which may raise, and returns
         "barrier".
@@ -337,15 +340,19 @@ class Replica:
         return self._core is not None and self._core.raft.is_leader
 
     def holds_lease(self) -> bool:
-        """Return True if this node leads and no other node can (`consensus.lease`)."""
+        """Return True if this node holds the leader lease, which guarantees that no other node is leader
+        (`consensus.lease`).
+        """
         return self._core is not None and self._core.holds_lease(trio.current_time())
 
     def time_ns(self) -> int:
-        """Return this node's clock, or the majority's time if they disagree (`consensus.cluster_clock`)."""
+        """Return this node's wall clock time, or the time of the majority of the cluster if this node's clock is too
+        far from it (`consensus.cluster_clock`).
+        """
         return self._core.clocks.time_ns() if self._core is not None else self._clock_ns()
 
     def log_time_ns(self) -> int:
-        """Return the time that the next entry would get.
+        """Return the timestamp that the next Raft log entry would get.
 
         Compare deadlines in the state with this, never with a clock: log time may be ahead of all clocks.
         """
@@ -377,7 +384,7 @@ class Replica:
         return outcome
 
     def entry(self, index: int) -> LoggedEntry | None:
-        """Return an applied entry, or None if it is not applied yet or no longer in the log."""
+        """Return the Raft log entry at `index`, or None if it is not applied yet or was compacted away."""
         return self._core.entry(index) if self._core is not None else None
 
     @contextmanager
@@ -400,9 +407,9 @@ class Replica:
             self._core.unshipped_after = index
 
     async def snapshot_turn(self) -> None:
-        """Wait until no other member is writing a snapshot, for a limited time (`consensus.snapshot_turns`).
+        """Wait, for a limited time, until no other cluster member is writing a snapshot (`consensus.snapshot_turns`).
 
-        The others then wait for a second, in which the caller should begin its own.
+        The other members then hold back their snapshots for a second, in which the caller should begin its own.
         """
         since = trio.current_time()
         while self._core is not None:
@@ -460,7 +467,9 @@ class Replica:
         return outcome
 
     async def wait_ready(self) -> None:
-        """Wait until this node can commit, or hears a leader and has caught up with it at least once."""
+        """Wait until this node is a leader that can commit, or a follower that is in contact with the leader and has
+        caught up at least once.
+        """
         while True:
             await self._ready.wait()
             if self._core is not None and self._core.ready():
@@ -468,7 +477,9 @@ class Replica:
             await trio.sleep(0.005)
 
     def add_role_listener(self, listener: RoleListener) -> None:
-        """Call `listener(role, leader, term)` on the trio thread whenever one of the three changes."""
+        """Call `listener(role, leader, term)` on the trio thread whenever this node's Raft role, the leader or the term
+        changes.
+        """
         self._role_listeners.append(listener)
         if self._core is not None:
             self._core.add_role_listener(listener)
@@ -523,11 +534,15 @@ class Replica:
             self._wake_up()
 
     def on_note(self, listener: Callable[[bytes], None]) -> None:
-        """Call `listener(note)` for each note from another member. Register it before `run`; it must not raise."""
+        """Call `listener(note)` for each message that another member broadcasts outside the Raft log. Register it
+        before `run`; it must not raise.
+        """
         self._heard_note = listener
 
     def on_sync(self, listener: Callable[[int, float], None]) -> None:
-        """Call `listener(index, seconds)` whenever the log has become durable up to an entry. It must not raise."""
+        """Call `listener(index, seconds)` after each disk sync that makes more of the Raft log durable. The listener
+        must not raise.
+        """
         self._heard_sync = listener
 
     def timings(self) -> Timings | None:
@@ -545,9 +560,10 @@ class Replica:
         )
 
     async def _run_loop(self, core: Core, everything: trio.CancelScope) -> None:
-        """Run the consensus loop: a step whenever one is asked for or due.
+        """Run the consensus loop: one iteration (`Core.step`) whenever an event asks for it or a timer is due.
 
-        Steps only move the deadline of one cancel scope, because a new scope for each would cost as much as the step.
+        All iterations share one cancel scope and only move its deadline, because a new scope would cost as much as the
+        iteration.
         """
         self._step(core)
         while core.installed is None:
@@ -581,7 +597,9 @@ class Replica:
         return trio.lowlevel.Abort.SUCCEEDED
 
     def _step(self, core: Core, due: float = inf) -> None:
-        """Run one step, the only place where PySyncObj ticks, and start the I/O that it asks for."""
+        """Run one iteration of the consensus loop, and start the network and disk I/O that it produces. PySyncObj ticks
+        only here.
+        """
         now = trio.current_time()
         wanted = min(due, now if self._woken is None else self._woken)
         self._note_delay(now - max(self._stepped, wanted), now)
@@ -606,7 +624,9 @@ class Replica:
             self._alarm.deadline = self._due
 
     def _send_early(self) -> None:
-        """Send and sync new entries, so that they are on their way while the results of earlier ones are delivered."""
+        """Start sending and syncing new log entries, so that this I/O overlaps with delivering the results of earlier
+        entries.
+        """
         self._links.flush()
         self._flusher.kick()
 
@@ -670,16 +690,17 @@ class Replica:
             await self._disk_wanted.wait()
             self._disk_wanted = trio.Event()
             with trio.CancelScope(shield=True):  # a job that has started must finish
-                await _work_off(core.disk_jobs)
+                await _run_disk_jobs(core.disk_jobs)
 
     def _set_reading(self, reading: bool) -> None:
         self._reading = reading
-        self._rouse()
+        self._wake_loop()
 
     def _arrived(self) -> None:
-        """Sync and acknowledge what a link reader has received, and run the step that it needs without a task switch.
+        """Sync and acknowledge the entries just received from a peer, and run the consensus step directly in the
+        receiving task to save a task switch.
 
-        If a step is overdue, the consensus loop runs it, after the other links have been read too.
+        If a step is overdue, the consensus loop runs it instead, after the other connections have been read too.
         """
         core = self._core
         if core is None or self._failure is not None:
@@ -705,10 +726,12 @@ class Replica:
     def _wake_up(self) -> None:
         if self._woken is None:
             self._woken = trio.current_time()
-            self._rouse()
+            self._wake_loop()
 
-    def _rouse(self) -> None:
-        """Wake the consensus loop if it has work, unless a link reader is about to do that work."""
+    def _wake_loop(self) -> None:
+        """Wake the consensus loop if it has work, unless a task that reads a peer connection is about to do that work
+        itself.
+        """
         if self._sleeper is not None and self._woken is not None and not self._reading:
             sleeper, self._sleeper = self._sleeper, None
             trio.lowlevel.reschedule(sleeper)
@@ -728,7 +751,7 @@ class Replica:
         self._lag_s = max(self._lag_s, delay_s)
 
 
-async def _work_off(jobs: DiskJobs) -> None:
+async def _run_disk_jobs(jobs: DiskJobs) -> None:
     while (job := jobs.begin()) is not None:
         await trio.to_thread.run_sync(job.run)
         jobs.finish(job)
@@ -740,7 +763,9 @@ def _answer(asks: list[Callable[[int | ConsensusError], None]], outcome: int | C
 
 
 def _fatal_in(group: BaseExceptionGroup[BaseException]) -> Fatal | None:
-    """Return the error in `group` that an operator should see, if any. A disk failure counts as Fatal too."""
+    """Return the Fatal error in an exception group, if any, to show to the operator. A disk failure also counts as
+    Fatal.
+    """
     for error in _leaves(group):
         if isinstance(error, Fatal):
             return error

@@ -45,7 +45,7 @@ class Scheduler:
 
     @property
     def waiting_s(self) -> float:
-        """How long the first waiting task has waited."""
+        """How many seconds the oldest waiting client task has waited for its time slice."""
         if self._called:
             return self._now() - next(iter(self._called.values()))
         return self._now() - self._waiting[0][1] if self._waiting else 0.0
@@ -63,17 +63,17 @@ class Scheduler:
         since = self._now()
         self._waiting.append((trio.lowlevel.current_task(), since))
         self._hurry()
-        await self._stand()
+        await self._wait_for_slice()
 
     async def rest(self) -> None:
-        """Like `take`, but join the queue only at the first consensus step after `REST_S`.
+        """Pause a client task until the first consensus step after `REST_S`, then queue it for a time slice.
 
         A timer would cost more, and waking the task just to join the queue would cost a consensus step.
         """
         if self._ended:
             return
         self._resting.append((trio.lowlevel.current_task(), self._now() + REST_S))
-        await self._stand()
+        await self._wait_for_slice()
 
     def renew(self) -> None:
         """Reset the client tasks' time budget after a consensus step, and wake as many of them as will probably fit
@@ -87,7 +87,7 @@ class Scheduler:
         now = self._now()
         while self._resting and self._resting[0][1] <= now:
             self._waiting.append((self._resting.popleft()[0], now))
-        self._let_in(self._at_a_time)
+        self._wake_waiters(self._at_a_time)
         if self._waiting:
             self._hurry()
 
@@ -96,7 +96,7 @@ class Scheduler:
         self._ended = True
         self._waiting += self._resting
         self._resting.clear()
-        self._let_in(len(self._waiting))
+        self._wake_waiters(len(self._waiting))
 
     def _may_work(self) -> bool:
         now = self._now()
@@ -107,13 +107,13 @@ class Scheduler:
         self._worked += 1
         return True
 
-    def _let_in(self, count: int) -> None:
+    def _wake_waiters(self, count: int) -> None:
         for _ in range(min(count, len(self._waiting))):
             task, since = self._waiting.popleft()
             self._called[task] = since
             trio.lowlevel.reschedule(task)
 
-    async def _stand(self) -> None:
+    async def _wait_for_slice(self) -> None:
         """Sleep until this waiting task is woken and the client tasks' time budget is not used up."""
         task = trio.lowlevel.current_task()
 

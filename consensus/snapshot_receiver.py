@@ -107,7 +107,7 @@ class SnapshotReceiver:
         if store is None or objection is not None:
             self._refuse(peer, offer, digest, "refused", objection or "this node keeps no snapshots")
             return
-        self._abandon("the leader offers another one")
+        self._abandon("the leader offered a different snapshot")
         log.info("receiving the snapshot of entry %d from %s, %d bytes", header.index, peer.member.name, size)
         arriving = self._arriving = _IncomingSnapshot(peer, offer, header, size, digest, now, now)
 
@@ -165,11 +165,11 @@ class SnapshotReceiver:
         return [Install(current.header.index, source, self._config.node, current.held, current.size)]
 
     def _objection(self, header: Header, size: int) -> str | None:
-        """Return the reason why this snapshot can never be accepted here, or None."""
+        """Return the reason why this node can never accept the snapshot that the leader offers, or None if it can."""
         if header.cluster != self._config.cluster:
             return f"it belongs to cluster {header.cluster}, but this node belongs to {self._config.cluster}"
         if size > self._config.install_bytes_max:
-            return f"it has {size} bytes, and install_bytes_max = {self._config.install_bytes_max}; raise that"
+            return f"it has {size} bytes, and install_bytes_max = {self._config.install_bytes_max}; raise that limit"
         return None
 
     def _write(self, current: _IncomingSnapshot, file: Incoming) -> None:
@@ -271,4 +271,6 @@ class SnapshotReceiver:
 
 
 def _ignore(_outcome: object) -> None:
-    """Ignore the outcome of deleting a partial file; the next start removes leftovers."""
+    """Ignore the result of deleting a partly received snapshot file. If that failed, the node deletes the file at its
+    next start.
+    """

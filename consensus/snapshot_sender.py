@@ -70,7 +70,7 @@ class _Outgoing:
 
 
 class SnapshotSender:
-    """Sends snapshots, at most one per member."""
+    """Sends the leader's snapshot to lagging members, with at most one transfer per member at a time."""
 
     def __init__(
         self,
@@ -95,10 +95,11 @@ class SnapshotSender:
         self._patience_s = config.install_patience_ms / 1000
 
     def lacks(self, peer: Peer, asked: int, *, base_refused: bool) -> bool:
-        """Handle `peer` rejecting an append and asking for entry `asked`; start a snapshot transfer if it needs one.
+        """Start a snapshot transfer if a follower that rejected AppendEntries needs one. `asked` is the entry that it
+        asks for.
 
-        `base_refused` means that it also rejected the base of this log. Returns True if no entries should be sent to it
-        now.
+        `base_refused` means that its log does not match even at the start of ours. Returns True if no entries should be
+        sent to it now.
         """
         name = peer.member.name
         out = self._outgoing.get(name)
@@ -135,7 +136,7 @@ class SnapshotSender:
         else:
             out = self._outgoing[name] = _Outgoing(peer, newest, now, now)
             log.info(
-                "%s lacks entries from %d on, the log begins with %d: sending it the snapshot of entry %d, %d bytes",
+                "%s needs entries from %d, and our log starts at %d: sending it the snapshot of entry %d, %d bytes",
                 name,
                 asked,
                 self._journal.first_index,
@@ -146,12 +147,14 @@ class SnapshotSender:
         return True
 
     def occupies(self, peer: Peer) -> bool:
-        """Return True while a snapshot is in transit to `peer`, which would reject entries."""
+        """Return True while a snapshot is being sent to `peer`. It would reject log entries during that time."""
         out = self._outgoing.get(peer.member.name)
         return out is not None and out.stage != "catching up"
 
     def kept_from(self) -> int | None:
-        """Return the index after which the log must be kept for snapshot receivers, or None."""
+        """Return the index after which log entries must be kept, because a follower that is receiving a snapshot needs
+        them next. Return None if there is no such follower.
+        """
         last = self._journal.last_index
         kept = [out.index for out in self._outgoing.values() if last - out.index <= self._config.log_entries_max]
         return min(kept, default=None)
@@ -167,7 +170,7 @@ class SnapshotSender:
                 self._offer(out)
 
     def gone(self, peer: Peer) -> None:
-        """Cancel the transfer to a peer that was removed or replaced."""
+        """Cancel the snapshot transfer to a peer that was removed from the cluster or replaced."""
         out = self._outgoing.get(peer.member.name)
         if out is not None and out.peer is peer:
             self._drop(out)
@@ -195,7 +198,9 @@ class SnapshotSender:
                 self._check(out.snapshot)
 
     def lead(self, now: float) -> None:
-        """Advance, finish or time out the transfers. Called in each leader step."""
+        """Advance, finish or time out the snapshot transfers. The leader calls this in each iteration of the consensus
+        loop.
+        """
         for out in list(self._outgoing.values()):
             name = out.peer.member.name
             if out.peer.progress.acked >= out.index:
@@ -214,10 +219,10 @@ class SnapshotSender:
             elif out.reader is not None and out.stage in ("offered", "streaming"):
                 if now - max(out.moved, out.offered) > REPEAT_S:
                     self._offer(out)
-                self._read_on(out)
+                self._read_next(out)
 
     def stop(self) -> None:
-        """Cancel all transfers, because this node has stopped leading or is stopping."""
+        """Cancel all snapshot transfers, because this node is no longer the leader or is stopping."""
         for out in list(self._outgoing.values()):
             self._drop(out)
         self._not_before.clear()
@@ -270,9 +275,9 @@ class SnapshotSender:
             out.held = min(out.held, held)
         if held > out.held:
             out.held, out.moved = held, self._now()
-        self._read_on(out)
+        self._read_next(out)
 
-    def _read_on(self, out: _Outgoing) -> None:
+    def _read_next(self, out: _Outgoing) -> None:
         """Read the next snapshot chunk, unless too much is unacknowledged or the peer's send queue is busy."""
         reader = out.reader
         if reader is None or out.stage != "streaming" or out.reading == out.offers or out.sent >= out.snapshot.size:
@@ -288,12 +293,12 @@ class SnapshotSender:
             return  # cancelled or offered again; the response to the new offer gives the offset
         out.reading = None
         if isinstance(data, StorageError) or not data:
-            self._unreadable(out, str(data) if data else "the file ends early")
+            self._unreadable(out, str(data) if data else "the file is truncated")
             return
         number = transfer_id(out.snapshot.digest)
         self._post(out.peer, {"type": "install_chunk", "number": number, "offset": offset, "data": data}, offer)
         out.sent += len(data)
-        self._read_on(out)
+        self._read_next(out)
 
     def _unreadable(self, out: _Outgoing, why: str) -> None:
         log.error("the snapshot of entry %d cannot be read: %s", out.index, why)
@@ -319,7 +324,9 @@ class SnapshotSender:
         self._close(out)
 
     def _check(self, snapshot: Snapshot) -> None:
-        """Verify the snapshot again. If it has been damaged on this disk, the older one is sent next time."""
+        """Verify a snapshot file on disk again. If it is damaged, forget it, so that the older snapshot is sent next
+        time.
+        """
         store = self._store
         assert store is not None
 

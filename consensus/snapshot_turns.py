@@ -3,8 +3,8 @@
 All members apply the same log, so their snapshots fall due together. Writing them at once would slow down a majority,
 and with it every commit. A member that writes one says so a few times a second, and the others wait until that stops.
 
-This is advice, not a lock: a lost message or a peer of an earlier release only lets two snapshots overlap, and nobody
-waits longer than `WAIT_MAX_S`.
+This is advice, not a lock: a lost message or a peer of an earlier release only lets two snapshots overlap, and no
+member waits longer than `WAIT_MAX_S`.
 """
 
 from __future__ import annotations
@@ -34,7 +34,9 @@ class SnapshotTurns:
         self.writing = False  # set by the driver
 
     def may_begin(self, due_since: float, size: int) -> bool:
-        """Return True if this member may begin a snapshot of about `size` bytes, due since the given time."""
+        """Return True if this node may start writing a snapshot of about `size` bytes now, rather than wait for a peer
+        to finish its own.
+        """
         if size < SMALL_BYTES:
             return True
         now, peers = self._now(), self._transport.peers

@@ -21,9 +21,9 @@ log = logging.getLogger(__name__)
 
 
 def check(journal: Journal, snapshot: Snapshot | None, cluster: str) -> None:
-    """Check that log and snapshot together hold everything that was acknowledged. Changes nothing.
+    """Check at startup that the Raft log and the snapshot together hold every acknowledged entry. Changes nothing.
 
-    Raises Fatal if not, and UnknownFormat if the snapshot's membership is from a later release.
+    Raises Fatal if they do not, and UnknownFormat if the snapshot's membership is from a later release.
     """
     base = journal.base
     if snapshot is None:
@@ -39,7 +39,7 @@ def check(journal: Journal, snapshot: Snapshot | None, cluster: str) -> None:
         raise Fatal(f"{snapshot.path} belongs to cluster {header.cluster}, but this node belongs to {cluster}")
     if journal.last_index == 0:
         raise Fatal(
-            f"there is {snapshot.path.name} and no log: the log was removed, and with it the votes of this node. Put "
+            f"found {snapshot.path.name} but no log: the log was removed, and with it the votes of this node. Put "
             "it back, or bring this node back as a new member"
         )
     if header.index < base.index:
@@ -49,7 +49,7 @@ def check(journal: Journal, snapshot: Snapshot | None, cluster: str) -> None:
         )
     if header.index <= journal.getRaftCommitIndex() and journal.term_at(header.index) != header.term:
         raise Fatal(
-            f"{snapshot.path.name} is of entry {header.index} of term {header.term}, which the log has committed with "
+            f"{snapshot.path.name} ends at entry {header.index} of term {header.term}, but the log committed it in "
             f"term {journal.term_at(header.index)}: one of the two belongs to another node. Put back what was there, "
             "or keep the data directory and bring this node back as a new member"
         )
@@ -69,16 +69,17 @@ def line_up(journal: Journal, snapshot: Snapshot) -> None:
     header = snapshot.header
     if journal.term_at(header.index) != header.term:
         # The log ends before the snapshot, or has an uncommitted entry at that index.
-        log.info("the log restarts after the snapshot of entry %d", header.index)
+        log.info("reset the Raft log to continue from the snapshot of entry %d", header.index)
         journal.reset_to(Base(header.index, header.term, header.time_ns, _logged(snapshot)))
     # The entry was applied, so it is committed whatever the recorded commit index says, and must never be truncated.
     journal.setRaftCommitIndex(header.index)
 
 
 def _logged(snapshot: Snapshot) -> Membership | None:
-    """Return the snapshot's membership if it came from the log. Raises UnknownFormat or Fatal.
+    """Return the list of cluster members stored in a snapshot, or None if that list came from a configuration file
+    rather than the Raft log.
 
-    Returns None for a configured membership, which no node may take from another (P23).
+    No node may adopt another node's configured list (hazard P23). Raises UnknownFormat or Fatal.
     """
     try:
         found = membership.decode(snapshot.header.membership.encode())
@@ -96,7 +97,7 @@ class Snapshots:
     """Tracks a node's snapshots, and decides when the next is due and how far the log may be trimmed."""
 
     def __init__(self, config: ReplicaConfig, journal: Journal, sound: list[Snapshot]) -> None:
-        """Start tracking snapshots. `sound` lists the verified ones on disk, newest first."""
+        """Start tracking a node's snapshots. `sound` lists the verified snapshots on disk, newest first."""
         self._config = config
         self._journal = journal
         self._sound = sound
@@ -114,11 +115,13 @@ class Snapshots:
 
     @property
     def next_bytes(self) -> int:
-        """A rough size of the next snapshot: that of the newest one, plus the log since."""
+        """The estimated size of the next snapshot in bytes: the size of the newest one, plus the growth of the log
+        since then.
+        """
         return (self._sound[0].size if self._sound else 0) + self._journal.end_position - self._position
 
     def due(self, applied: int) -> bool:
-        """Return True if the log has grown enough since the last snapshot."""
+        """Return True if the Raft log has grown enough since the last snapshot to take a new one."""
         grown = applied - self.newest_index
         size = self._journal.end_position - self._position
         return grown > 0 and (grown >= self._config.snapshot_entries or size >= self._config.snapshot_bytes)

@@ -1,4 +1,4 @@
-"""Holds back frames until the state that they promise is on disk (hazard P4).
+"""Delays outgoing Raft messages until the state that they depend on is on disk (hazard P4).
 
 A vote or a vote request depends on the hard state appended just before it. Such frames wait here with the WAL position
 that makes them true, and are sent in order once the WAL is durable up to it. Acknowledgements do not wait here:
@@ -20,7 +20,7 @@ class SyncBarrier:
         self._parked: deque[tuple[int, Callable[[], None]]] = deque(maxlen=PARKED_MAX)
 
     def after(self, position: int, send: Callable[[], None]) -> None:
-        """Call `send` once everything below `position` is durable."""
+        """Call `send` once the write-ahead log is on disk up to the byte offset `position`."""
         self._parked.append((position, send))
 
     def release(self, durable_position: int) -> None:

@@ -1,4 +1,4 @@
-"""Mutual TLS for links: the peer is authenticated before any of its bytes are parsed (P14).
+"""Mutual TLS between cluster nodes: a peer is authenticated before any of its bytes are parsed (hazard P14).
 
 Only TLS 1.3 is used. Both ends present a certificate from the cluster's own CA, with a URI that names the cluster and
 the node (`identity_uri`); host names are not checked. Sessions are never resumed, so an expired certificate is rejected
@@ -44,7 +44,7 @@ class Identity(NamedTuple):
 
 
 def identity_uri(cluster: str, node: str) -> str:
-    """Return the subject alternative name for the certificate of `node`."""
+    """Return the URI that identifies `node` and its cluster in a TLS certificate (the subject alternative name)."""
     return f"{_SCHEME}{cluster}/{node}"
 
 
@@ -52,7 +52,7 @@ class LinkSecurity:
     """The TLS contexts of this node. The files are read once, so a renewed certificate needs a restart."""
 
     def __init__(self, files: TlsFiles) -> None:
-        """Load the credentials. Raises Fatal if they cannot be used."""
+        """Load this node's TLS certificate, its key and the CA certificates. Raises Fatal if they cannot be used."""
         try:
             self._dialling = _context(ssl.PROTOCOL_TLS_CLIENT, files)
             self._answering = _context(ssl.PROTOCOL_TLS_SERVER, files)
@@ -93,7 +93,9 @@ def _context(protocol: int, files: TlsFiles) -> ssl.SSLContext:
 
 
 def _identity(sock: ssl.SSLSocket) -> Identity:
-    """Return the single identity in the peer's verified certificate. Raises LinkRejected."""
+    """Return the cluster and node named in a peer's verified certificate. Raises LinkRejected unless it names exactly
+    one node.
+    """
     certificate: dict[str, Any] = sock.getpeercert() or {}
     names: list[str] = [value for kind, value in certificate.get("subjectAltName", ()) if kind == "URI"]
     cluster, slash, node = names[0].removeprefix(_SCHEME).partition("/") if len(names) == 1 else ("", "", "")

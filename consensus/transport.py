@@ -60,7 +60,7 @@ class Library(Protocol):
 
 @dataclass(slots=True)
 class Following:
-    """A follower's replication state towards its current leader."""
+    """What a follower tracks about replication from its current leader."""
 
     leader: str
     term: int
@@ -72,7 +72,9 @@ class Following:
 
 
 class Transport(PySyncObjTransport):  # type: ignore[misc]
-    """Connects PySyncObj to the links. It runs on the trio thread and never blocks or awaits."""
+    """Passes messages between PySyncObj and the peer connections. It runs on the trio thread and never blocks or
+    awaits.
+    """
 
     def __init__(
         self,
@@ -134,7 +136,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
 
     def attach(self, raft: Library) -> None:
         self._raft = raft
-        self.peer_set.part = self._part
+        self.peer_set.part = self._disconnect
 
     def attach_installs(self, sending: SnapshotSender, receiving: SnapshotReceiver) -> None:
         self._sending, self._receiving = sending, receiving
@@ -169,8 +171,8 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         return True
 
     def send_term(self, peer: Peer) -> None:
-        """Answer a stale term with the current one (P8). PySyncObj would stay silent and let a deposed leader
-        continue.
+        """Reply with the current term to a message from an older term (hazard P8). PySyncObj would not reply, so a
+        deposed leader would carry on.
         """
         self._post(peer, self._encode({"type": "higher_term", "term": self._raft.term}))
 
@@ -191,7 +193,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
             self._post(peer, self._encode(question))
 
     def ping_silent(self, now: float, after_s: float) -> None:
-        """Ping the peers that were sent nothing for `after_s`."""
+        """Ping each peer to which this node has sent nothing for `after_s` seconds."""
         for peer in self.peers.values():
             if peer.outgoing and now - peer.sent >= after_s:
                 self._post(peer, self._encode({"type": "ping"}), replaces="ping")
@@ -280,7 +282,9 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         self._post(peer, self._encode(message | {"next_node_idx": max(2, hint)}, following.sequence))
 
     def _acknowledge(self) -> None:
-        """Acknowledge only entries that are durable here (P4) and verified against the leader's log (P5)."""
+        """Acknowledge log entries to the leader, but only those that are on this node's disk (hazard P4) and known to
+        match the leader's log (P5).
+        """
         following = self.following
         if following is None or following.term != self._raft.term or not self._journal.hard_state_durable:
             return
@@ -308,7 +312,9 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
     # Incoming messages.
 
     def receive(self, peer: Peer, data: bytes) -> None:
-        """Handle one frame from `peer`, without its length prefix. On MalformedFrame the caller must drop the link."""
+        """Handle one message from `peer`, given without its length prefix. If this raises MalformedFrame, the caller
+        must close the connection.
+        """
         frame = wire.decode(data)
         if self.peers.get(peer.member.name) is not peer:
             return  # the peer was removed, and its link is closing
@@ -468,8 +474,8 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         self.held = max(self.held, frame.message["index"])
 
     def _on_install(self, peer: Peer, frame: Frame) -> None:
-        """Handle a snapshot offer or chunk. It also counts as a heartbeat, which may be stuck behind it on a slow
-        link.
+        """Handle a snapshot offer or chunk from the leader. It also counts as a heartbeat, because on a slow connection
+        the real heartbeat may be queued behind it.
         """
         term, following, message = self._raft.term, self.following, frame.message
         if frame.term < term:
@@ -516,7 +522,9 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         incoming: bool | None = None,
         protocol: int = protocols.NEWEST,
     ) -> None:
-        """Record that a link to or from `peer` came up or closed. `protocol` is that of the outgoing link."""
+        """Record that a connection to or from `peer` opened or closed. `protocol` is the protocol version of the
+        outgoing connection.
+        """
         if self.peers.get(peer.member.name) is not peer:
             return  # the peer was removed, together with its links
         if outgoing is not None:
@@ -536,7 +544,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         self._update_raft_connection(peer)
         self._wake()
 
-    def _part(self, peer: Peer) -> None:
+    def _disconnect(self, peer: Peer) -> None:
         """Disconnect a peer that is being removed."""
         self.link_changed(peer, outgoing=False, incoming=False)
         self._sending.gone(peer)

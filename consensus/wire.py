@@ -1,4 +1,5 @@
-"""Codec of the frames between members: explicit, size-limited and without pickle (P14).
+"""Encodes and decodes the messages between cluster members, in an explicit, size-limited format without pickle (hazard
+P14).
 
 A frame is `length u32 | kind u8 | sender's term u64 | sequence u64 | body`, little-endian; `length` counts the bytes
 after it. PySyncObj's own messages lack the term and the sequence. The term identifies stale acknowledgements (P6), and
@@ -70,11 +71,13 @@ Message = dict[str, Any]
 
 
 class MalformedFrame(ValueError):
-    """The peer sent bytes that no node of this release sends."""
+    """A peer sent a message that is not valid in this release's protocol."""
 
 
 class UnknownKind(MalformedFrame):
-    """A frame of an unknown kind, perhaps from a later release. Protocol 3 ignores it (`protocols`)."""
+    """A peer sent a message of an unknown type, perhaps because it runs a later release. Protocol version 3 ignores
+    such messages (`protocols`).
+    """
 
 
 class OtherRelease(MalformedFrame):
@@ -92,7 +95,7 @@ class Frame(NamedTuple):
 
 
 class Hello(NamedTuple):
-    """The first message that each end of a link sends."""
+    """The handshake message: the first message that each end of a peer connection sends."""
 
     cluster: str
     sender: str
@@ -246,7 +249,7 @@ def _decode_card(body: bytes) -> PeerInfo:
 def _encode_append(message: Message) -> bytes:
     # P2, P16: PySyncObj's own snapshot and partial-entry messages have no encoding here.
     if message.get("prevLogIdx") is None or "transmission" in message or "serialized" in message:
-        raise ValueError(f"append_entries with {sorted(message)}: neither snapshots nor pieces of entries are sent")
+        raise ValueError(f"append_entries with {sorted(message)}: snapshots and partial entries are not supported")
     entries = message["entries"]
     parts = [_APPEND.pack(message["commit_index"], message["prevLogIdx"], message["prevLogTerm"], len(entries))]
     for command, _, term in entries:
@@ -275,7 +278,7 @@ def _decode_append(body: bytes, term: int, message: Message) -> None:
         offset += _ENTRY.size
         command = body[offset : offset + length]
         if len(command) != length:
-            raise MalformedFrame("the frame ends inside an entry")
+            raise MalformedFrame("the AppendEntries message is truncated: it ends inside an entry")
         entry.verify(command)
         offset += length
         index += 1
@@ -318,7 +321,7 @@ def hello_names_bytes(head: bytes, agreed: int = protocols.OLDEST) -> int:
     if protocol != agreed:
         raise MalformedFrame(f"the peer sent a hello of protocol {protocol} on a link of protocol {agreed}")
     if max(lengths) > peer_admission.TEXT_MAX:
-        raise MalformedFrame(f"the hello is too large: {sum(lengths)} bytes")
+        raise MalformedFrame(f"the peer's handshake message is too large: {sum(lengths)} bytes")
     return sum(lengths)
 
 
@@ -336,5 +339,5 @@ def decode_hello(head: bytes, rest: bytes) -> Hello:
         info = peer_admission.decode_peer_info(texts[3], sender, protocol) if texts[3] else None
         refusal = peer_admission.decode_rejection(texts[4], protocol) if texts[4] else None
     except ValueError as error:
-        raise MalformedFrame(f"the hello cannot be read: {error}") from error
+        raise MalformedFrame(f"the peer's handshake message cannot be read: {error}") from error
     return Hello(cluster, sender, receiver, incarnation, link, info, refusal, protocol)

@@ -164,7 +164,7 @@ BAD = {
         lambda root: other_snapshot(root, b'{"newer": []}', index=9_000, term=9),
     ),
     "a snapshot with members of a newer version": Bad(
-        r"\.snapshot: a membership that says zone; a later release",
+        r"\.snapshot: a membership with the unknown fields zone; a later release",
         lambda root: other_snapshot(root, index=9_000, term=9, membership=ZONED.decode()),
     ),
     "an entry of a newer version": Bad(
@@ -174,7 +174,8 @@ BAD = {
         r"\.wal: entry type 17, version 1; a later release", lambda root: append_entry(root, b"\x11\x01" + bytes(30))
     ),
     "a membership of a newer version": Bad(
-        r"\.wal: a membership that says zone; a later release", lambda root: append_entry(root, b"\x10\x01" + ZONED)
+        r"\.wal: a membership with the unknown fields zone; a later release",
+        lambda root: append_entry(root, b"\x10\x01" + ZONED),
     ),
     "without the segments behind its snapshot": Bad(
         "ends with entry .*, but the log begins after .*bring this node back as a new member",
@@ -187,7 +188,7 @@ BAD = {
         r"\.wal, offset 0: the segment is missing.*Keep a copy", lambda root: segments(root)[-1].unlink()
     ),
     "without its log": Bad(
-        r"there is .*\.snapshot and no log: .*Put it back, or bring this node back as a new member",
+        r"found .*\.snapshot but no log: .*Put it back, or bring this node back as a new member",
         lambda root: shutil.rmtree(root / "raft"),
     ),
     "a log that lost what was committed": Bad("entry 7 was committed; the log ends at 1.*Keep a copy", restart_the_log),

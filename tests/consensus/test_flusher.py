@@ -99,7 +99,7 @@ async def test_nothing_is_acknowledged_after_a_failed_sync(patience: None, patie
     disk = Disk(fail)
     syncs = disk.flusher()
     disk.wanted = 1
-    with pytest.raises(Fatal, match="Nothing that was not synced was acknowledged"):
+    with pytest.raises(Fatal, match="No unsynced data was acknowledged"):
         syncs.kick(patient=patient)
         await disk.woken.wait()
         syncs.kick()

@@ -77,7 +77,7 @@ def test_a_vote_is_not_durable_before_its_sync(tmp_path: Path) -> None:
 def test_committed_entries_are_never_cut(tmp_path: Path) -> None:
     log = filled(tmp_path)
     log.setRaftCommitIndex(4)
-    with pytest.raises(Fatal, match="entry 4 was to be cut from the log, and 4 entries are committed"):
+    with pytest.raises(Fatal, match="cannot truncate the log at entry 4, as 4 entries are committed"):
         log.deleteEntriesFrom(3)
     log.deleteEntriesFrom(4)
     assert log.last_index == 4

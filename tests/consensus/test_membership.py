@@ -57,7 +57,7 @@ def test_a_replacement_disk_is_a_new_node() -> None:
         (lambda m: m.removing("z"), "'z' is not a member; the members are a, b, c"),
         (lambda m: m.removing("b").removing("c").removing("a"), "a is the last voter"),
         (lambda m: m.adding(member("d")).removing("a").removing("b").removing("c"), "c is the last voter"),
-        (lambda m: m.replacing("a", member("a")), "a has this disk already"),
+        (lambda m: m.replacing("a", member("a")), "a already has this disk id"),
         (lambda m: m.replacing("a", member("b")), "b is a member already"),
         (lambda m: m.promoting("a"), "a is not a learner"),
         (lambda m: [m := m.adding(member(name)) for name in "defghij"], "the maximum of 9 members"),
@@ -231,7 +231,7 @@ def test_the_list_of_removed_nodes_and_its_encoding_are_limited() -> None:
 
 def test_unknown_keys_of_a_removed_node_are_not_ignored() -> None:
     data = membership.encode(V1.removing("c"))
-    with pytest.raises(LaterFormat, match="that says since"):
+    with pytest.raises(LaterFormat, match="with the unknown fields since"):
         membership.decode(data.replace(b'"name":"c"}]', b'"name":"c","since":1}]'))
 
 

@@ -53,7 +53,7 @@ def test_entries_in_a_snapshot_count_as_committed(tmp_path: Path) -> None:
     log = filled(tmp_path, 30, 3)
     line_up(log, snapshot(20))
     assert log.getRaftCommitIndex() == 20
-    with pytest.raises(Fatal, match="entry 20 was to be cut"):
+    with pytest.raises(Fatal, match="cannot truncate the log at entry 20"):
         log.deleteEntriesFrom(19)
 
 
@@ -73,9 +73,7 @@ def test_entries_that_contradict_the_snapshot_and_were_never_committed_are_dropp
 
 def test_committed_entries_that_contradict_the_snapshot_stop_the_node(tmp_path: Path) -> None:
     log = filled(tmp_path, 30, 25)
-    with pytest.raises(
-        Fatal, match="is of entry 20 of term 2, which the log has committed with term 1: one of the two"
-    ):
+    with pytest.raises(Fatal, match="ends at entry 20 of term 2, but the log committed it in term 1: one of the two"):
         check(log, snapshot(20, 2), "test")
     with pytest.raises(Fatal, match="25 entries are committed"):
         line_up(log, snapshot(20, 2))
@@ -247,7 +245,7 @@ async def test_a_machine_that_rejects_its_snapshot_stops_the_node(
         await nodes.stop("a")
         with monkeypatch.context() as patch:
             patch.setattr("chaos.sim.machines.Chain.restore", lambda _self, _index, _chunks: None)
-            with pytest.raises(Fatal, match="another state hash"):
+            with pytest.raises(Fatal, match="hash of the restored state differs"):
                 await fresh(nodes).run()
         assert SnapshotStore(store).sound(), "and nothing was touched"
 

@@ -139,7 +139,7 @@ def test_an_entry_of_a_later_release_is_rejected_with_a_remedy() -> None:
     ],
 )
 def test_a_message_without_a_wire_format_is_never_sent(message: dict[str, Any]) -> None:
-    with pytest.raises(ValueError, match=r"cannot be sent|neither snapshots"):
+    with pytest.raises(ValueError, match=r"cannot be sent|snapshots and partial entries"):
         wire.encode(message, 1, 1)
 
 

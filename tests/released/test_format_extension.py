@@ -67,7 +67,9 @@ def test_member_can_gain_a_field_and_old_logs_are_read(tmp_path: Path, monkeypat
         east = membership.Membership(4, (replace(read.members[0], zone="east"), *read.members[1:]))
         new = membership.encode(east)
         assert membership.decode(new) == east
-    with pytest.raises(LaterFormat, match="a membership that says zone; a later release of qaexchange is needed"):
+    with pytest.raises(
+        LaterFormat, match="a membership with the unknown fields zone; a later release of qaexchange is needed"
+    ):
         membership.decode(new)
 
 
