@@ -52,7 +52,7 @@ class BookListener(Protocol):
         ...
 
     def redefined(self, instrument_id: str) -> None:
-        """Handle a change of the instrument's terms or session phase, or the start of a new day."""
+        """Handle a change of an instrument's contract terms or trading phase, or the start of a new trading day."""
         ...
 
 
@@ -74,15 +74,15 @@ class Books:
         self.readers: dict[AnnouncementListener, None] = {}  # announcement listeners
 
     def version(self, instrument_id: str) -> int:
-        """Return the number of applied entries that have touched an instrument's book."""
+        """Return the version of an instrument's order book: the number of applied log entries that have changed it."""
         return self._versions.get(instrument_id, 0)
 
     def versions(self) -> dict[str, int]:
-        """Return the version of every book."""
+        """Return the version (change counter) of every order book."""
         return dict(self._versions)
 
     def restore(self, versions: Mapping[str, int]) -> None:
-        """Continue counting from the versions in a snapshot."""
+        """Restore the order books' version counters from a snapshot."""
         self._versions = dict(versions)
 
     def picture(self, instrument_id: str, levels: int) -> MarketSnapshot:
@@ -121,7 +121,7 @@ class Books:
         )
 
     def add_listener(self, listener: BookListener, instrument_id: str, levels: Levels) -> None:
-        """Subscribe a listener to every update of a book."""
+        """Subscribe a listener to every update of an instrument's order book."""
         self._listeners.setdefault(instrument_id, {})[listener] = levels
         self._phases.setdefault(instrument_id, self._machine.instruments[instrument_id].phase)
 
@@ -133,7 +133,7 @@ class Books:
             self._phases.pop(instrument_id, None)
 
     def observe(self, index: int, time_ns: int, events: Iterable[Event]) -> None:
-        """Publish the events of an entry that was just applied."""
+        """Publish the order book updates and announcements of a log entry that was just applied."""
         touched: dict[str, list[TradeExecuted]] = {}
         sessions_changed = False
         for event in events:
@@ -172,9 +172,10 @@ class Books:
                     self._redefine(instrument_id)
 
     def _publish_postponed(self, instrument_id: str, index: int, time_ns: int) -> None:
-        """Publish a book snapshot that is written to history late, by a log entry that did not change the book.
+        """Publish an order book snapshot whose write to the history was postponed until this log entry, which did not
+        itself change the book.
 
-        Only listeners that asked for the snapshots recorded in history receive it.
+        Only the listeners that subscribed to the history's snapshots receive it.
         """
         listeners = {one: pair for one, pair in self._listeners.get(instrument_id, {}).items() if pair[1] is not None}
         if listeners:

@@ -81,7 +81,7 @@ class Changes:
                 self._watchers.pop(channel, None)
 
     def observe(self, index: int, events: Sequence[Event]) -> None:
-        """Publish the events of an entry that was just applied."""
+        """Notify subscribers of the orders, risk alerts, logins and notices that a just-applied log entry changed."""
         for user_id, occurrences in self.notices.observe(index, events).items():
             if owners := self._watchers.get(NOTICES, {}).get(user_id):
                 notices = [self.notices.render(one) for one in occurrences]
@@ -132,7 +132,9 @@ def _orders(machine: Machine, events: Iterable[Event]) -> Found:
 
 
 def _risk(machine: Machine, events: Iterable[Event]) -> Found:
-    """Return the risk alerts in `events`, and the liquidations that started, advanced, ended or traded in them."""
+    """Return the risk alerts in `events`, and the forced liquidations that these events started, advanced, ended or
+    filled.
+    """
     changed: dict[Any, Any] = {}
     running = machine.liquidations.running
     for event in events:
@@ -165,7 +167,7 @@ def _liquidation(machine: Machine, account_id: str, number: int) -> Liquidation 
 
 
 def _logins(machine: Machine, events: Iterable[Event]) -> Found:
-    """Return the logins from new addresses, by user."""
+    """Return the logins from IP addresses that are new for the user, grouped by user."""
     found: Found = {}
     for event in events:
         if type(event) is NewPlaceSeen:

@@ -13,7 +13,7 @@ class Contracts:
         self._made: dict[str, Contract] = {}
 
     def of(self, instrument_id: str) -> Contract:
-        """Return the contract of a listed or delisted instrument."""
+        """Return the contract specification of an instrument, whether it is listed or delisted."""
         instrument = self._machine.instruments[instrument_id]
         made = self._made.get(instrument_id)
         if made is None or made.terms is not instrument.terms:

@@ -1,7 +1,8 @@
-"""Cancel on disconnect: tracks connected sessions, and reports the lost ones to the log.
+"""Cancel on disconnect: tracks connected client sessions, and writes the disconnected ones to the Raft log.
 
-The leader periodically compares the armed sessions in the state (`node.exchange.cancel_on_disconnect`) with the
-connected ones. This one check covers a broken connection, a lost proposal and the death of the previous leader.
+The leader periodically compares the sessions that have cancel on disconnect enabled
+(`node.exchange.cancel_on_disconnect`) with the connected ones. This one check covers a broken connection, a lost
+proposal and the death of the previous leader.
 """
 
 from __future__ import annotations
@@ -29,15 +30,15 @@ REPORTED_MAX: Final = 1_000  # sessions per submission
 
 
 class SessionHolder(Protocol):
-    """A socket that holds a named session."""
+    """A client connection that has claimed a session name, which identifies it for cancel on disconnect."""
 
     def taken_over(self) -> None:
-        """Handle another connection taking over the session."""
+        """Handle the loss of this connection's session name to another connection."""
         ...
 
 
 class SessionRegistry:
-    """The sessions connected to this node, by user and name."""
+    """The client sessions connected to this node, by user and session name. Used for cancel on disconnect."""
 
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
@@ -47,11 +48,13 @@ class SessionRegistry:
         self._left = trio.Event()
 
     def count(self, user_id: str, name: str) -> int:
-        """Return the number of the user's sessions, excluding the one called `name`."""
+        """Return the number of the user's connected sessions, excluding the one called `name`."""
         return self._counts.get(user_id, 0) - (key_of(user_id, name) in self._holders)
 
     def holder(self, user_id: str, name: str) -> str | None:
-        """Return the id of the API key that holds a session: "" for a login token, None if it is not connected."""
+        """Return the id of the API key with which a client session is connected: "" if it uses a login token, or None
+        if it is not connected.
+        """
         return self._keys.get(key_of(user_id, name))
 
     def enter(self, holder: SessionHolder, user_id: str, name: str, key_id: str = "") -> None:
@@ -91,7 +94,7 @@ class SessionRegistry:
             try:
                 await replica.submit([encode_command(command) for command in gone])
             except ConsensusError as error:  # includes an unknown outcome: reporting twice is harmless
-                log.debug("could not report %d lost sessions: %s", len(gone), error)
+                log.debug("could not report %d disconnected sessions for cancel on disconnect: %s", len(gone), error)
                 await trio.sleep(CHECK_INTERVAL_S)
 
     def _gone(self) -> list[LoseSession]:

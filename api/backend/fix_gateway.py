@@ -1,4 +1,6 @@
-"""The part of the backend that only FIX sessions use. It runs in the node's process, on the live state."""
+"""The exchange operations that only FIX sessions need. They run in the node's process, directly on the exchange's
+state.
+"""
 
 from __future__ import annotations
 
@@ -112,7 +114,9 @@ class FixGateway:
         return plain_commands.place_row(self._machine, user, row)
 
     def propose(self, advance: AdvanceFixSession, commands: Sequence[Command], done: Callable[[Outcome], None]) -> None:
-        """Propose a FIX session's sequence numbers and then its commands to the Raft log. Raises ConsensusError."""
+        """Submit a FIX session's commands to the Raft log, preceded by a command that records its sequence numbers.
+        Raises ConsensusError.
+        """
         self._context.replica.propose([encode_command(advance), *map(encode_command, commands)], done)
 
     # Lookups. An empty account id stands for all accounts of the caller.
@@ -122,8 +126,8 @@ class FixGateway:
         return [principal.own_account(account_id)] if account_id else principal.user.accounts.values()
 
     def account_ids(self, caller: Caller, account_id: str, request_id: str) -> list[str]:
-        """Return the accounts that a FIX mass cancel affects. For a retry, include those that the first attempt
-        affected. Raises ApiError.
+        """Return the accounts that a FIX mass cancel request affects. If the request is a retry, include the accounts
+        that its first attempt affected. Raises ApiError.
         """
         return [
             account.account_id
@@ -142,7 +146,9 @@ class FixGateway:
     def find(
         self, caller: Caller, stream: Stream, account_id: str, client_order_id: str, order_id: str = ""
     ) -> Execution | None:
-        """Return the status of the caller's order with this OrderID, or else with this current or earlier ClOrdID."""
+        """Look up one of the caller's orders by FIX OrderID, or else by its current or an earlier ClOrdID, and return
+        its status.
+        """
         if order_id:
             return self.status(caller, account_id, order_number(order_id))
         if (found := self.status(caller, account_id, stream.live.get(client_order_id, 0))) is not None:
@@ -168,7 +174,9 @@ class FixGateway:
         )
 
     def live_orders(self, caller: Caller, account_id: str, instrument_id: str, direction: int) -> list[int]:
-        """Return the ids of the caller's live orders. An empty filter matches all. Raises ApiError."""
+        """Return the ids of the caller's open orders that match the given filters. An empty filter matches every order.
+        Raises ApiError.
+        """
         accounts = self._accounts(caller, account_id)
         request_cost.count_scanned(sum(len(account.live) for account in accounts))
         return [
@@ -179,5 +187,5 @@ class FixGateway:
         ]
 
     def phase(self, instrument_id: str) -> int:
-        """Return the session phase of a listed instrument."""
+        """Return the current trading phase of a listed instrument, such as auction or continuous trading."""
         return self._machine.instruments[instrument_id].phase

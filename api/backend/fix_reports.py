@@ -17,7 +17,7 @@ STATUS: Final = "I"
 
 
 class OrderTerms(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The part of an order that changes only when the order is modified. Its reports share one copy."""
+    """The fields of an order that change only when it is modified. The order's FIX execution reports share one copy."""
 
     order_id: int  # 0 if unknown; negative for a position that was closed at expiry
     client_order_id: str  # the newest one, which a cancel or replace request changes
@@ -35,7 +35,7 @@ class OrderTerms(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Execution(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
-    """One change of an order, with the order's state right after it."""
+    """The data of one FIX execution report: a change to an order, and the order's state right after it."""
 
     kind: str  # ExecType
     order: OrderTerms

@@ -75,7 +75,9 @@ class StreamListener(Protocol):
 
 
 class Stream(msgspec.Struct, array_like=True, eq=False, tag=4):
-    """The replicated part of one FIX session. Only `FixStreams` changes it."""
+    """The replicated state of one FIX session: its sequence numbers and stored execution reports. Only `FixStreams`
+    changes it.
+    """
 
     user_id: str
     name: str
@@ -95,7 +97,7 @@ class Stream(msgspec.Struct, array_like=True, eq=False, tag=4):
 
 
 class LiveOrder(msgspec.Struct, array_like=True, gc=False, tag=5):
-    """A copy of a live order that a FIX session gets reports for, updated event by event.
+    """A copy of an open order, updated after each event to build its FIX execution reports.
 
     The exchange's own copy cannot be used, because it already reflects the whole log entry.
     """
@@ -131,7 +133,7 @@ def claim_of(command: Any) -> str:
 
 
 def terms_of(order: Order, client_order_id: str) -> OrderTerms:
-    """Return the current terms of an order."""
+    """Return the fields of an order that its FIX execution reports share, such as price and quantity."""
     instrument = order.instrument
     return OrderTerms(
         order.order_id,
@@ -179,13 +181,17 @@ class FixStreams:
         return self._by_user.get(user_id) or {}
 
     def quota(self) -> int:
-        """Return how many FIX sessions a user may have. The quota shrinks as the exchange's total fills up."""
+        """Return how many FIX sessions a user may have. The quota shrinks as the exchange approaches its total limit on
+        sessions.
+        """
         if self.count >= SESSIONS_MAX:
             return 0
         return USER_SESSIONS_MAX if 2 * self.count < SESSIONS_MAX else CROWDED_USER_SESSIONS_MAX
 
     def client_order_id(self, order: Order) -> str:
-        """Return the newest ClOrdID of a live order, or the first one of a finished order."""
+        """Return an order's FIX ClOrdID: the newest one while the order is open, or the original one once it has
+        finished.
+        """
         live = self._orders.get(order.order_id)
         return order.client_order_id if live is None else live.terms.client_order_id
 
@@ -255,7 +261,7 @@ class FixStreams:
                 listener.reports_waiting()
 
     def _expire(self, time_ns: int) -> None:
-        """Delete the sessions that have not been used for `IDLE_DAYS`."""
+        """Delete the FIX sessions that have not been used for `IDLE_DAYS`."""
         for stream in [one for one in self._all() if one.used_ns < time_ns - IDLE_DAYS * 24 * HOUR_NS]:
             self._remove(stream)
 
@@ -380,28 +386,30 @@ class FixStreams:
         copies = self._copies
         return [*copies.get(user_id, ()), *copies.get("", ())] if copies else []
 
-    def _everyone(self, user_id: str) -> list[Stream]:
+    def _user_streams(self, user_id: str) -> list[Stream]:
         """Return the FIX sessions that get reports of a user's liquidations, expiries and busted trades."""
         return [stream for stream in self.of_user(user_id).values() if not stream.scope] + self._copies_of(user_id)
 
     def _followers(self, live: LiveOrder) -> list[Stream]:
         if live.terms.source == LIQUIDATION:
-            return self._everyone(live.user_id)
+            return self._user_streams(live.user_id)
         streams = self._copies_of(live.user_id) if self._copies else []
         if (owner := self._by_user.get(live.user_id, _NONE).get(live.owner)) is not None:
             streams.append(owner)
         return streams
 
-    def _watcher(self, account_id: str) -> str:
-        """Return the user id of an account's owner, or "" if no FIX session could need reports of its orders."""
+    def _owner_to_report(self, account_id: str) -> str:
+        """Return the user id of an account's owner, or "" if no FIX session needs execution reports for that
+        account.
+        """
         account = self._machine.accounts.get(account_id)
         if account is None:
             return ""
         user_id = account.user.user_id
         return user_id if user_id in self._by_user or "" in self._copies else ""
 
-    def _claimant(self, user_id: str, account_id: str, client_order_id: str) -> Stream | None:
-        """Return the session that sent the command with this ClOrdID."""
+    def _sending_stream(self, user_id: str, account_id: str, client_order_id: str) -> Stream | None:
+        """Return the FIX session that sent the request with this ClOrdID, or None."""
         claim = f"{account_id}/{client_order_id}"
         for stream in self._by_user.get(user_id, _NONE).values():
             if claim in stream.claims:
@@ -409,10 +417,12 @@ class FixStreams:
         return None
 
     def _accepted(self, event: OrderAccepted) -> None:
-        user_id = self._watcher(event.account_id)
+        user_id = self._owner_to_report(event.account_id)
         if not user_id:
             return
-        owner = self._claimant(user_id, event.account_id, event.client_order_id) if event.source == CLIENT else None
+        owner = (
+            self._sending_stream(user_id, event.account_id, event.client_order_id) if event.source == CLIENT else None
+        )
         if owner is None and event.source != LIQUIDATION and not self._copies_of(user_id):
             return
         tick_units = self._machine.instruments[event.instrument_id].terms.tick_units
@@ -472,7 +482,7 @@ class FixStreams:
     ) -> None:
         live = self._orders.get(order_id)
         if live is None:
-            user_id = self._watcher(account_id)
+            user_id = self._owner_to_report(account_id)
             if not user_id or (live := self._wanted(user_id, order_id, trade)) is None:
                 return
         price_units = trade.price_ticks * live.tick_units
@@ -491,7 +501,9 @@ class FixStreams:
             del self._orders[order_id]
 
     def _wanted(self, user_id: str, order_id: int, event: Event) -> LiveOrder | None:
-        """Start tracking an order placed outside FIX, if it is a liquidation or a drop copy session covers it."""
+        """Start tracking an order that was not placed through FIX, if it needs execution reports: it is a forced
+        liquidation, or a drop copy session covers it.
+        """
         order = self._machine.orders.get(order_id)
         if order is not None and (order.source == LIQUIDATION or self._copies_of(user_id)):
             return self._adopt(user_id, order_id, event)
@@ -503,11 +515,11 @@ class FixStreams:
         `raw` is the encoded command, if the event is the response to it.
         """
         live = self._orders.get(event.order_id)
-        user_id = live.user_id if live is not None else self._watcher(event.account_id)
+        user_id = live.user_id if live is not None else self._owner_to_report(event.account_id)
         if not user_id:
             return
         request_id = getattr(decode_command(raw), "request_id", "") if raw else ""
-        sender = self._claimant(user_id, event.account_id, request_id) if request_id else None
+        sender = self._sending_stream(user_id, event.account_id, request_id) if request_id else None
         if live is None:
             live = (self._wanted if sender is None else self._adopt)(user_id, event.order_id, event)
             if live is None:
@@ -542,9 +554,11 @@ class FixStreams:
             del owner.live[terms.client_order_id]
 
     def _busted(self, event: FillReversed) -> None:
-        """Report one side of a busted trade. The order keeps its filled volume, as in the exchange's state."""
-        user_id = self._watcher(event.account_id)
-        streams = self._everyone(user_id) if user_id else []
+        """Create the FIX execution report for the buyer or seller of a busted (cancelled) trade. The order keeps its
+        filled volume, as it does in the exchange's state.
+        """
+        user_id = self._owner_to_report(event.account_id)
+        streams = self._user_streams(user_id) if user_id else []
         fills = (
             report
             for stream in streams
@@ -570,7 +584,7 @@ class FixStreams:
 
     def _expired(self, event: ExpiryClosed) -> None:
         """Create the FIX execution report for the trade that closes a position when its contract expires."""
-        if user_id := self._watcher(event.account_id):
+        if user_id := self._owner_to_report(event.account_id):
             number, volume = -event.expiry_id, event.volume
             price_units = event.price_ticks * self._machine.instruments[event.instrument_id].terms.tick_units
             terms = OrderTerms(
@@ -587,7 +601,7 @@ class FixStreams:
                 fix_reports.TRADE, terms, FILLED, volume, volume * price_units,
                 self._time_ns, self._index, self._position, "", 0, number, volume, price_units,
             )  # fmt: skip
-            self._send(self._everyone(user_id), report)
+            self._send(self._user_streams(user_id), report)
 
 
 def _order_ids(event: Any) -> tuple[int, ...]:

@@ -1,4 +1,6 @@
-"""The permissions and handler of each socket request. A request becomes a command or is answered from the state."""
+"""The required permissions and the handler for each type of WebSocket request. A request either becomes an exchange
+command or is answered from the current state.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""History queries for sockets: the earlier part of a chart, and old statements."""
+"""Queries of the stored history for WebSocket clients: older chart data and old account statements."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ RETRY_S: Final = 0.2
 
 
 async def rows(context: ApiContext, sql: str, whose: str) -> QueryOutput:
-    """Run a SELECT, retrying while the query pool is busy or this node is repairing its history. Raises ApiError."""
+    """Run a SQL SELECT on the stored history, retrying while the query pool is busy or this node is repairing its
+    history. Raises ApiError.
+    """
     end = trio.current_time() + TIMEOUT_S
     while True:
         late = trio.current_time() >= end
@@ -34,7 +36,9 @@ async def rows(context: ApiContext, sql: str, whose: str) -> QueryOutput:
 
 
 async def statement(context: ApiContext, asked: PastStatement) -> Statement | None:
-    """Return an account's statement for a settled day from memory or the history, or None. Raises ApiError."""
+    """Return an account's settlement statement for a trading day, from memory or the stored history, or None if there
+    is none. Raises ApiError.
+    """
     account = context.machine.accounts.get(asked.account_id)
     if account is None:
         return None

@@ -1,4 +1,4 @@
-"""Fans applied entries out to private streams, market data and change feeds.
+"""Distributes each applied log entry to the subscribers of private events, market data and other updates.
 
 `node.app` calls `publish` after each apply, on every node and from the start of the log. It does so even without
 listeners, because stream sequence numbers are derived from the log. The cost is then O(events).
@@ -44,7 +44,7 @@ class Socket(Protocol):
     def going_away(self) -> None: ...
 
     def broken(self) -> None:
-        """Disconnect, because updates may have been lost."""
+        """Disconnect the client, because updates for it may have been lost."""
         ...
 
 
@@ -56,7 +56,9 @@ class Hub:
     """Distributes each log entry that this node applies to the subscribers of private events and market data."""
 
     def __init__(self, machine: Machine, candles: Candles, quotes: Quotes) -> None:
-        """Create the hub. The caller must pass each log entry to the hub first, and to `quotes` afterwards."""
+        """Create the hub that distributes applied log entries to subscribers. The caller must pass each entry to the
+        hub first, and to the `quotes` view afterwards.
+        """
         self.private = PrivateStreams(machine)
         self.market = Books(machine, candles, quotes)
         self.changes = Changes(machine)
@@ -75,16 +77,17 @@ class Hub:
         results: Sequence[Sequence[Event]],
         commands: Sequence[bytes] = (),
     ) -> None:
-        """Publish an applied entry. `digest` is the state hash after it, and `results` has each command's events.
+        """Publish an applied log entry to the subscribers.
 
-        FIX sessions also need the entry's `commands`.
+        `digest` is the state hash after the entry, and `results` has each command's events. FIX sessions also need the
+        entry's `commands`.
         """
         self.publish(index, time_ns, digest, EntrySummary(results), commands)
 
     def publish(
         self, index: int, time_ns: int, digest: bytes, summary: EntrySummary, commands: Sequence[bytes]
     ) -> None:
-        """Like `observe`, for a caller that has already summarized the entry."""
+        """Publish an applied log entry to the subscribers, given an `EntrySummary` of its events."""
         digests = self._digests
         digests[index] = digest
         if len(digests) > DIGESTS_KEPT_MAX:
@@ -128,16 +131,16 @@ class Hub:
         self._digests = OrderedDict(digests)
 
     def digest_at(self, index: int) -> bytes | None:
-        """Return the state hash after an entry, or None if it is no longer retained."""
+        """Return the state hash after the log entry at `index`, or None if that hash is no longer kept."""
         return self._digests.get(index)
 
     def leadership_lost(self) -> None:
-        """Redirect every socket to the new leader."""
+        """Redirect every WebSocket client to the new leader."""
         for socket in tuple(self.sockets):
             socket.leadership_lost()
 
     def close(self) -> None:
-        """Notify every socket that the node is shutting down."""
+        """Notify every WebSocket client that the node is shutting down."""
         for socket in tuple(self.sockets):
             socket.going_away()
 

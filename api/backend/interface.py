@@ -18,13 +18,16 @@ Done = Callable[[Sequence[OrderResponse] | None], None]
 
 
 class Backend(Protocol):
-    """The exchange as sockets use it. Rejections raise ApiError, whose `body` is also a plain value."""
+    """The interface through which WebSocket sessions use the exchange. A rejected request raises ApiError, whose `body`
+    can be serialized.
+    """
 
     @property
     def takes_rows(self) -> bool:
-        """True if `submit` also accepts packed orders: rows of values from a `packed_orders` message.
+        """True if `submit` also accepts packed orders: the compact arrays of field values ("rows") in a `packed_orders`
+        message.
 
-        A row's reply has no id, and may be a `RowReply`.
+        The reply to a packed order has no message id, and may be a `RowReply`.
         """
         ...
 
@@ -39,8 +42,10 @@ class Backend(Protocol):
     def ask(self, query: Query[T]) -> T: ...
 
     async def do(self, operation: Operation[T], *following: Query[Any]) -> T:
-        """Run an operation. `following` lists the queries that come next, so that a remote backend can prefetch
-        them.
+        """Run an asynchronous request, such as a login or a transfer, and return its result.
+
+        `following` lists the queries that the caller will make next, so that a backend in another process can prefetch
+        their results.
         """
         ...
 

@@ -1,4 +1,4 @@
-"""The instrument catalogue and each instrument's trading details, as plain values."""
+"""Builds serializable descriptions of the listed instruments, including their fees, margins and trading hours."""
 
 from __future__ import annotations
 

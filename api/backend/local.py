@@ -1,4 +1,6 @@
-"""The `Backend` for sockets in the node's own process. It works directly on the live state."""
+"""The `Backend` implementation for WebSockets served in the node's own process. It reads the exchange's state
+directly.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +42,9 @@ PRINCIPALS_MAX: Final = 16_384  # cache size
 
 
 class RestCallsPort(Protocol):
-    """Operations that need the whole API server. Implemented by `rest_calls.RestCalls`."""
+    """The interface for WebSocket requests that reuse REST handlers, such as logins and transfers. Implemented by
+    `rest_calls.RestCalls`.
+    """
 
     def identify(self, token: str, address: str) -> Principal: ...
 

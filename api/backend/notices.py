@@ -37,7 +37,7 @@ USERS_MAX: Final = 10_000  # the user who has gone longest without a notice is e
 
 
 class Description(NamedTuple):
-    """The content of a notice."""
+    """The content of a notice to an account's owner: its kind, severity, and text in English and Chinese."""
 
     kind: str
     level: Literal["info", "warning", "critical"]
@@ -47,7 +47,9 @@ class Description(NamedTuple):
 
 
 class Occurrence(NamedTuple):
-    """An event that may produce a notice. Its text is built only when a client reads it, which keeps `apply` fast."""
+    """An exchange event that may produce a notice to an account's owner. The text is built only when a client reads it,
+    which keeps applying the log fast.
+    """
 
     log_index: int
     position: int  # among the events of the entry
@@ -57,7 +59,7 @@ class Occurrence(NamedTuple):
 
 
 class AccountNotices:
-    """The recent notices of each user."""
+    """Keeps each user's recent account notices, such as margin calls."""
 
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
@@ -65,7 +67,9 @@ class AccountNotices:
         self._day = self._previous_day = 0
 
     def observe(self, index: int, events: Sequence[Event]) -> dict[str, list[Occurrence]]:
-        """Record the notices of an entry that was just applied, and return them by user."""
+        """Record the account notices, such as margin calls, that a just-applied log entry caused, and return them by
+        user.
+        """
         machine = self._machine
         if machine.trading_day != self._day:
             self._previous_day, self._day = self._day, machine.trading_day
@@ -102,8 +106,8 @@ class AccountNotices:
 
 
 def _is_routine(event: Event) -> bool:
-    """Return True for a routine event that the account's owner is not notified of, although its type can cause
-    notices.
+    """Return True if this event is too routine to notify the account's owner, although other events of its type do
+    cause a notice.
     """
     if type(event) is RiskAlerted:
         return max(event.level, event.previous_level) < RiskLevel.HIGH

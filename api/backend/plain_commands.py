@@ -31,7 +31,9 @@ _ROW_REQUESTS: Final[dict[Any, Any]] = rq.ROW_REQUESTS
 
 
 def request_of(row: Any) -> Any:
-    """Convert a row of a `packed_orders` message to the equivalent ordinary request, without a message id."""
+    """Convert a packed order (an array of field values from a `packed_orders` message) to the equivalent ordinary
+    request, without a message id.
+    """
     kind: Any = type(row)
     if kind is not rq.OrderRow:
         return _ROW_REQUESTS[kind](**asdict(row))
@@ -68,7 +70,9 @@ def place_order(state: State, user: User, request: Any) -> Any:
 
 
 def place_row(state: State, user: User, row: Any) -> Any:
-    """Build the command for a packed limit order. Return None if the row needs full validation."""
+    """Build the command for a limit order that was sent as an array of field values. Return None if it needs full
+    validation.
+    """
     fields: tuple[str, str, str, str, int, int, str, str] = _astuple(row)
     account_id, instrument_id, direction, offset, volume, units, time_condition, name = fields
     return _limit_order(
@@ -110,7 +114,9 @@ def cancel_order(user: User, request: Any) -> Any:
 
 
 def cancel_row(user: User, row: Any) -> Any:
-    """Build the command for a packed cancel request. Return None if the row needs full validation."""
+    """Build the command for a cancel request that was sent as an array of field values. Return None if it needs full
+    validation.
+    """
     account, text = user.accounts.get(row.account_id or ""), row.order_id
     if account is None or not isinstance(text, str):
         return None

@@ -62,7 +62,9 @@ def size(context: ApiContext, query: backend_queries.SizeOf) -> int:
 
 
 def _changed(stream: UserStream, account: Account, after: int) -> list[int] | None:
-    """Return the ids of the orders changed since private event number `after`, or None if those events were evicted."""
+    """Return the ids of the orders that changed after sequence number `after` in the user's event stream, or None if
+    those events are no longer kept.
+    """
     if after < 0:
         return [order.order_id for order in [*account.finished][-FINISHED_MAX:]] + [*account.live]
     missing = stream.seq - after

@@ -68,7 +68,7 @@ class Listener(Protocol):
     """A socket that receives a user's private events."""
 
     def private(self, update: Update[PrivateEvents]) -> None:
-        """Receive the user's next events."""
+        """Receive the user's next private events: trades, order updates and account updates."""
         ...
 
 
@@ -83,7 +83,9 @@ class TouchedAccount:
 
 
 class UserStream:
-    """One user's events. `seq` is the number of the newest, and `kept` holds the most recent ones without gaps."""
+    """One user's stream of trade, order and account events. `seq` is the sequence number of the newest, and `kept`
+    holds the most recent ones without gaps.
+    """
 
     __slots__ = ("kept", "listeners", "seq", "spared")
 
@@ -94,7 +96,9 @@ class UserStream:
         self.spared = 0  # how many of `kept` are spared from eviction
 
     def since(self, seq: int, count: int) -> list[PrivateEvent] | None:
-        """Return up to `count` events after `seq`, or None if `seq` is too old or in the future."""
+        """Return up to `count` of the user's events after sequence number `seq`, or None if `seq` is too old or in the
+        future.
+        """
         missing = self.seq - seq
         if not 0 <= missing <= len(self.kept):
             return None
@@ -120,7 +124,7 @@ class PrivateStreams:
         self._count_before = 0  # below this log index, events are counted but not built
 
     def of(self, user_id: str) -> UserStream:
-        """Return a user's event stream for reading.
+        """Return a user's stream of trade, order and account events.
 
         The first call ends the startup mode (`count_before`) in which events are counted but not built.
         """
@@ -138,7 +142,8 @@ class PrivateStreams:
             listeners.remove(listener)
 
     def count_before(self, index: int) -> None:
-        """Speed up log replay: only count the events of log entries before `index`, until a stream is first read.
+        """Speed up log replay at startup: for log entries before `index`, count users' events without building them.
+        This lasts until a client first reads an event stream.
 
         This drops the events kept so far, so that the kept events never have a gap.
         """
@@ -150,16 +155,20 @@ class PrivateStreams:
             stream.spared = 0
 
     def numbers(self) -> dict[str, int]:
-        """Return each user's newest sequence number."""
+        """Return the sequence number of the newest event in each user's event stream."""
         return {user_id: stream.seq for user_id, stream in self._streams.items() if stream.seq}
 
     def restore(self, numbers: Mapping[str, int]) -> None:
-        """Restore sequence numbers from a snapshot. The events are gone, so a client that resumes gets a reset."""
+        """Restore the sequence numbers of users' event streams from a snapshot. The events themselves are not restored,
+        so a client that resumes its stream gets a reset.
+        """
         for user_id, seq in numbers.items():
             self._stream(user_id).seq = seq
 
     def observe(self, index: int, time_ns: int, events: list[Any]) -> None:
-        """Publish the events of an entry that was just applied."""
+        """Add the trades, order changes and account changes of a just-applied log entry to the users' event streams,
+        and notify the listeners.
+        """
         self._accounts, self._held, self._orders, self._new = {}, {}, {}, {}
         builds = index >= self._count_before
         for event in events:
@@ -194,7 +203,9 @@ class PrivateStreams:
         return touched
 
     def _trade(self, trade: Any, direction: int, number: Any, account_id: str, index: int, time_ns: int) -> None:
-        """Add a trade event for the buyer or seller. Skip the exchange's market account, which has no event stream."""
+        """Add a trade to the event stream of its buyer or seller. Skip the account that owns the orders of a simulated
+        or replayed market, which has no stream.
+        """
         if number:
             instrument_id: str = trade.instrument_id
             touched = self._orders[number] = self._touch(account_id)

@@ -11,9 +11,10 @@ from api.sockets.encoding import Broadcast, Update
 
 
 class PrivateUpdate(Update[PrivateEvents]):
-    """One user's private events from one log entry. Order events are built only if a listener reads `fact`.
+    """One user's private events from one log entry. Order events are built lazily, when a listener reads the `fact`
+    property.
 
-    A function passed to `to_broadcast` gets each of them as a `SavedOrder`, which it can render directly.
+    A render function passed to `to_broadcast` gets each order event as a `SavedOrder`, which it can render directly.
     """
 
     __slots__ = ("_plain", "_saved")

@@ -1,4 +1,5 @@
-"""The queries, operations and topics of the backend. Orders are in `requests`.
+"""The request types that WebSocket sessions send to the backend: queries, operations and subscription topics. Order
+requests are in `requests`.
 
 A `Query` is answered at once from this node's state. An `Operation` goes through the log or waits for other nodes. A
 `Topic` can be subscribed to. The type parameter gives the result type, or the listener type of a topic.
@@ -40,46 +41,53 @@ T = TypeVar("T")
 
 
 class Query(msgspec.Struct, Generic[T], frozen=True, tag=True):
-    """Base class of queries. T is the result type."""
+    """Base class of read-only queries, which are answered at once from this node's state. T is the result type."""
 
 
 class Identify(Query[Caller], frozen=True):
-    """The caller behind an access token or API key used from `address`. Raises Unauthenticated."""
+    """Query for the user that an access token or API key belongs to, when used from the IP address `address`. Raises
+    Unauthenticated.
+    """
 
     token: str
     address: str
 
 
 class IdentifyTicket(Query[Caller], frozen=True):
-    """The caller behind a TqSdk ticket (`api.identity.tickets`), access token or API key. Raises Unauthenticated."""
+    """Query for the user that an access token, API key or ticket belongs to. Tickets are the login credentials of TqSdk
+    clients (`api.identity.tickets`). Raises Unauthenticated.
+    """
 
     token: str
     address: str
 
 
 class ForwardedFrom(Query[str], frozen=True):
-    """The original client address of a request that another node forwarded, or "" if no cluster member signed one."""
+    """Query for the original client's IP address in a request that another node forwarded. The result is "" unless a
+    cluster member signed that address.
+    """
 
     headers: list[str]
 
 
 class IsTokenValid(Query[bool], frozen=True):
-    """True if the caller's token or API key is still valid."""
+    """Query whether the caller's token or API key is still valid."""
 
     caller: Caller
 
 
 class MarkInUse(Query[None], frozen=True):
-    """Resets the idle timer of the caller's login. It has no result."""
+    """Reset the idle timeout of the caller's login session. This query has no result."""
 
     caller: Caller
 
 
 class ExceedsKeyScope(Query[bool], frozen=True):
-    """True if an API key that may not cancel orders could cancel them anyway by disconnecting this session.
+    """Query whether an API key without permission to cancel orders could cancel them anyway, by triggering cancel on
+    disconnect for this session.
 
-    That is the case if cancel on disconnect is on for the session, is being turned on (`arms`), or if the session is
-    held with other credentials.
+    It could if cancel on disconnect is on for the session or is being turned on (`arms`), or if the session is
+    connected with other credentials.
     """
 
     caller: Caller
@@ -88,14 +96,14 @@ class ExceedsKeyScope(Query[bool], frozen=True):
 
 
 class OtherSessionCount(Query[int], frozen=True):
-    """The number of a user's connected sessions, excluding the named one."""
+    """Query for the number of a user's connected sessions, excluding the named one."""
 
     user_id: str
     session: str
 
 
 class HoldsLease(Query[bool], frozen=True):
-    """True if this node holds the leader lease, so that its state is up to date."""
+    """Query whether this node holds the leader lease, which guarantees that its state is up to date."""
 
 
 class ClientQuery(Query[QueryResponse], frozen=True):
@@ -106,13 +114,17 @@ class ClientQuery(Query[QueryResponse], frozen=True):
 
 
 class NewestEvent(Query[int], frozen=True):
-    """The sequence number of a user's newest private event. Later events are kept from now on."""
+    """Query for the sequence number of a user's newest private event. It also makes the node keep the user's later
+    events.
+    """
 
     user_id: str
 
 
 class Events(Query[PrivateEvents | None], frozen=True):
-    """Up to `most` of a user's private events after sequence number `after`; None if it is too old or in the future."""
+    """Query for up to `most` of a user's private events after sequence number `after`. The result is None if that
+    number is too old or in the future.
+    """
 
     user_id: str
     after: int
@@ -120,70 +132,81 @@ class Events(Query[PrivateEvents | None], frozen=True):
 
 
 class ResolveInstrument(Query[Contract], frozen=True):
-    """The contract for an instrument id, or for a bare code if it is unambiguous. Raises Refused."""
+    """Query for a contract by its instrument id, or by its code without the exchange prefix if that is unambiguous.
+    Raises Refused.
+    """
 
     name: str
 
 
 class MarketSnapshotOf(Query[MarketSnapshot], frozen=True):
-    """The current market of a listed instrument, with `levels` levels of its book."""
+    """Query for a snapshot of a listed instrument's market data, with `levels` price levels of its order book."""
 
     instrument_id: str
     levels: int
 
 
 class Listed(Query[dict[str, Contract]], frozen=True):
-    """The contracts of the listed instruments among these ids."""
+    """Query for the contract specifications of the given instruments, skipping those that are not listed."""
 
     instrument_ids: list[str]
 
 
 class AllListed(Query[Catalogue], frozen=True):
-    """The catalogue of all instruments."""
+    """Query for the ids of all instruments."""
 
 
 class MainContracts(Query[dict[str, str]], frozen=True):
-    """The main contract of each product (EXCHANGE.product)."""
+    """Query for each futures product's main contract (the delivery month that its product code stands for), keyed by
+    EXCHANGE.product.
+    """
 
 
 class ProductOf(Query[Product | None], frozen=True):
-    """The contracts and rolls of a product (EXCHANGE.product), or None if it has no listed contract."""
+    """Query for the contracts of a futures product (EXCHANGE.product) and the changes of its main contract. The result
+    is None if it has no listed contract.
+    """
 
     product: str
 
 
 class DetailsOf(Query[Details], frozen=True):
-    """The margin, fee and trading hours of a listed instrument."""
+    """Query for the margin, fee and trading hours of a listed instrument."""
 
     instrument_id: str
 
 
 class TradingDay(Query[int], frozen=True):
-    """The open trading day (YYYYMMDD), or 0 if none is open."""
+    """Query for the open trading day (YYYYMMDD), or 0 if none is open."""
 
 
 class ImportVersion(Query[int], frozen=True):
-    """A counter that grows whenever history is imported for one of the instruments (None: any instrument).
+    """Query for a counter that grows whenever historical market data is imported for one of the instruments (None means
+    any instrument).
 
-    It is 0 if nothing has been imported.
+    The counter is 0 if nothing has been imported.
     """
 
     instrument_ids: list[str] | None = None
 
 
 class DayBegan(Query[int], frozen=True):
-    """The time from which K-line bars belong to the current trading day, or 0 if bars follow the clock alone."""
+    """Query for the time from which K-line bars belong to the current trading day. The result is 0 if bars are aligned
+    to the clock rather than to trading days.
+    """
 
 
 class OpenBar(Query[Bar | None], frozen=True):
-    """The unfinished K-line bar whose interval is `period` seconds, or None before its first trade."""
+    """Query for the unfinished K-line bar with an interval of `period` seconds. The result is None before the bar's
+    first trade.
+    """
 
     instrument_id: str
     period: int
 
 
 class ClosedBars(Query[list[Bar]], frozen=True):
-    """The K-line bars that closed since the same process (`asker`) last sent this query.
+    """Query for the K-line bars that have closed since the same process, identified by `asker`, last sent this query.
 
     The backend keeps collecting bars for that process only while `more` is true.
     """
@@ -193,9 +216,10 @@ class ClosedBars(Query[list[Bar]], frozen=True):
 
 
 class PortfolioOf(Query[Portfolio], frozen=True):
-    """An account's current state, with the orders, fills and transfers that are newer than the given cursors.
+    """Query for an account's current state, with its orders, fills and transfers since the client's previous snapshot.
 
-    `after_event` is a private event number, or -1 for the first snapshot. `after_ns` is the time of that event.
+    `after_event` is the sequence number of a private event, or -1 for the first snapshot. `after_ns` is the time of
+    that event.
     """
 
     account_id: str
@@ -206,47 +230,53 @@ class PortfolioOf(Query[Portfolio], frozen=True):
 
 
 class SizeOf(Query[int], frozen=True):
-    """The size in rows of an account's first snapshot, used for rate limiting (`api.limits.request_cost`)."""
+    """Query for the number of records in a full snapshot of an account, which counts towards the user's rate limit
+    (`api.limits.request_cost`).
+    """
 
     account_id: str
 
 
 class LotsHeld(Query[tuple[int, int]], frozen=True):
-    """The long and short lots that an account holds in an instrument."""
+    """Query for the long and short lots that an account holds in an instrument."""
 
     account_id: str
     instrument_id: str
 
 
 class LastPrices(Query[list[int]], frozen=True):
-    """The last traded price of each instrument, in ticks."""
+    """Query for the last traded price of each given instrument, in ticks."""
 
     instrument_ids: list[str]
 
 
 class LookUpOrder(Query[OrderLookup], frozen=True):
-    """The status of an account's order, by client order id or exchange order id."""
+    """Query for the status of an account's order, by client order id or exchange order id."""
 
     account_id: str
     order_id: str
 
 
 class StatementOf(Query[Statement | None], frozen=True):
-    """The statement of a settled day (the latest if `trading_day` is 0), or None if it is not kept."""
+    """Query for an account's settlement statement for a trading day (the latest if `trading_day` is 0). The result is
+    None if it is not kept.
+    """
 
     account_id: str
     trading_day: int
 
 
 class ConditionalsOf(Query[list[ConditionalRow]], frozen=True):
-    """An account's conditional orders, oldest first, optionally only those with `order_id`."""
+    """Query for an account's conditional orders, oldest first, optionally filtered by `order_id`."""
 
     account_id: str
     order_id: str | None = None
 
 
 class MarginOf(Query[int], frozen=True):
-    """The margin for `volume` lots, in money units. Without a price, the last settlement price is used."""
+    """Query for the margin required for `volume` lots, in integer money units. Without a price, the last settlement
+    price is used.
+    """
 
     instrument_id: str
     direction: int
@@ -255,18 +285,22 @@ class MarginOf(Query[int], frozen=True):
 
 
 class EndOfDay(Query[int], frozen=True):
-    """The time at which a day (YYYYMMDD) ends for a listed instrument."""
+    """Query for the time at which a day (YYYYMMDD) ends for a listed instrument."""
 
     instrument_id: str
     day: int
 
 
 class Operation(msgspec.Struct, Generic[T], frozen=True, tag=True):
-    """Base class of asynchronous operations. T is the result type. Any of them may raise Unavailable."""
+    """Base class of asynchronous requests, which write to the Raft log or wait for other nodes. T is the result type.
+    Any of them may raise Unavailable.
+    """
 
 
 class Prefetch(Operation[None], frozen=True):
-    """An empty operation, which lets an API worker fetch the results of its next queries from the node in advance."""
+    """A request that does nothing itself. An API worker process sends it to fetch the results of its next queries from
+    the node in advance.
+    """
 
 
 class ReadNow(Operation[None], frozen=True):
@@ -282,7 +316,7 @@ class Admit(Operation[None], frozen=True):
 
 
 class Arm(Operation[int], frozen=True):
-    """Sets cancel on disconnect: the user's day orders are cancelled `grace_ms` after the session is lost.
+    """Configures cancel on disconnect: the user's day orders are cancelled `grace_ms` after the session disconnects.
 
     0 disarms the session, and None keeps the current setting. Returns the value in effect. Raises Refused.
     """
@@ -293,9 +327,9 @@ class Arm(Operation[int], frozen=True):
 
 
 class HoldingsOf(Operation[Holdings], frozen=True):
-    """A consistent snapshot of a user's accounts, positions and newest live orders.
+    """Fetches a consistent snapshot of a user's accounts, positions and newest open orders.
 
-    Waits while the user is over the rate limit on rows read (`api.limits.request_cost`).
+    Waits while the user is over the rate limit on records read (`api.limits.request_cost`).
     """
 
     user_id: str
@@ -310,8 +344,8 @@ class MarketRows(Operation[QueryOutput], frozen=True):
 
 
 class PastStatement(Operation[Statement | None], frozen=True):
-    """An account's statement for a given day, from memory or the history. `whose` is the user whose query quota is
-    used.
+    """Fetches an account's settlement statement for a given day, from memory or the stored history. `whose` is the user
+    whose query quota is used.
     """
 
     account_id: str
@@ -320,7 +354,8 @@ class PastStatement(Operation[Statement | None], frozen=True):
 
 
 class LogIn(Operation[LoginResult | None], frozen=True):
-    """Logs a DIFF client in with a password, API key or ticket. `user_name` may end in `/ACCOUNT`.
+    """Logs in a client of the DIFF protocol (used by TqSdk) with a password, API key or ticket. `user_name` may end in
+    `/ACCOUNT` to choose an account.
 
     Returns None if this node is not the leader or has no quorum. Raises ApiError.
     """
@@ -334,7 +369,7 @@ class LogIn(Operation[LoginResult | None], frozen=True):
 
 
 class MoveMoney(Operation[None], frozen=True):
-    """A transfer between a bank and an account. A positive amount is a deposit."""
+    """Transfers money between a bank and a trading account. A positive amount is a deposit."""
 
     caller: Caller
     address: str
@@ -366,15 +401,17 @@ L = TypeVar("L")
 
 
 class Topic(msgspec.Struct, Generic[L], frozen=True, tag=True):
-    """Base class of topics. L is the listener type."""
+    """Base class of the topics that a WebSocket session can subscribe to. L is the listener type."""
 
 
 class NodeEvents(Topic[Socket], frozen=True):
-    """Node shutdown, loss of leadership and token revocations."""
+    """Subscription topic for node shutdown, loss of leadership and token revocations."""
 
 
 class SessionClaim(Topic[SessionHolder], frozen=True):
-    """A socket's claim on a named session. Subscribing takes the session over. `key_id` is the API key used, if any."""
+    """Subscription topic with which a connection claims a session name for cancel on disconnect, taking it over from
+    any other connection. `key_id` is the API key used, if any.
+    """
 
     user_id: str
     session: str
@@ -382,16 +419,16 @@ class SessionClaim(Topic[SessionHolder], frozen=True):
 
 
 class UserEvents(Topic[Listener], frozen=True):
-    """The private events of a user."""
+    """Subscription topic for a user's private events: trades, order updates and account updates."""
 
     user_id: str
 
 
 class Book(Topic[BookListener], frozen=True):
-    """Book updates of an instrument. Subscribing again replaces the listener's depths.
+    """Subscription topic for an instrument's order book updates. Subscribing again changes the requested depth.
 
-    `levels` is the snapshot depth for every update, and `recorded_levels` the depth for updates that are recorded in
-    history. None means no snapshot.
+    `levels` is the depth of the snapshot sent with every update, and `recorded_levels` the depth for updates that are
+    recorded in history. None means no snapshot.
     """
 
     instrument_id: str
@@ -400,11 +437,12 @@ class Book(Topic[BookListener], frozen=True):
 
 
 class Announcements(Topic[AnnouncementListener], frozen=True):
-    """Announcements of the exchange."""
+    """Subscription topic for the exchange's announcements."""
 
 
 class Change(Topic[ChangeListener], frozen=True):
-    """Updates on one channel, filtered by a subject.
+    """Subscription topic for one channel of updates, such as `orders` or `risk`, filtered by user or instrument (the
+    `subject`).
 
     The subject is a user id for `conditional`, `logins` and `notices`, an instrument id ("" for all) for `orders`, and
     "" for `risk`.

@@ -16,7 +16,7 @@ from api.errors import ErrorBody
 
 
 class Reply(msgspec.Struct, frozen=True, gc=False, kw_only=True, tag_field="type"):
-    """Base class of replies."""
+    """Base class of the replies to WebSocket requests."""
 
     id: MessageId
     success: bool

@@ -1,4 +1,5 @@
-"""The requests that sockets send to the exchange. An `Order` changes state, and a query does not.
+"""The requests that WebSocket clients send to the exchange: order requests, which change its state, and read-only
+queries.
 
 Clients of `/ws` send exactly these messages. Other protocols translate theirs.
 """
@@ -62,7 +63,9 @@ class CancelAll(Request, frozen=True, kw_only=True, tag="cancel_all"):
 
 
 class Row(msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True):
-    """Base class of the rows of `packed_orders`: a letter, then the values of the fields."""
+    """Base class of the compact requests in a `packed_orders` message. Each is an array: a letter for the request type,
+    then the field values.
+    """
 
     id: ClassVar[None] = None  # a row's position in its message identifies it
 
@@ -99,7 +102,9 @@ class ModifyRow(Row, frozen=True, tag="M"):
 
 
 class Query(Request, frozen=True, kw_only=True):
-    """Base class of account queries. Without `account_id`, it means the only account of `user_id` or the caller."""
+    """Base class of account queries. If `account_id` is omitted, the query uses the only account of `user_id`, or of
+    the caller.
+    """
 
     account_id: Id | None = None
     user_id: Id | None = None

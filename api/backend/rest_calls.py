@@ -63,7 +63,9 @@ class RestCalls:
         return self._tickets.principal(token, address)
 
     async def run(self, operation: Any) -> Any:
-        """Run an operation. Raises ApiError or ConsensusError."""
+        """Run a WebSocket request that reuses REST code, such as a login or a transfer. Raises ApiError or
+        ConsensusError.
+        """
         done = await self._operations[type(operation)](operation)
         return done if isinstance(done, LoginResult) else None  # REST response bodies are not passed on
 
@@ -114,8 +116,8 @@ class RestCalls:
 
 
 def _account(principal: Principal, account_id: str, number: int) -> Account:
-    """Return the account `account_id`, or if that is empty, the user's open account at index `number`. Raises
-    ApiError.
+    """Return the user's account `account_id`. If that id is empty, return the open account at position `number` (from
+    0) in the user's list. Raises ApiError.
     """
     if account_id:
         return principal.own_account(account_id)

@@ -47,7 +47,9 @@ AS_ROW: Final[Any] = object()  # in place of a message id: the request was a row
 
 
 class RowReply:
-    """The reply to a packed order or cancel: its receipt, and the fields of its result as a tuple."""
+    """The compact reply to an order or cancel from a `packed_orders` message: the commit receipt, and the result's
+    fields as a tuple.
+    """
 
     def __init__(self, receipt: object, values: object) -> None:
         self.receipt = receipt
@@ -55,7 +57,7 @@ class RowReply:
 
 
 class Submissions:
-    """Submits the orders of all sockets of one API server."""
+    """Submits the order requests from all WebSockets of one API server to the Raft log."""
 
     def __init__(self, context: ApiContext, leadership: Leadership, answers: ResultBuilder, rates: Rates) -> None:
         self._context = context
@@ -66,8 +68,9 @@ class Submissions:
         self._rates = rates
 
     def enter(self, principal: Principal, orders: Sequence[Any], done: Done) -> dict[int, OrderResponse]:
-        """Propose a socket's order requests as one batch. Return the immediate rejections; `done` gets the other
-        replies. Rows are handled as `Backend.takes_rows` describes.
+        """Submit a WebSocket's order requests to the Raft log as one batch, and return those that are rejected at once.
+
+        `done` is called later with the other replies. Packed orders are handled as `Backend.takes_rows` describes.
         """
         machine: State = self._machine
         user: User = principal.user
@@ -117,7 +120,9 @@ class Submissions:
         return command
 
     def _committed(self, principal: Principal, pending: Pending, done: Done, outcome: Outcome) -> None:
-        """Deliver the replies. Must not raise: an exception in a commit callback stops the node."""
+        """Deliver the replies to a committed batch of orders. Must not raise: an exception in a commit callback stops
+        the node.
+        """
         answered: list[Any] = []
         try:
             if isinstance(outcome, ConsensusError):
@@ -139,9 +144,9 @@ def _may(principal: Principal, kind: type) -> bool:
 def replies(
     answers: ResultBuilder, pending: Sequence[tuple[MessageId, Command | None]], receipts: Sequence[Receipt]
 ) -> list[OrderResponse]:
-    """Build the socket replies to executed commands.
+    """Build the WebSocket replies to executed commands.
 
-    If a command is not supplied, its reply omits the details that describe a repeated request.
+    A command may be given as None. Its reply then omits the details that are reported for a duplicate request.
     """
     replied: list[Any] = []
     machine: Any = answers.machine

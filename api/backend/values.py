@@ -26,7 +26,9 @@ from node.market.tape import Fill
 
 
 class Caller(msgspec.Struct, frozen=True, gc=False):
-    """The identity behind a verified token or API key. A role change revokes the token, so this never goes stale."""
+    """The user behind a verified token or API key. Changing the user's role revokes the token, so these details never
+    go stale.
+    """
 
     user_id: str
     roles: int
@@ -46,7 +48,9 @@ class Caller(msgspec.Struct, frozen=True, gc=False):
         return permission in self.permissions
 
     def require(self, allow: Allow) -> None:
-        """Raise Forbidden, naming the missing permission, unless the caller has one of `allow`."""
+        """Check that the caller has one of the permissions in `allow`. Otherwise raise Forbidden, naming the missing
+        permission.
+        """
         require(self.permissions, allow, by_key=bool(self.key_id))
 
 
@@ -108,7 +112,9 @@ class Details(msgspec.Struct, frozen=True, gc=False):
 
 
 class Catalogue(msgspec.Struct, frozen=True, gc=False):
-    """The ids of all instruments, in listing order. `edition` changes whenever any instrument does."""
+    """The ids of all instruments, in listing order. `edition` is a version that changes whenever any instrument
+    changes.
+    """
 
     edition: tuple[int, ...]
     instrument_ids: list[str]
@@ -125,7 +131,7 @@ class Product(msgspec.Struct, frozen=True, gc=False):
 
 
 class BookUpdate(msgspec.Struct, frozen=True, gc=False):
-    """The effect of one entry on one order book."""
+    """The change that one log entry made to one order book."""
 
     contract: Contract
     version: int  # see `MarketSnapshot`
@@ -144,7 +150,9 @@ class Announced(msgspec.Struct, frozen=True, gc=False):
 
 
 class Changed(msgspec.Struct, frozen=True):
-    """The objects on one subscribed channel that a log entry changed, in their state after that entry."""
+    """The objects, such as orders or risk alerts, that one log entry changed on a subscribed channel. Each is in its
+    state after that entry.
+    """
 
     things: Sequence[ConditionalEvent | WatchedOrder | AlertEvent | LiquidationEvent | LoginEvent]
 
@@ -153,7 +161,7 @@ class Changed(msgspec.Struct, frozen=True):
 
 
 class TradeSide(msgspec.Struct, frozen=True, gc=False, tag=1):
-    """One side of an execution."""
+    """A trade from the buyer's or the seller's point of view."""
 
     trade: TradeExecuted
     direction: int
@@ -193,14 +201,16 @@ PrivateEvent = TradeSide | OrderChange | AccountChange
 
 
 class PrivateEvents(msgspec.Struct, frozen=True, gc=False):
-    """Consecutive events of one user. `first` is the sequence number of the first."""
+    """Consecutive events from one user's event stream. `first` is the sequence number of the first one."""
 
     first: int
     events: Sequence[PrivateEvent]
 
 
 class Holdings(msgspec.Struct, frozen=True):
-    """A snapshot of a user's accounts and positions. `orders` has the newest of `orders_total` live orders."""
+    """A snapshot of a user's accounts and positions. `orders` has the user's newest open orders, and `orders_total`
+    counts all open orders.
+    """
 
     log_index: int
     event_seq: int  # the user's newest private event
@@ -214,7 +224,7 @@ class Holdings(msgspec.Struct, frozen=True):
 
 
 class LoginResult(msgspec.Struct, frozen=True, gc=False):
-    """A successful login, bound to one account."""
+    """The result of a successful login: the user, the selected trading account and the available banks."""
 
     caller: Caller
     account_id: str
@@ -248,7 +258,9 @@ class OwnFill(msgspec.Struct, frozen=True, gc=False):
 
 
 class Portfolio(msgspec.Struct, frozen=True):
-    """A snapshot of an account. None in `orders` means that the order has finished and its details are gone."""
+    """A snapshot of an account's funds, positions, orders and fills. An order id maps to None in `orders` if that order
+    has finished and its details are no longer kept.
+    """
 
     event_seq: int  # the newest private event
     time_ns: int  # log time

@@ -36,7 +36,8 @@ class Control(Protocol):
 
 
 def split_frames(frames: Data) -> Iterator[tuple[bytes, int]]:
-    """Yield the payload and the total size of each frame that `Encoding.frame` made (RFC 6455, 5.2).
+    """Split concatenated WebSocket frames (RFC 6455, 5.2), as built by `Encoding.frame`. Yield each frame's payload and
+    total size.
 
     >>> list(split_frames(b"\\x81\\x02{}\\x81\\x011"))
     [(b'{}', 4), (b'1', 3)]
@@ -125,7 +126,9 @@ class AsgiConnection(BaseConnection[EncodingT]):
         self._input.set()
 
     async def read_ahead(self) -> None:
-        """Collect the next batch. Stops reading when it is full, which pushes back on the client."""
+        """Read incoming WebSocket messages into a buffer. Stop reading while the buffer is full, which applies
+        backpressure to the client.
+        """
         try:
             while True:
                 while self._inbox_bytes >= self.next_read_bytes:

@@ -6,7 +6,9 @@ from typing import Final, NamedTuple
 
 
 class Close(NamedTuple):
-    """A close code. `reason` goes in the close frame; `meaning` and `then` (the remedy) are documentation."""
+    """A WebSocket close code. `reason` is sent in the close frame; `meaning` and `then` (what the client should do)
+    appear only in the documentation.
+    """
 
     code: int
     reason: str

@@ -1,4 +1,5 @@
-"""A WebSocket as the sessions of `api.ws` and `api.diff` use it, whichever server carries it.
+"""The WebSocket connection interface that the sessions of `api.ws` and `api.diff` use, independent of the underlying
+server.
 
 `api.sockets.asgi` implements it on a Quart websocket, and `api.sockets.direct` on the TCP stream (the fast path).
 """
@@ -33,7 +34,7 @@ DATA: Final = (Opcode.TEXT, BINARY)
 
 
 class InlineHandler(Protocol):
-    """Handles messages synchronously, so that the reading task need not wake up."""
+    """Handles incoming WebSocket messages synchronously, which saves waking up the connection's own task."""
 
     def take(self, payloads: Sequence[Payload]) -> int:
         """Handle messages in order, stopping at the first that cannot be handled synchronously. Return the number
@@ -43,11 +44,11 @@ class InlineHandler(Protocol):
 
     @property
     def keeps_up(self) -> bool:
-        """True if more input may be read now, without waiting for backpressure to clear."""
+        """True if the handler can accept more input from the client now, so no backpressure is needed."""
         ...
 
     async def caught_up(self) -> None:
-        """Wait until more input may be read."""
+        """Wait until the handler can accept more input from the client."""
         ...
 
 
@@ -73,7 +74,8 @@ class BaseConnection(ABC, Generic[EncodingT]):
 
     @abstractmethod
     async def receive(self, read: Read | None = None) -> Sequence[Payload]:
-        """Return the next batch of complete messages, or an empty batch once either side is closing.
+        """Return the next batch of complete WebSocket messages, or an empty batch once the client or the server is
+        closing the connection.
 
         `read` is a cheaper way to wait for bytes, which only the fast path can use.
         """
@@ -91,11 +93,11 @@ class BaseConnection(ABC, Generic[EncodingT]):
 
     @abstractmethod
     def close(self, why: Close) -> None:
-        """Begin to close: `receive` returns nothing more, and the session then calls `finish`."""
+        """Start closing the WebSocket. `receive` then returns no more messages, and the session must call `finish`."""
 
     @abstractmethod
     async def finish(self) -> None:
-        """Send what is queued and the close frame, within a grace period."""
+        """Send the queued messages and the WebSocket close frame, within a grace period."""
 
     @property
     @abstractmethod
@@ -108,7 +110,7 @@ class BaseConnection(ABC, Generic[EncodingT]):
     @property
     @abstractmethod
     def between_messages(self) -> bool:
-        """True if the input so far ends at a message boundary."""
+        """True if no WebSocket message from the client is only partly received."""
 
     @property
     def _grace_s(self) -> float:
@@ -116,7 +118,7 @@ class BaseConnection(ABC, Generic[EncodingT]):
 
     @property
     def gone(self) -> bool:
-        """True if nothing more can reach the client: either side is closing, or a write has failed."""
+        """True if nothing more can be sent to the client, because the connection is closing or a write has failed."""
         return self.closing or self.outbox.closed
 
     @property
@@ -124,12 +126,14 @@ class BaseConnection(ABC, Generic[EncodingT]):
         return self.outbox.queued_bytes > CONGESTED_BYTES
 
     def send_frame(self, frame: bytes) -> None:
-        """Send one or more complete frames (`Encoding.frame`)."""
+        """Send one or more already encoded WebSocket frames (`Encoding.frame`)."""
         if not self.closing:
             self.outbox.write(frame)
 
     async def drained(self) -> None:
-        """Wait until the client has read the queue or the socket is closing. Only the reading task may call this."""
+        """Wait until the send queue is empty or the WebSocket is closing. Only the task that reads the connection may
+        call this.
+        """
         if not self.closing:
             self._draining = True
             with trio.CancelScope() as self._waiting:
@@ -138,7 +142,8 @@ class BaseConnection(ABC, Generic[EncodingT]):
             self.heard_at = trio.current_time()  # a client that reads is alive
 
     async def hold(self, until: trio.Event) -> None:
-        """Pause reading until the event is set or the socket is closing. Only the reading task may call this.
+        """Stop reading from the client until the given event is set or the WebSocket is closing. Only the task that
+        reads the connection may call this.
 
         The client's pings go unanswered in the meantime, so unsolicited pongs show it that the node is alive.
         """

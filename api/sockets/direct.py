@@ -36,7 +36,9 @@ _logger.setLevel(logging.WARNING)  # the library logs every open and close at IN
 
 
 class DirectConnection(BaseConnection[EncodingT]):
-    """A `BaseConnection` on a raw stream. Call `read_request` and `accept` first, and `forget` last."""
+    """A WebSocket connection directly on a trio stream, without ASGI. Call `read_request` and `accept` first, and
+    `forget` last.
+    """
 
     outbox: Outbox
 
@@ -51,7 +53,8 @@ class DirectConnection(BaseConnection[EncodingT]):
         turn_at_once: Callable[[], bool],
         outbox_bytes_max: int = OUTBOX_BYTES_MAX,
     ) -> None:
-        """Create a connection. `encodings` is keyed by subprotocol, with None for clients that offer no known one.
+        """Create a WebSocket connection. `encodings` maps each subprotocol to its wire format; the key None is for
+        clients that offer no known subprotocol.
 
         `turn` waits for a time slice to process input (`ReplicaPort.turn`). `turn_at_once` takes a time slice only if
         one is available without waiting.
@@ -74,13 +77,13 @@ class DirectConnection(BaseConnection[EncodingT]):
         self._failure: Exception | None = None  # raised by the inline handler
 
     def read_request(self, head: bytes) -> Request | None:
-        """Parse the handshake request from `head`, which may have trailing bytes. Return None if it is invalid."""
+        """Parse the WebSocket handshake request at the start of the bytes `head`. Return None if it is invalid."""
         self._protocol.receive_data(head)
         events = self._protocol.events_received()
         return events[0] if events and isinstance(events[0], Request) else None
 
     def unreadable(self) -> ApiError:
-        """Return the error that explains why `read_request` failed."""
+        """Return the error to send to a client whose WebSocket handshake request could not be parsed."""
         error = self._protocol.handshake_exc
         problem = error and (error.__cause__ or error)
         code = BAD_REQUEST._replace(status=431) if isinstance(problem, SecurityError) else BAD_REQUEST
@@ -99,7 +102,7 @@ class DirectConnection(BaseConnection[EncodingT]):
         return protocol.state is OPEN
 
     def _refuse(self, error: ApiError) -> Response:
-        """Build an HTTP rejection with the standard JSON envelope."""
+        """Build the HTTP response that rejects a WebSocket handshake, with the API's usual JSON error body."""
         response = self._protocol.reject(
             HTTPStatus(error.status), encode({"success": False, "data": None, "error": error.body}).decode()
         )
@@ -180,8 +183,8 @@ class DirectConnection(BaseConnection[EncodingT]):
             return data
 
     def _read_at_once(self) -> bool:
-        """Read and handle the socket's input directly in the polling task. Return False if the connection's own task
-        must wake up to do it.
+        """Read and handle a socket's input directly in the shared epoll task. Return False if the connection's own task
+        must wake up to handle it.
 
         Waking the reading task costs as much as the read itself.
         """
@@ -214,8 +217,8 @@ class DirectConnection(BaseConnection[EncodingT]):
             raise trio.ClosedResourceError("the connection is closing")
 
     def _messages(self, whole: list[bytes]) -> list[Payload]:
-        """Return the complete WebSocket messages that the last read brought, starting with those already parsed, in
-        `whole`.
+        """Return the complete WebSocket messages received so far: first the already parsed ones in `whole`, then those
+        in the frame reader's buffer.
         """
         expected = self.codec.opcode
         messages: list[Payload] = []
@@ -265,7 +268,8 @@ class DirectConnection(BaseConnection[EncodingT]):
         self._stop_reading()
 
     async def finish(self) -> None:
-        """Flush the queue, then read until the client closes, all within the grace period.
+        """Finish closing the WebSocket: send the queued data, then read until the client closes too, all within the
+        grace period.
 
         Closing with unread data would reset the connection, and the reset could overtake the close frame.
         """
@@ -291,7 +295,7 @@ class DirectConnection(BaseConnection[EncodingT]):
             self._waiting.cancel()
 
     def forget(self) -> None:
-        """Release the outbox and the poller registration. Call this before closing the stream."""
+        """Close the connection's send queue and remove its socket from epoll. Call this before closing the stream."""
         self.outbox.close()
         if self._registration is not None:
             self._registration.leave()

@@ -52,7 +52,7 @@ class Broadcast:
         self._arrays: dict[Encoding, bytes] = {}
 
     def frames(self, encoding: Encoding) -> bytes:
-        """Return one frame per message, concatenated."""
+        """Return the messages encoded as WebSocket frames, one per message, concatenated."""
         frames = self._frames.get(encoding)
         if frames is None:
             frames = b"".join([encoding.frame(encoding.encode(message)) for message in self.messages])
@@ -60,7 +60,9 @@ class Broadcast:
         return frames
 
     def array(self, encoding: Encoding) -> bytes:
-        """Return one frame with an array of all messages. A single message is not wrapped in an array."""
+        """Return one WebSocket frame that holds all the messages as an array. A single message is not wrapped in an
+        array.
+        """
         if len(self.messages) == 1:
             return self.frames(encoding)
         array = self._arrays.get(encoding)

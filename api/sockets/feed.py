@@ -1,7 +1,7 @@
-"""Market data feeds. A feed is one channel of one instrument.
+"""Market data feeds. A feed delivers one kind of data, such as order book depth, for one instrument.
 
-A feed can always describe its current state. A congested subscriber is therefore skipped, and receives the state once
-it has caught up.
+A feed can always provide its current state. A slow subscriber is therefore skipped, and receives that state once it has
+caught up.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ class Subscriber(Protocol):
 
     @property
     def congested(self) -> bool:
-        """True if its send queue is so long that market data should be skipped."""
+        """True if the subscriber's send queue is so long that market data updates for it should be skipped."""
         ...
 
     def send(self, message: Broadcast) -> None: ...
@@ -37,7 +37,7 @@ class Subscriber(Protocol):
 
 
 class Feed:
-    """One channel of one instrument, with its subscribers."""
+    """One kind of market data, such as order book depth, for one instrument, with its subscribers."""
 
     # Book depth needed after every update, and after updates recorded in history. None means no snapshot.
     levels: int | None = None
@@ -49,7 +49,9 @@ class Feed:
         self.subscribers: dict[Subscriber, None] = {}
 
     def state(self) -> Broadcast | None:
-        """Return the current state for a new or skipped subscriber, or None if there is nothing to send."""
+        """Return the feed's current market data for a subscriber that is new or has missed updates, or None if there is
+        nothing to send.
+        """
         raise NotImplementedError
 
     def touched(self, update: BookUpdate) -> None:

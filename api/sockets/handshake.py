@@ -24,7 +24,9 @@ from api.sockets.protocol import AnySocketProtocol
 
 
 class Admission(NamedTuple):
-    """The result of checking a handshake."""
+    """The result of checking a WebSocket handshake: the client's address, and its identity or the reason for rejecting
+    it.
+    """
 
     address: str  # the client's address, resolved through proxies
     caller: Any  # None without a valid token in the Authorization header
@@ -33,10 +35,11 @@ class Admission(NamedTuple):
 
 
 def admit(services: Services, protocol: AnySocketProtocol, peer: str, headers: Headers) -> Admission:
-    """Check the origin and the credentials of a handshake, for both Quart and the fast path.
+    """Check the Origin header and the credentials of a WebSocket handshake, for both Quart and the fast path.
 
-    A web page may connect if it comes from a member or from `allowed_origins`; programs send no Origin. A token in the
-    Authorization header authenticates at once, without an `auth` message; in a query string it is not read.
+    A web page may connect if it was served by a cluster member or from `allowed_origins`; programs send no Origin. A
+    token in the Authorization header authenticates the client at once, without an `auth` message. A token in the query
+    string is ignored.
     """
     address = _client_of(services, peer, headers)
     caller: Any = None
@@ -61,7 +64,7 @@ def admit(services: Services, protocol: AnySocketProtocol, peer: str, headers: H
         except Forbidden as error:
             refusal = error
     if refusal is None and origin is not None and not is_allowed_origin(services, origin, headers.get("Host", "")):
-        refusal = Forbidden(f"origin {origin!r} may not open a socket", ORIGIN_REFUSED)
+        refusal = Forbidden(f"origin {origin!r} may not open a WebSocket", ORIGIN_REFUSED)
     if caller is not None:
         mark_known(caller.user_id)
     return Admission(address, caller, misdirected, refusal)
@@ -70,7 +73,7 @@ def admit(services: Services, protocol: AnySocketProtocol, peer: str, headers: H
 async def serve_socket(
     services: Services, protocol: AnySocketProtocol, stream: ClientStream, address: str, head: bytes
 ) -> None:
-    """Serve a WebSocket until it closes. `head` holds the request head, and any further bytes already read."""
+    """Serve a WebSocket until it closes. `head` holds the HTTP upgrade request, and any further bytes already read."""
     context = services.context
     if not services.leadership.leads:
         try:

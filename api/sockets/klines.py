@@ -25,7 +25,9 @@ PUBLISH_INTERVAL_S: Final = 0.25
 
 
 class KlineFeed(Feed):
-    """The bars of one instrument and period (in seconds). Each protocol implements `to_broadcast`."""
+    """A feed of the K-line bars of one instrument and interval (in seconds). Each WebSocket protocol implements
+    `to_broadcast` to encode them.
+    """
 
     def __init__(self, backend: Backend, instrument_id: str, period: int) -> None:
         super().__init__(backend, instrument_id)
@@ -44,7 +46,9 @@ class KlineFeed(Feed):
         self._moved = self._moved or bool(update.trades)
 
     def publish(self, closed: Sequence[Bar]) -> None:
-        """Send the bars closed since the previous call, then the open bar if it has changed."""
+        """Send subscribers the K-line bars that closed since the previous call, then the unfinished bar if it has
+        changed.
+        """
         for over in closed:
             self.send(self.to_broadcast(over, closed=True))
         if self._moved:
@@ -75,7 +79,7 @@ class Klines:
             self._backend.ask(ClosedBars(more=False))
 
     async def run(self) -> None:
-        """Publish bars periodically until cancelled."""
+        """Publish K-line bar updates periodically until cancelled."""
         while True:
             if not self._feeds:
                 self._subscribed = trio.Event()
@@ -85,7 +89,7 @@ class Klines:
                 self.publish()
 
     def publish(self) -> None:
-        """Publish the changes since the previous call. A failing feed does not affect the others."""
+        """Publish the K-line bars that changed since the previous call. A failing feed does not affect the others."""
         closed: dict[tuple[str, int], list[Bar]] = {}
         for bar in self._backend.ask(ClosedBars(more=True)):
             closed.setdefault((bar.instrument_id, bar.period), []).append(bar)

@@ -17,7 +17,7 @@ from api.sockets.klines import KlineFeed, Klines
 
 
 class Market:
-    """All public subscriptions in one process."""
+    """The market data and announcement subscriptions of all WebSockets in one process."""
 
     def __init__(self, backend: Backend) -> None:
         self.backend = backend
@@ -49,23 +49,25 @@ class Market:
         key: FeedKey,
         open_feed: Callable[[Market, str, FeedKey], Feed],
     ) -> Feed:
-        """Add a subscriber, opening the feed if needed. The caller must send it the feed's current state."""
+        """Add a subscriber to a market data feed, creating the feed if needed. The caller must send the feed's current
+        state to the subscriber.
+        """
         feeds = self._feeds.setdefault(instrument_id, {})
         feed = feeds.get(key)
         if feed is None:
             feed = feeds[key] = open_feed(self, instrument_id, key)
-            self._look(instrument_id)
+            self._update_subscription(instrument_id)
             if isinstance(feed, KlineFeed):
                 self.klines.add(feed)
         feed.subscribers[subscriber] = None
         return feed
 
     def feed(self, instrument_id: str, key: FeedKey) -> Feed | None:
-        """Return a feed if it is open."""
+        """Return an existing market data feed, or None if it has no subscribers."""
         return self._feeds.get(instrument_id, {}).get(key)
 
     def unsubscribe(self, subscriber: Subscriber, instrument_id: str, key: FeedKey) -> None:
-        """Remove a subscriber. Does nothing if it is not subscribed."""
+        """Remove a subscriber from a market data feed. Does nothing if it is not subscribed."""
         feeds = self._feeds.get(instrument_id, {})
         feed = feeds.get(key)
         if feed is not None:
@@ -74,9 +76,9 @@ class Market:
                 del feeds[key]
                 if isinstance(feed, KlineFeed):
                     self.klines.drop(feed)
-                self._look(instrument_id)
+                self._update_subscription(instrument_id)
 
-    def _look(self, instrument_id: str) -> None:
+    def _update_subscription(self, instrument_id: str) -> None:
         """Subscribe to as many levels of an instrument's order book as its feeds need, or unsubscribe if it has no
         feeds left.
         """

@@ -27,7 +27,9 @@ Data = bytes | memoryview  # remainders are views, because hundreds of sockets m
 
 
 class BaseOutbox(ABC):
-    """A limited send queue. `run` must run while the socket is open. `write` calls `on_overflow` at most once."""
+    """A WebSocket's size-limited send queue. `run` must be running while the socket is open. When the queue overflows,
+    `on_overflow` is called once.
+    """
 
     def __init__(self, *, limit: int, on_overflow: Callable[[], None]) -> None:
         self._limit = limit
@@ -54,7 +56,9 @@ class BaseOutbox(ABC):
         self._notice_drained()
 
     async def drained(self) -> None:
-        """Wait until the queue is empty. Always yields, since the kernel may accept every write at once."""
+        """Wait until the send queue is empty. Always yields to other tasks, even if the kernel accepted every write at
+        once.
+        """
         await trio.lowlevel.checkpoint()
         while self._queue:
             if self._drained is None:
@@ -68,7 +72,9 @@ class BaseOutbox(ABC):
 
 
 class _Cork(threading.local):
-    """A context manager that holds back this thread's small writes until it ends. Do not await inside it."""
+    """A context manager that buffers this thread's small socket writes and sends them together on exit, like TCP_CORK.
+    Do not await inside it.
+    """
 
     holders: list[Outbox] | None = None
 
@@ -96,7 +102,9 @@ class Outbox(BaseOutbox):
         self._held = b""  # written under the cork; it goes before any later data
 
     def write(self, data: Data) -> None:
-        """Send `data` after everything before it. Does nothing once the outbox is closed or has overflowed."""
+        """Send `data` to the socket, or queue it behind earlier data. Does nothing once the send queue is closed or has
+        overflowed.
+        """
         holders = CORK.holders
         if holders is not None and not self._queue and len(self._held) + len(data) <= HELD_BYTES_MAX:
             if not self._held:
@@ -179,7 +187,10 @@ class Outbox(BaseOutbox):
         self._notice_drained()
 
     def _send(self, data: Data) -> int:
-        """Return the number of bytes written. A broken connection closes the outbox; the reader notices it too."""
+        """Write to the socket without blocking, and return the number of bytes written.
+
+        If the connection is broken, close the send queue. The task that reads the socket detects the failure itself.
+        """
         try:
             return os.write(self._fd, data) if self._tls is None else self._tls.send_now(data)
         except BlockingIOError:

@@ -20,7 +20,7 @@ _ENDED: Final = select.EPOLLRDHUP | select.EPOLLHUP | select.EPOLLERR
 
 
 class Registration:
-    """One socket's entry in the poller. One task may wait on it, and any task may wake it."""
+    """One socket's registration with the shared epoll. One task may wait on it, and any task may wake that task."""
 
     __slots__ = ("_ended", "_fd", "_poller", "_ready", "_task", "read")
 
@@ -34,7 +34,7 @@ class Registration:
         self.read: Callable[[], bool] | None = None
 
     async def wait(self) -> None:
-        """Wait until there may be data or `wake` is called. Always yields to other tasks."""
+        """Wait until the socket may have data to read, or `wake` is called. Always yields to other tasks."""
         if self._ready or self._ended:
             self._ready = False
             await trio.lowlevel.checkpoint()
@@ -63,7 +63,9 @@ class Registration:
             self.wake()
 
     def leave(self) -> None:
-        """Unregister before closing the socket. epoll misses the close if a forked child shares the descriptor."""
+        """Remove the socket from epoll. Call this before closing it, because epoll misses the close if a forked child
+        shares the descriptor.
+        """
         self._poller.leave(self._fd)
 
     def _abort(self, _raise_cancel: Any) -> trio.lowlevel.Abort:
@@ -101,7 +103,9 @@ _intake: Final[trio.lowlevel.RunVar[_Poller]] = trio.lowlevel.RunVar("api.socket
 
 
 def register(fd: int) -> Registration:
-    """Register a non-blocking socket. Call `leave` on the result before closing it."""
+    """Register a non-blocking socket with the event loop's shared epoll. Call `leave` on the result before closing the
+    socket.
+    """
     try:
         poller = _intake.get()
     except LookupError:

@@ -1,4 +1,4 @@
-"""Submits socket orders, with tracing if it is enabled."""
+"""Submits orders from WebSockets to the backend, and traces them if tracing is enabled."""
 
 from __future__ import annotations
 
