@@ -54,7 +54,7 @@ def place_bracket_order(state: State, command: PlaceBracketOrder, raw: bytes, ev
         order = trading.enter_order(state, command, trading.CLIENT, events)
         request.result = trading.first_result(state, order, request.fingerprint, events)
     _add(state, legs, account, instrument, order.order_id, 0, events)
-    triggers.fire(state, events)  # the order's immediate fills wake the legs
+    triggers.fire(state, events)  # the order's immediate fills activate the legs
 
 
 def attach_bracket(state: State, command: AttachBracket, raw: bytes, events: list[Event]) -> None:

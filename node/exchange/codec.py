@@ -48,7 +48,7 @@ def decode_command(data: bytes) -> AnyCommand:
     try:
         return _decode_command(data)
     except (msgspec.DecodeError, msgspec.ValidationError, UnicodeDecodeError, RecursionError) as error:
-        raise CodecError(f"not a command: {error}") from error
+        raise CodecError(f"cannot decode the bytes as a command: {error}") from error
 
 
 def encode_events(events: Sequence[Event]) -> bytes:
@@ -67,7 +67,7 @@ def decode_applied(data: bytes | memoryview) -> Applied:
     try:
         return _applied_decoder.decode(data)
     except (msgspec.DecodeError, msgspec.ValidationError, UnicodeDecodeError, RecursionError) as error:
-        raise CodecError(f"not an applied entry: {error}") from error
+        raise CodecError(f"cannot decode the bytes as a log entry with its events: {error}") from error
 
 
 def decode_events(data: bytes) -> list[AnyEvent]:
@@ -75,7 +75,7 @@ def decode_events(data: bytes) -> list[AnyEvent]:
     try:
         return _events_decoder.decode(data)
     except (msgspec.DecodeError, msgspec.ValidationError, UnicodeDecodeError, RecursionError) as error:
-        raise CodecError(f"not events: {error}") from error
+        raise CodecError(f"cannot decode the bytes as a list of events: {error}") from error
 
 
 def with_origin(command: Command, origin: str) -> Command:

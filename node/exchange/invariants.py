@@ -74,7 +74,10 @@ def check_conservation(machine: Machine) -> None:
     """
     total = machine.fees_units + sum(account.balance() + account.commission for account in machine.accounts.values())
     total += market_account.profit_units(machine.instruments)
-    _require(total == machine.external_units, f"balances + fees {total} != external flow {machine.external_units}")
+    _require(
+        total == machine.external_units,
+        f"balances plus fees are {total}, but the external flow (net deposits) is {machine.external_units}",
+    )
 
 
 def check_sums(machine: Machine) -> None:
@@ -102,9 +105,15 @@ def check_debts(machine: Machine) -> None:
     )
     _require(kept == found, f"(debts, unpaid, withheld) are stored as {kept}, but the accounts sum to {found}")
     if machine.rules.money_pays_debts and machine.settlements.running is None:
-        _require(fund.covered == (fund.unpaid <= fund.units), f"covered is {fund.covered}: {fund.unpaid} are unpaid")
+        _require(
+            fund.covered == (fund.unpaid <= fund.units),
+            f"the insurance fund's `covered` flag is wrongly {fund.covered}; unpaid debts are {fund.unpaid}",
+        )
         for account in () if fund.covered else accounts:
-            _require(account.withheld <= max(0, account.booked()), f"{account.account_id} withholds more than it has")
+            _require(
+                account.withheld <= max(0, account.booked()),
+                f"{account.account_id} has more money blocked from withdrawal than it holds",
+            )
     if machine.rules.debtors_lose_orders:
         due = dict(fund.debtors.items())
         for account in accounts:
@@ -119,16 +128,16 @@ def check_settlement(machine: Machine) -> None:
     if running is None:
         return
     for instrument in machine.instruments.values():
-        _require(instrument.phase == Phase.CLOSED, f"{instrument.instrument_id} trades while the day is settled")
+        _require(instrument.phase == Phase.CLOSED, f"{instrument.instrument_id} trades while settlement is in progress")
     done = running.accounts[: running.account_cursor + (running.marked is not None)]
     for account in done:
         day = (account.deposit, account.withdraw, account.close_profit, account.commission)
-        _require(day == (0, 0, 0, 0), f"{account.account_id} is settled, but its day holds {day}")
+        _require(day == (0, 0, 0, 0), f"{account.account_id} is settled, but its daily totals were not reset: {day}")
         _require(account.position_profit() == 0, f"{account.account_id} is settled, but has a position profit")
         for instrument_id, position in account.positions.items():
             _require(
                 position.long.today == position.short.today == 0,
-                f"{account.account_id} {instrument_id}: settled, but has lots of today",
+                f"{account.account_id} {instrument_id}: the position is settled, but still has lots opened today",
             )
 
 
@@ -142,14 +151,20 @@ def check_reservations(machine: Machine) -> None:
         account_id = order.account.account_id
         if not order.alive:
             held = (order.frozen_margin, order.frozen_fee, order.frozen_his, order.frozen_today)
-            _require(held == (0, 0, 0, 0), f"finished order {order.order_id} holds {held}")
+            _require(held == (0, 0, 0, 0), f"finished order {order.order_id} still reserves funds or lots: {held}")
             continue
         instrument = order.instrument
         if order.offset != OPEN:
-            _require(order.frozen_his + order.frozen_today == order.left, f"order {order.order_id}: frozen lots")
+            _require(
+                order.frozen_his + order.frozen_today == order.left,
+                f"order {order.order_id}: its reserved lots differ from its unfilled lots",
+            )
         expected = clearing.reservation(order)
-        _require((order.frozen_margin, order.frozen_fee) == expected, f"order {order.order_id}: reserve {expected}")
-        _require(order.level is not None, f"live order {order.order_id} is in no book")
+        _require(
+            (order.frozen_margin, order.frozen_fee) == expected,
+            f"order {order.order_id}: the reserved (margin, fee) should be {expected}",
+        )
+        _require(order.level is not None, f"live order {order.order_id} is not in an order book")
         margin[account_id] = margin.get(account_id, 0) + order.frozen_margin
         fee[account_id] = fee.get(account_id, 0) + order.frozen_fee
         alive[account_id] = alive.get(account_id, 0) + 1
@@ -159,47 +174,75 @@ def check_reservations(machine: Machine) -> None:
         lots[key] = (opening, his + order.frozen_his, today + order.frozen_today)
     for account in machine.accounts.values():
         name = account.account_id
-        _require(account.frozen_margin == margin.get(name, 0), f"{name}: frozen margin {account.frozen_margin}")
-        _require(account.frozen_fee == fee.get(name, 0), f"{name}: frozen fee {account.frozen_fee}")
-        _require(len(account.live) == alive.get(name, 0), f"{name}: live orders {len(account.live)}")
+        _require(
+            account.frozen_margin == margin.get(name, 0),
+            f"{name}: frozen margin {account.frozen_margin} differs from the sum over its orders",
+        )
+        _require(
+            account.frozen_fee == fee.get(name, 0),
+            f"{name}: frozen fee {account.frozen_fee} differs from the sum over its orders",
+        )
+        _require(
+            len(account.live) == alive.get(name, 0),
+            f"{name} lists {len(account.live)} live orders, but the matching engine has a different number",
+        )
         held_orders = len(account.live) + len(account.finished)
-        _require(len(account.orders) == held_orders, f"{name}: {len(account.orders)} orders, {held_orders} held")
+        _require(
+            len(account.orders) == held_orders,
+            f"{name} has {len(account.orders)} orders, but its live and finished orders add up to {held_orders}",
+        )
         kept = all(machine.orders.get(order_id) is order for order_id, order in account.orders.items())
-        _require(kept, f"{name}: has an order that is unknown to the matcher")
+        _require(kept, f"{name} has an order that is unknown to the matching engine")
         for instrument_id, position in account.positions.items():
             for side in (position.long, position.short):
                 held_lots = (side.opening, side.frozen_his, side.frozen_today)
                 expected_lots = lots.get((name, instrument_id, side.direction), (0, 0, 0))
-                _require(held_lots == expected_lots, f"{name} {instrument_id}: {held_lots} != {expected_lots}")
+                _require(
+                    held_lots == expected_lots,
+                    f"{name} {instrument_id}: {held_lots} lots are reserved, but its orders need {expected_lots}",
+                )
 
 
 def check_book(machine: Machine, instrument: Instrument) -> None:
     """Check that the book is sorted, has no empty levels, and that its totals match its orders."""
     name, book = instrument.instrument_id, instrument.book
     for side in (book.bids, book.asks):
-        _require(side.keys == sorted(side.levels), f"{name}: keys and levels differ")
+        _require(
+            side.keys == sorted(side.levels), f"{name}: the book's sorted price list does not match its price levels"
+        )
         for key, level in side.levels.items():
-            _require(key == side.direction * level.price_ticks, f"{name}: level under a wrong key")
+            _require(
+                key == side.direction * level.price_ticks, f"{name}: a price level is stored under the wrong price"
+            )
             volume = count = 0
             order = level.head
             while order is not None:
-                _require(order.level is level and order.alive and order.left > 0, f"{name}: dead order in the book")
+                _require(
+                    order.level is level and order.alive and order.left > 0,
+                    f"{name}: the book contains a finished or wrongly linked order",
+                )
                 known = order.order_id < 0 or machine.orders.get(order.order_id) is order
-                _require(known, f"{name}: order {order.order_id} is unknown")
-                _require(order.price_ticks == level.price_ticks, f"{name}: order {order.order_id} at a wrong level")
+                _require(known, f"{name}: order {order.order_id} is in the book, but unknown to the matching engine")
+                _require(
+                    order.price_ticks == level.price_ticks,
+                    f"{name}: order {order.order_id} rests at the wrong price level",
+                )
                 volume += order.left
                 count += 1
                 if order.after is None:
-                    _require(level.tail is order, f"{name}: tail")
+                    _require(level.tail is order, f"{name}: a price level's tail pointer is not its last order")
                 order = order.after
-            _require(count > 0, f"{name}: empty level {level.price_ticks}")
+            _require(count > 0, f"{name}: price level {level.price_ticks} is in the book, but has no orders")
             at_limit = level.price_ticks in (instrument.lower_limit_ticks, instrument.upper_limit_ticks)
             if at_limit and instrument.rules.closes_first:
                 _check_priority(level.head, name)
-            _require((volume, count) == (level.volume, level.count), f"{name}: sums of level {level.price_ticks}")
+            _require(
+                (volume, count) == (level.volume, level.count),
+                f"{name}: the totals of price level {level.price_ticks} do not match its orders",
+            )
         levels = side.levels.values()
         sums = sum(level.volume for level in levels), sum(level.count for level in levels)
-        _require(sums == (side.volume, side.count), f"{name}: sums of a side")
+        _require(sums == (side.volume, side.count), f"{name}: the totals of a book side do not match its price levels")
         if side.owners is not None:
             _check_owners(side, side.owners, name)
 
@@ -209,7 +252,10 @@ def _check_priority(order: Order | None, name: str) -> None:
     them priority.
     """
     while order is not None and order.after is not None:
-        _require(has_priority(order) or not has_priority(order.after), f"{name}: a close waits at a price limit")
+        _require(
+            has_priority(order) or not has_priority(order.after),
+            f"{name}: a closing order with priority is queued behind an ordinary order at a price limit",
+        )
         order = order.after
 
 
@@ -218,12 +264,18 @@ def _check_owners(side: Side, owners: OwnerIndex, name: str) -> None:
     found: dict[str, list[Order]] = {}
     for order in sorted(side.orders(), key=lambda order: order.direction * order.price_ticks):
         found.setdefault(order.account.user.user_id, []).append(order)
-    _require(sorted(owners.users) == sorted(found), f"{name}: the users of a side and of its index differ")
+    _require(
+        sorted(owners.users) == sorted(found),
+        f"{name}: the per-user order index does not list the same users as the book",
+    )
     for user_id, own in owners.users.items():
         kept = [order for key in own.keys for order in own.levels[key].values()]
-        _require(kept == found[user_id], f"{name}: the index of the orders of {user_id}")
+        _require(kept == found[user_id], f"{name}: the order index of user {user_id} does not match the book")
         forced = sorted(order.order_id for order in kept if order.source == OrderSource.LIQUIDATION)
-        _require(sorted(own.forced) == forced, f"{name}: the index of the forced orders of {user_id}")
+        _require(
+            sorted(own.forced) == forced,
+            f"{name}: the index of liquidation orders of user {user_id} does not match the book",
+        )
 
 
 def check_resting(instrument: Instrument) -> None:
@@ -237,9 +289,14 @@ def check_resting(instrument: Instrument) -> None:
         for order in side.orders():
             where = f"order {order.order_id} in {instrument.instrument_id}"
             condition, price = order.time_condition, order.price_ticks
-            _require(order.price_type != PriceType.MARKET and condition != TimeCondition.IOC, f"{where} never rests")
+            _require(
+                order.price_type != PriceType.MARKET and condition != TimeCondition.IOC,
+                f"{where} rests in the book, although it is a market or IOC order",
+            )
             if continuous:
-                _require(condition != TimeCondition.GFA, f"{where} outlived its auction")
+                _require(
+                    condition != TimeCondition.GFA, f"{where} is good for the auction only, but still rests after it"
+                )
                 inside = instrument.lower_limit_ticks <= price <= instrument.upper_limit_ticks
                 _require(inside, f"{where}: {price} ticks is outside the price limits")
             user_id = order.account.user.user_id
@@ -260,7 +317,10 @@ def check_played(instrument: Instrument) -> None:
             if order.order_id < 0:
                 found.setdefault(side.direction * order.price_ticks, []).append(order)
         kept = {} if played is None else played.side(side.direction).queues
-        _require(found == kept, f"{instrument.instrument_id}: the market's queues differ from the book")
+        _require(
+            found == kept,
+            f"{instrument.instrument_id}: the recorded or simulated market's order lists differ from the book",
+        )
 
 
 def check_session(machine: Machine, instrument: Instrument) -> None:
@@ -271,7 +331,9 @@ def check_session(machine: Machine, instrument: Instrument) -> None:
     calendar = machine.calendars.get(instrument.terms.calendar)
     follows = calendar is not None and calendar.following
     in_phase = phase == sessions.effective_phase(machine, instrument)
-    _require(in_phase or follows, f"{name}: is in phase {Phase(phase).name}")
+    _require(
+        in_phase or follows, f"{name} is in phase {Phase(phase).name}, which does not match its status and calendar"
+    )
     if phase_changes.unfinished(instrument):
         takes_orders = phase in (Phase.AUCTION_ORDER, Phase.AUCTION_NO_CANCEL, Phase.CONTINUOUS)
         _require(follows and not takes_orders, f"{name}: its change to {Phase(phase).name} was left unfinished")
@@ -279,12 +341,17 @@ def check_session(machine: Machine, instrument: Instrument) -> None:
     matches = (0, 0, 0)
     if Phase.AUCTION_ORDER <= phase <= Phase.AUCTION_NO_CANCEL:
         matches = auction.clearing_price(book, instrument.terms.auction_rule, instrument.pre_settlement_ticks)
-    _require(shown == matches, f"{name}: indicates {shown}, the auction would match {matches}")
+    _require(
+        shown == matches, f"{name}: the published auction result is {shown}, but the auction would match {matches}"
+    )
     bid, ask = book.best(1), book.best(-1)
     if bid is not None and ask is not None and bid.price_ticks >= ask.price_ticks:
         halted = phase in (Phase.CLOSED, Phase.PRE_OPEN, Phase.BREAK)  # an interrupted auction
         in_auction = matches != (0, 0, 0) or instrument.matching_ticks > 0
-        _require(halted or in_auction, f"{name}: crossed {bid.price_ticks} >= {ask.price_ticks}")
+        _require(
+            halted or in_auction,
+            f"{name}: the book is crossed outside an auction: bid {bid.price_ticks} >= ask {ask.price_ticks}",
+        )
 
 
 def check_positions(machine: Machine) -> None:
@@ -304,14 +371,23 @@ def check_positions(machine: Machine) -> None:
             for side in (position.long, position.short):
                 where = f"{account.account_id} {instrument_id} {side.direction:+d}"
                 buckets_hold = 0 <= side.frozen_today <= side.today and 0 <= side.frozen_his <= side.his
-                _require(buckets_hold and side.opening >= 0, f"{where}: lots")
+                _require(
+                    buckets_hold and side.opening >= 0,
+                    f"{where}: the position's reserved lots are negative or exceed the lots held",
+                )
                 charge = instrument.margin_long if side.direction > 0 else instrument.margin_short
                 margin = charge.of(side.today_cost + side.his_cost, side.volume)
-                _require(side.margin == margin, f"{where}: margin {side.margin} != {margin}")
+                _require(side.margin == margin, f"{where}: the position's margin is {side.margin}, expected {margin}")
                 notional = (side.volume + side.opening) * instrument.upper_limit_ticks * instrument.tick_value
-                _require(notional <= NOTIONAL_UNITS_MAX, f"{where}: worth {notional} units at the upper limit")
+                _require(
+                    notional <= NOTIONAL_UNITS_MAX,
+                    f"{where}: the position is worth {notional} units at the upper price limit, above the maximum",
+                )
                 if side.volume == 0:
-                    _require(side.today_cost == side.his_cost == side.his_open_cost == 0, f"{where}: cost without lots")
+                    _require(
+                        side.today_cost == side.his_cost == side.his_open_cost == 0,
+                        f"{where}: the position has no lots, but its cost is not zero",
+                    )
             sums = products.setdefault(instrument.margin_group, [0, 0])
             sums[0] += position.long.margin
             sums[1] += position.short.margin
@@ -319,8 +395,14 @@ def check_positions(machine: Machine) -> None:
         for key, (long, short) in products.items():
             rule = account.products[key].rule
             total += long + short if rule == MarginRule.SUM else max(long, short)
-        _require(account.margin == total, f"{account.account_id}: margin {account.margin} != {total}")
-        _require(account.products.keys() == products.keys(), f"{account.account_id}: products {list(account.products)}")
+        _require(
+            account.margin == total,
+            f"{account.account_id}: the account's margin is {account.margin}, but its positions need {total}",
+        )
+        _require(
+            account.products.keys() == products.keys(),
+            f"{account.account_id}: the margin groups {list(account.products)} do not match the account's positions",
+        )
     settling = machine.settlements.running is not None
     for instrument in machine.instruments.values():
         long, short = longs.get(instrument.instrument_id, 0), shorts.get(instrument.instrument_id, 0)
@@ -331,7 +413,8 @@ def check_positions(machine: Machine) -> None:
         ending = settling and instrument.status == InstrumentStatus.EXPIRED
         _require(
             max(long, short) <= instrument.open_interest if ending else long == short == instrument.open_interest,
-            f"{instrument.instrument_id}: longs {long}, shorts {short}, open interest {instrument.open_interest}",
+            f"{instrument.instrument_id}: {long} long and {short} short lots "
+            f"do not match open interest {instrument.open_interest}",
         )
 
 
@@ -342,37 +425,59 @@ def check_conditionals(machine: Machine) -> None:
     triggers = machine.triggers
     waiting: dict[int, str] = {}  # conditional id -> instrument id
     for name, watch in triggers.watches.items():
-        _require(not watch.empty, f"{name}: an empty watch")
+        _require(not watch.empty, f"{name}: an empty queue of conditional orders was not removed")
         for side in (watch.above, watch.below):
-            _require(side.keys == sorted(side.levels), f"{name}: keys and levels of conditional orders differ")
+            _require(
+                side.keys == sorted(side.levels),
+                f"{name}: the sorted trigger prices do not match the queued conditional orders",
+            )
             for key, level in side.levels.items():
                 for number, conditional in level.items():
-                    _require(conditional.key == key and not conditional.reached, f"conditional {number}: its level")
-                    _require(number not in waiting, f"conditional {number} waits twice")
+                    _require(
+                        conditional.key == key and not conditional.reached,
+                        f"conditional order {number} has already triggered or waits at the wrong price",
+                    )
+                    _require(number not in waiting, f"conditional order {number} is queued twice")
                     waiting[number] = name
     for queue in (triggers.fired, *triggers.halted.values()):
         for number, conditional in queue.items():
-            _require(conditional.reached and number not in waiting, f"conditional {number} is queued and waits")
+            _require(
+                conditional.reached and number not in waiting,
+                f"conditional order {number} is wrongly in the queue of triggered orders",
+            )
             waiting[number] = conditional.instrument.instrument_id
     ended = 0
     expiries = dict(triggers.expiries.items())
     for number, conditional in triggers.conditionals.items():
         kept = conditional.account.conditionals.get(number) is conditional
-        _require(kept, f"conditional {number} is not with its account")
+        _require(kept, f"conditional order {number} is missing from its account")
         if conditional.state == ConditionalState.PENDING:
             name = conditional.instrument.instrument_id
             _require(
-                waiting.pop(number, "") == ("" if conditional.dormant else name), f"conditional {number}: its queue"
+                waiting.pop(number, "") == ("" if conditional.dormant else name),
+                f"conditional order {number} is not in the expected queue",
             )
             until = conditional.valid_until_ns
-            _require(expiries.pop(number, 0) == (until + 1 if until else 0), f"conditional {number}: its expiry")
+            _require(
+                expiries.pop(number, 0) == (until + 1 if until else 0),
+                f"conditional order {number} has the wrong expiry timer",
+            )
         else:
             ended += 1
-    _require(not waiting and not expiries, f"ended conditional orders wait: {list(waiting)}, {list(expiries)}")
-    _require(triggers.ended_count == ended, f"{ended} ended conditional orders, counted {triggers.ended_count}")
+    _require(
+        not waiting and not expiries,
+        f"ended conditional orders are still queued ({list(waiting)}) or have timers ({list(expiries)})",
+    )
+    _require(
+        triggers.ended_count == ended,
+        f"there are {ended} ended conditional orders, but the counter says {triggers.ended_count}",
+    )
     for name, instrument in machine.instruments.items():
         watched = name in triggers.watches or name in triggers.halted or name in machine.liquidations.watched
-        _require(instrument.watched == (watched or name in triggers.legs), f"{name}: watched is {instrument.watched}")
+        _require(
+            instrument.watched == (watched or name in triggers.legs),
+            f"{name}: the flag for checking trades for triggers is wrongly {instrument.watched}",
+        )
     _check_brackets(machine)
 
 
@@ -385,17 +490,32 @@ def _check_brackets(machine: Machine) -> None:
         one for one in triggers.conditionals.values() if one.bracket_id and one.state == ConditionalState.PENDING
     ]
     indexed = sum(len(legs) for accounts in triggers.legs.values() for legs in accounts.values())
-    _require(indexed == len(pending), f"{len(pending)} pending bracket legs, {indexed} indexed")
+    _require(
+        indexed == len(pending),
+        f"{len(pending)} stop loss and take profit orders are pending, but {indexed} are indexed",
+    )
     lots: dict[int, int] = {}  # by bracket
     for leg in pending:
         account, name, number = leg.account, leg.instrument.instrument_id, leg.conditional_id
-        _require(leg in triggers.legs_of(name, account.account_id), f"leg {number} is not indexed")
-        _require(lots.setdefault(leg.bracket_id, leg.volume) == leg.volume, f"leg {number} differs from the other leg")
-        _require(leg.volume > 0 or leg.entry_order_id in account.live, f"leg {number} has no lots and no entry order")
+        _require(
+            leg in triggers.legs_of(name, account.account_id),
+            f"stop loss or take profit {number} is missing from the index",
+        )
+        _require(
+            lots.setdefault(leg.bracket_id, leg.volume) == leg.volume,
+            f"order {number}: a bracket's stop loss and take profit have different volumes",
+        )
+        _require(
+            leg.volume > 0 or leg.entry_order_id in account.live,
+            f"stop loss or take profit {number} protects no lots and has no live entry order",
+        )
         position = account.positions.get(name)
         held = 0 if position is None else position.side(-leg.direction).volume
         expiring = machine.settlements.running is not None or leg.instrument in triggers.ending
-        _require(leg.volume <= held or expiring, f"leg {number} protects {leg.volume} lots of {held}")
+        _require(
+            leg.volume <= held or expiring,
+            f"stop loss or take profit {number} protects {leg.volume} lots, but only {held} are held",
+        )
 
 
 def check_liquidations(machine: Machine) -> None:
@@ -405,24 +525,38 @@ def check_liquidations(machine: Machine) -> None:
     watched: dict[str, int] = {}
     for account_id, liquidation in liquidations.running.items():
         account = machine.accounts[account_id]
-        _require(liquidation.account is account and account.liquidating, f"{account_id} is being liquidated")
+        _require(
+            liquidation.account is account and account.liquidating,
+            f"{account_id} is being liquidated, but is not marked as such",
+        )
         for number, order in liquidation.working.items():
             working[number] = account_id
             name = order.instrument.instrument_id
             watched[name] = watched.get(name, 0) + 1
     for account in machine.accounts.values():
         running = account.account_id in liquidations.running
-        _require(account.liquidating == running, f"{account.account_id}: liquidating is {account.liquidating}")
+        _require(
+            account.liquidating == running,
+            f"{account.account_id}: the account's `liquidating` flag is wrongly {account.liquidating}",
+        )
         for number, order in account.live.items():
             forced = order.source == OrderSource.LIQUIDATION
-            _require(not forced or number in working, f"order {number} belongs to no running liquidation")
-    _require(list(liquidations.orders) == sorted(working), "the orders of liquidations and their register differ")
-    _require(liquidations.watched == watched, f"orders of liquidations: {watched}, counted {liquidations.watched}")
-    looked_at = [account_id for account_id, _ in liquidations.agenda.items()]
+            _require(
+                not forced or number in working, f"liquidation order {number} does not belong to a running liquidation"
+            )
+    _require(
+        list(liquidations.orders) == sorted(working),
+        "the index of liquidation orders does not match the running liquidations",
+    )
+    _require(
+        liquidations.watched == watched,
+        f"liquidation orders per instrument are {watched}, but the counters say {liquidations.watched}",
+    )
+    scheduled = [account_id for account_id, _ in liquidations.agenda.items()]
     for accounts in liquidations.waiting.values():
-        looked_at += accounts
-    strays = [account_id for account_id in looked_at if account_id not in liquidations.running]
-    _require(not strays, f"scheduled or waiting without a running liquidation: {strays}")
+        scheduled += accounts
+    unexpected = [account_id for account_id in scheduled if account_id not in liquidations.running]
+    _require(not unexpected, f"liquidation steps are pending for accounts that are not being liquidated: {unexpected}")
 
 
 def check_contests(machine: Machine) -> None:
@@ -433,23 +567,38 @@ def check_contests(machine: Machine) -> None:
     expected = dict(contests.retired)
     for contest in contests.by_id.values():
         finished = contest.round - (contest.status != Status.FINISHED)
-        _require(len(contest.results) == len(contest.finished_ns) == finished, f"{contest.name}: number of results")
+        _require(
+            len(contest.results) == len(contest.finished_ns) == finished,
+            f"contest {contest.name}: the number of stored results differs from the finished rounds",
+        )
         for user_id, entrant in contest.entrants.items():
             account, name = entrant.account, entrant.account.account_id
-            _require(name not in expected, f"{name} is entered twice, or entered and retired")
+            _require(name not in expected, f"account {name} is in two contests, or is in one although it was removed")
             expected[name] = account
-            _require(account.entrant is entrant and entrant.contest is contest, f"{name}: wrong entrant")
-            _require(account.user.user_id == user_id and not account.closed, f"{name} is closed or has another owner")
+            _require(
+                account.entrant is entrant and entrant.contest is contest,
+                f"account {name} is linked to the wrong contest entrant",
+            )
+            _require(
+                account.user.user_id == user_id and not account.closed,
+                f"contest account {name} is closed or does not belong to its entrant",
+            )
             fixed = account.deposit in (0, contest.capital_units) and not account.withdraw
-            _require(fixed or contest.status == Status.FINISHED, f"{name} had a deposit or withdrawal")
+            _require(fixed or contest.status == Status.FINISHED, f"contest account {name} had a deposit or withdrawal")
             unused = not account.live and not account.positions
-            _require(unused or contest.status != Status.PENDING, f"{name} trades before the start")
+            _require(
+                unused or contest.status != Status.PENDING,
+                f"account {name} has orders or positions before its contest has started",
+            )
     found = {name: account for name, account in machine.accounts.items() if account.entrant is not None}
     _require(found == expected, f"contest accounts are {sorted(found)}, expected {sorted(expected)}")
-    _require(all(name in found for name in contests.cleanup), "an ordinary account waits for a contest's cleanup")
+    _require(
+        all(name in found for name in contests.cleanup),
+        "an account that is not in a contest is queued for contest cleanup",
+    )
     for user_id, user in machine.users.items():
         debt = sum(account.debt for account in user.accounts.values() if account.entrant is None)
-        _require(user.debt == debt, f"{user_id} owes {debt}, stored as {user.debt}")
+        _require(user.debt == debt, f"{user_id} owes {debt}, but the debt is stored as {user.debt}")
 
 
 def check_presence(machine: Machine) -> None:
@@ -461,16 +610,21 @@ def check_presence(machine: Machine) -> None:
     for armed in presence.armed.values():
         counts[armed.user.user_id] += 1
     for user_id, user in machine.users.items():
-        _require(user.armed_sessions == counts[user_id], f"{user_id} has {counts[user_id]} armed sessions")
+        _require(
+            user.armed_sessions == counts[user_id],
+            f"{user_id} has {counts[user_id]} cancel-on-disconnect sessions, but the counter differs",
+        )
     for key in dict(presence.agenda.items()):
-        _require(key in presence.armed, f"session {key} lapses and is not armed")
+        _require(
+            key in presence.armed, f"session {key} has a grace period running, but cancel on disconnect is not enabled"
+        )
 
 
 def check_ids(machine: Machine) -> None:
     """Check the total count of idempotency keys, and the ranking of users by key count that eviction relies on."""
     ids, users = machine.ids, machine.users
     total = sum(user.requests.total for user in users.values())
-    _require(ids.total == total, f"{total} request ids, counted {ids.total}")
+    _require(ids.total == total, f"{total} request ids are stored, but the counter says {ids.total}")
     lengths = {
         user_id: user.requests.total.bit_length()
         for user_id, user in users.items()
@@ -478,23 +632,30 @@ def check_ids(machine: Machine) -> None:
     }
     classed = {user_id: length for length, members in ids.keepers.classes.items() for user_id in members}
     counted = {user_id: count.bit_length() for user_id, count in ids.keepers.counts.items()}
-    _require(classed == counted == lengths, f"classes of request ids: {classed}, and not {lengths}")
+    _require(
+        classed == counted == lengths, f"the ranking of users by request id count is {classed}, expected {lengths}"
+    )
 
 
 def check_shares(machine: Machine) -> None:
     """Check each user's quota counters, and the rankings of users by usage, against the actual state."""
     former = machine.former
     left = [account for account in machine.accounts.values() if account.closed and account.account_id in former.closing]
-    _require(len(left) == len(former.closing), "an open or evicted account is queued as closing")
+    _require(len(left) == len(former.closing), "an open or evicted account is listed as recently closed")
     kept: dict[str, list[int]] = {}
     for user_id, user in machine.users.items():
         accounts = user.accounts.values()
         live = sum(len(account.live) for account in accounts)
         waiting = sum(account.pending_conditionals() for account in accounts)
         ids = len(user.requests) + sum(len(one.client_orders) + len(one.requests) for one in accounts)
-        _require(user.live_orders == live, f"{user_id}: {live} live orders, counted {user.live_orders}")
-        _require(user.waiting_conditionals == waiting, f"{user_id}: {waiting} conditional orders wait")
-        _require(user.requests.total == ids, f"{user_id}: {ids} request ids, counted {user.requests.total}")
+        _require(user.live_orders == live, f"{user_id} has {live} live orders, but the counter says {user.live_orders}")
+        _require(
+            user.waiting_conditionals == waiting,
+            f"{user_id} has {waiting} pending conditional orders, but the counter differs",
+        )
+        _require(
+            user.requests.total == ids, f"{user_id} has {ids} request ids, but the counter says {user.requests.total}"
+        )
         closed = [account for account in accounts if account.closed and account.account_id not in former.closing]
         finished = sum(len(account.finished) for account in accounts)
         kept[user_id] = [finished, sum(len(account.ended_conditionals) for account in accounts), len(closed)]
@@ -502,11 +663,13 @@ def check_shares(machine: Machine) -> None:
         return
     _require(
         former.count == sum(counts[2] for counts in kept.values()),
-        f"wrong count of released closed accounts: {former.count}",
+        f"wrong count of closed accounts that no longer use a quota: {former.count}",
     )
     for place, keepers in enumerate((machine.matcher.keepers, machine.triggers.keepers, former.keepers)):
         counts = {user_id: counts[place] for user_id, counts in kept.items() if counts[place]}
-        _require(keepers.counts == counts, f"retained per user: {counts}, counted {keepers.counts}")
+        _require(
+            keepers.counts == counts, f"finished records per user are {counts}, but the counters say {keepers.counts}"
+        )
         classed = {user_id: length for length, users in keepers.classes.items() for user_id in users}
         lengths = {user_id: count.bit_length() for user_id, count in counts.items()}
-        _require(classed == lengths, f"usage classes are {classed}, expected {lengths}")
+        _require(classed == lengths, f"the ranking of users by usage is {classed}, expected {lengths}")

@@ -298,8 +298,8 @@ def _siblings(state: State, instrument: Instrument, product: str) -> bool:
     positions.
     """
     for other in state.instruments.values():
-        alike = other.venue is instrument.venue and other.terms.product == product and other is not instrument
-        if alike and (other.holders or other.status not in ENDED):
+        same_product = other.venue is instrument.venue and other.terms.product == product and other is not instrument
+        if same_product and (other.holders or other.status not in ENDED):
             return True
     return False
 

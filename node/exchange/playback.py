@@ -51,7 +51,7 @@ def start(state: State, command: StartPlayback, raw: bytes, events: list[Event])
     playback.recording, playback.name = command.recording, command.name
     playback.instruments = list(command.instruments)
     playback.start_ns, playback.end_ns = command.start_ns, command.end_ns
-    if not playback.recorded_time:  # otherwise the clock goes on from where it stands
+    if not playback.recorded_time:  # otherwise the clock continues from its current time
         playback.position_ns = command.start_ns
         if command.recorded_time:
             playback.recorded_time = True

@@ -84,7 +84,7 @@ def restore(machine: Machine, chunks: Iterable[bytes]) -> Summary:
     try:
         invariants.check(machine)
     except invariants.InvariantError as error:
-        raise SnapshotError(f"the restored state contradicts itself: {error}") from error
+        raise SnapshotError(f"the state restored from the snapshot contradicts itself: {error}") from error
     return summary
 
 
@@ -100,14 +100,18 @@ def _read(chunks: Iterable[bytes], machine: Machine | None) -> Summary:
     total = 1
     for row in rows:
         if tag == trailer:
-            raise SnapshotError(f"{reader.where()}: more rows after the trailer")
+            raise SnapshotError(f"{reader.where()}: the snapshot has more rows after the trailer")
         total += 1
         before, tag = tag, row[0]
         if type(tag) is not int or not max(before, 1) <= tag <= trailer:
-            raise SnapshotError(f"{reader.where()}: a row with tag {tag!r} after tag {before}")
+            raise SnapshotError(
+                f"{reader.where()}: the snapshot unexpectedly has a row with tag {tag!r} after tag {before}"
+            )
         if tag == trailer:
             if row[1:] != [counts]:
-                raise SnapshotError(f"{reader.where()}: the trailer counts {row[1:]}, but the stream has {counts}")
+                raise SnapshotError(
+                    f"{reader.where()}: the trailer counts {row[1:]} rows per section, but the snapshot has {counts}"
+                )
             continue
         part = parts[tag - 1]
         counts[tag - 1] += 1
@@ -120,13 +124,16 @@ def _read(chunks: Iterable[bytes], machine: Machine | None) -> Summary:
                     f"{type(error).__name__}: {error}"
                 ) from error
     if tag != trailer:
-        raise SnapshotError(f"the stream ends at byte {reader.bytes_read}, before its trailer")
+        raise SnapshotError(f"the snapshot is truncated: it ends at byte {reader.bytes_read}, before its trailer")
     if machine is not None:
         machine._digest = header[2]
         machine.real_ns = header[1] if machine.playback.recorded_time else machine.time_ns
         found = (machine.index, machine.real_ns, machine.trading_day)
         if found != (header[0], header[1], header[3]):
-            raise SnapshotError(f"the header says {header[0], header[1], header[3]}, the state {found}")
+            raise SnapshotError(
+                f"the snapshot is inconsistent: the header says {header[0], header[1], header[3]} for the log index, "
+                f"time and trading day, but the restored state has {found}"
+            )
     return Summary(*header, total, reader.bytes_read, reader.running)
 
 
@@ -135,9 +142,9 @@ def _header(row: list[Any] | None) -> tuple[tuple[int, int, bytes, int], list[An
     row is not a header.
     """
     if row is None:
-        raise SnapshotError("the stream ends before its header")
+        raise SnapshotError("the snapshot is truncated: it ends before its header")
     if len(row) != 6 or row[0] != HEADER or not isinstance(row[3], bytes) or len(row[3]) != 32:
-        raise SnapshotError(f"the first row is not a header: {row!r:.200}")
+        raise SnapshotError(f"the snapshot is damaged: the first row is not a header: {row!r:.200}")
     index, time_ns, digest, trading_day, schema = row[1:]
     return (index, time_ns, digest, trading_day), schema
 
@@ -153,16 +160,18 @@ def _shape(schema: Any, rows: Iterator[list[Any]], levels: Sequence[Rules]) -> t
         first = next(rows, None)
         match first:
             case None:
-                raise SnapshotError("the stream ends after its header")
+                raise SnapshotError("the snapshot is truncated: it ends after its header")
             case [1, int(level), str(release), *_]:
                 rows = chain([first], rows)
             case _:
-                raise SnapshotError(f"the row of section {RULES} has no level: {first!r:.200}")
+                raise SnapshotError(f"the snapshot is damaged: the row of section {RULES} has no level: {first!r:.200}")
         if level > len(levels):
             raise SnapshotError(needs("the snapshot", level, release))
     shape = SHAPES.get(level)
     if shape is None or shape.schema != schema:
-        raise SnapshotError(f"written by another version: {_difference(schema, shape or SHAPES[LEVELS[-1].level])}")
+        raise SnapshotError(
+            f"the snapshot was written by another version: {_difference(schema, shape or SHAPES[LEVELS[-1].level])}"
+        )
     return shape, rows
 
 

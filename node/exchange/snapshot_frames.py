@@ -60,11 +60,13 @@ def write(rows: Iterable[Row]) -> Iterator[bytes]:
             del payload[began:]
             _encoder.encode_into(_widened(row), payload, -1)
         except TypeError as error:
-            raise SnapshotError(f"row {row!r:.200} holds a value that cannot be encoded: {error}") from error
+            raise SnapshotError(f"snapshot row {row!r:.200} holds a value that cannot be encoded: {error}") from error
         count += 1
         if len(payload) >= FRAME_FULL:
             if len(payload) > FRAME_MAX - HEAD_BYTES:
-                raise SnapshotError(f"a row of {len(payload) - began} bytes does not fit a frame: {row!r:.200}")
+                raise SnapshotError(
+                    f"a snapshot row of {len(payload) - began} bytes does not fit a frame: {row!r:.200}"
+                )
             running, frame = _frame(running, payload, count)
             yield frame
             payload = bytearray(ARRAY_HEAD_BYTES)
@@ -129,18 +131,20 @@ class Reader:
             raise SnapshotError(f"not a snapshot: it begins with {prefix!r}")
         if prefix != PREFIX:
             found = int.from_bytes(prefix[len(MAGIC) :], "big")
-            raise SnapshotError(f"format {found}; this version reads format {FORMAT}")
+            raise SnapshotError(f"the snapshot has format {found}; this version reads format {FORMAT}")
         while self._more():
             self.frame += 1
             self.offset = self.bytes_read
             head = self._take(HEAD_BYTES, "the head of a frame")
             length = int.from_bytes(head[:LENGTH_BYTES], "big")
             if not ARRAY_HEAD_BYTES < length <= FRAME_MAX - HEAD_BYTES:
-                raise SnapshotError(f"{self.where()}: a length of {length} bytes is impossible")
+                raise SnapshotError(
+                    f"{self.where()}: a length of {length} bytes is impossible; the snapshot is damaged"
+                )
             payload = self._take(length, "a frame")
             self.running = blake2b(self.running + payload, digest_size=HASH_BYTES).digest()
             if self.running != head[LENGTH_BYTES:]:
-                raise SnapshotError(f"{self.where()}: the hash differs: bytes were changed, lost or exchanged")
+                raise SnapshotError(f"{self.where()}: the hash differs from the stored one, so the snapshot is damaged")
             try:
                 rows = _decoder.decode(payload)
             except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
@@ -161,7 +165,9 @@ class Reader:
         while len(buffer) < count:
             chunk = next(self._chunks, None)
             if chunk is None:
-                raise SnapshotError(f"the stream ends at byte {self.bytes_read + len(buffer)}, inside {what}")
+                raise SnapshotError(
+                    f"the snapshot is truncated: it ends at byte {self.bytes_read + len(buffer)}, inside {what}"
+                )
             buffer += chunk
         taken = bytes(buffer[:count])
         del buffer[:count]

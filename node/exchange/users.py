@@ -103,12 +103,12 @@ class User:
         """Revoke all of the user's tokens and login sessions. The session `but_for`, if given, stays signed in with a
         new token.
         """
-        goes_on = self.logins.get(but_for)
+        kept_login = self.logins.get(but_for)
         self.generation += 1
         self.reset_digest, self.reset_until_ns = "", 0
         self.logins.clear()
-        if goes_on is not None:
-            self.logins[but_for] = goes_on
+        if kept_login is not None:
+            self.logins[but_for] = kept_login
 
     def record_login(self, success: bool, time_ns: int) -> None:
         """Count the user's consecutive failed logins. The fifth blocks logins for a second, and each further failure

@@ -30,7 +30,7 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "账户 {account_id} 仍有 {live} 笔挂单和 {pending} 笔未触发的条件单，请先撤销",
     ),
     "account_ids_full": (
-        "account {account_id} has reached the limit of {most} remembered request IDs",
+        "account {account_id} has reached the limit of {most} stored request IDs (idempotency keys)",
         "账户 {account_id} 保留的请求编号已达上限 {most} 个",
     ),
     "account_name_invalid": (
@@ -125,13 +125,18 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "银行名称不能超过 {most} 个字符，不能包含控制字符，首尾不能有空格",
     ),
     "book_side_full": (
-        "this side of the {instrument_id} book has {taken} orders, so each user may have {most} there and this user "
-        "has {own}; cancel some, or send the order as IOC",
+        (
+            "this side of the {instrument_id} order book already holds {taken} orders, which limits each user to "
+            "{most}, and this user has {own}; cancel some, or send the order as IOC"
+        ),
         "合约 {instrument_id} 该方向已有 {taken} 笔挂单，此时每个用户最多 {most} 笔，该用户已有 {own} 笔，"
         "请先撤单或改用 IOC 委托",
     ),
     "bracket_empty": ("a bracket needs a stop_loss price, a take_profit price or both", "请至少填写止损价或止盈价之一"),
-    "bracket_entry_ended": ("its entry order ended with no lots to protect", "开仓委托已结束，没有需要保护的持仓"),
+    "bracket_entry_ended": (
+        "the opening order ended with no filled lots left for this stop loss or take profit to protect",
+        "开仓委托已结束，没有需要保护的持仓",
+    ),
     "bracket_legs_full": (
         "an account may have {most} stop losses and take profits in {instrument_id}; cancel some first",
         "每个账户在 {instrument_id} 上最多有 {most} 笔止损止盈单，请先撤销",
@@ -143,20 +148,35 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "只有开仓委托可以设置止损止盈",
     ),
     "bracket_no_liquidity": (
-        "it found no counterparty {count} times in a row; lots still open: {volume}",
+        "the stop loss or take profit found no counterparty {count} times in a row; lots still open: {volume}",
         "连续 {count} 次没有对手盘，仍有 {volume} 手未平",
     ),
     "bracket_no_long": ("the account has no long position in {instrument_id}", "账户没有 {instrument_id} 的多头持仓"),
     "bracket_no_short": ("the account has no short position in {instrument_id}", "账户没有 {instrument_id} 的空头持仓"),
-    "bracket_other_leg": ("the other leg of its bracket closed the lots", "同组的另一笔止损止盈单已平仓"),
-    "bracket_position_closed": ("its position was closed", "持仓已平"),
-    "bracket_replaced": ("a new bracket replaced it", "已被新的止损止盈替换"),
+    "bracket_other_leg": (
+        "the linked stop loss or take profit order has already closed these lots",
+        "同组的另一笔止损止盈单已平仓",
+    ),
+    "bracket_position_closed": (
+        "the position that this stop loss or take profit protected was closed",
+        "持仓已平",
+    ),
+    "bracket_replaced": (
+        "replaced by a new stop loss or take profit order",
+        "已被新的止损止盈替换",
+    ),
     "bracket_volume_fixed": (
-        "the volume of a bracket follows its position; to change it, attach a new bracket with replace",
+        (
+            "the volume of a stop loss or take profit cannot be modified, because it follows the position; attach a "
+            "new bracket with the replace option instead"
+        ),
         "止损止盈的手数跟随持仓；如需修改，请重新设置",
     ),
     "bust_before_upgrade": (
-        "trade {trade_id} was made before the upgrade to rules level 7; use a cash adjustment",
+        (
+            "trade {trade_id} was made before the exchange was upgraded to rules level 7; correct it with a cash "
+            "adjustment"
+        ),
         "成交 {trade_id} 发生在升级到规则级别 7 之前，请改用资金调整",
     ),
     "bust_limit": (
@@ -164,19 +184,28 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "每个交易日最多取消 {most} 笔成交，请改用资金调整",
     ),
     "bust_lots_closed": (
-        "account {account_id} no longer holds the lots of trade {trade_id}; at the price {price}, the "
-        "equivalent cash adjustments are {buyer_amount} yuan for {buyer} and {seller_amount} yuan for "
-        "{seller}",
-        "账户 {account_id} 已不再持有成交 {trade_id} 的仓位；按价格 {price} "
-        "计算，等效的资金调整为 {buyer} {buyer_amount} 元、{seller} {seller_amount} "
-        "元",
+        (
+            "account {account_id} no longer holds the lots of trade {trade_id}; to undo the trade at the price "
+            "{price}, the equivalent cash adjustments are {buyer_amount} yuan for {buyer} and {seller_amount} yuan "
+            "for {seller}"
+        ),
+        (
+            "账户 {account_id} 已不再持有成交 {trade_id} 的仓位；按价格 {price} 计算，"
+            "等效的资金调整为 {buyer} {buyer_amount} 元、{seller} {seller_amount} 元"
+        ),
     ),
     "bust_mismatch": (
-        "trade {trade_id} does not match the current terms and statistics of its instrument; use a cash adjustment",
+        (
+            "trade {trade_id} is inconsistent with its instrument's current contract terms or daily statistics; "
+            "correct it with a cash adjustment"
+        ),
         "成交 {trade_id} 与合约当前的条款或统计不符，请改用资金调整",
     ),
     "bust_outdated": (
-        "another bust or a settlement came first; send the request again",
+        (
+            "the trade was not busted, because another trade bust or a settlement ran in the meantime; send the "
+            "request again"
+        ),
         "另一笔成交取消或结算已先执行，请重新发送请求",
     ),
     "bust_repeated": (
@@ -200,7 +229,10 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
     ),
     "by_client_order_id": ("client_order_id {client_order_id!r}", "客户端编号为 {client_order_id!r} 的委托"),
     "by_order_id": ("order_id {order_id}", "委托 {order_id}"),
-    "calendar_day_empty": ("day must have at least one phase", "日盘须至少包含一个时段"),
+    "calendar_day_empty": (
+        "the calendar's day session (field day) must have at least one trading phase",
+        "日盘须至少包含一个时段",
+    ),
     "calendar_day_not_over": (
         (
             "calendar {calendar_id!r} of {exchange} is in phase {phase} and its trading day is not over; wait for the "
@@ -241,7 +273,7 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "{field}[{index}] 于 {start:clock} 开始，早于上一时段的结束时间 {end:clock}",
     ),
     "calendar_too_many_phases": (
-        "day and night have {count} phases; the limit is {most}",
+        "the calendar's day and night sessions have {count} phases; the limit is {most}",
         "日盘和夜盘共有 {count} 个时段，上限为 {most} 个",
     ),
     "calendars_full": (
@@ -301,11 +333,11 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
     ),
     "content_length": ("content must be 1 to {most} characters long", "内容须为 1 至 {most} 个字符"),
     "contest_account_fixed": (
-        "account {account_id} belongs to a contest, so its capital and its owner are fixed",
+        "account {account_id} belongs to a contest, so it allows no deposits, withdrawals or change of owner",
         "账户 {account_id} 是比赛账户，不能出入金或过户",
     ),
     "contest_account_retired": (
-        "account {account} is no longer in a contest; use your account of the current round",
+        "account {account} is no longer in a contest; use your account for the contest's current round",
         "账户 {account} 已退出比赛，请使用本轮的账户",
     ),
     "contest_capital_range": (
@@ -313,7 +345,7 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "初始资金须大于 0 且不超过 {most} 元，实际为 {capital} 元",
     ),
     "contest_end_early": (
-        "the end must be after {earliest_ns:time}, got {end_ns:time}",
+        "the contest's end time must be after {earliest_ns:time}, got {end_ns:time}",
         "结束时间须晚于 {earliest_ns:time}，实际为 {end_ns:time}",
     ),
     "contest_entrants_full": (
@@ -321,12 +353,12 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "所有比赛合计最多 {most} 名参赛者，请删除旧的比赛",
     ),
     "contest_excludes_instrument": (
-        "you may trade {allowed}, but not {instrument_id}",
-        "可交易 {allowed}，不能交易 {instrument_id}",
+        "in this contest you may trade {allowed}, but not {instrument_id}",
+        "本场比赛可交易 {allowed}，不能交易 {instrument_id}",
     ),
     "contest_frozen": (
-        "the result of {name!r} is final; start another round first",
-        "{name!r} 的成绩已锁定，请先开始新一轮",
+        "contest {name!r} has finished and its results are final; start another round first",
+        "比赛 {name!r} 的成绩已锁定，请先开始新一轮",
     ),
     "contest_full": ("a contest may have at most {most} entrants", "每场比赛最多 {most} 名参赛者"),
     "contest_name_invalid": (
@@ -338,18 +370,30 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "名为 {name!r} 的比赛已存在，请换一个名称",
     ),
     "contest_not_found": ("contest {contest_id!r} does not exist", "比赛 {contest_id!r} 不存在"),
-    "contest_not_started": ("{name!r} has not started", "{name!r} 尚未开始"),
+    "contest_not_started": (
+        "contest {name!r} has not started",
+        "比赛 {name!r} 尚未开始",
+    ),
     "contest_other_round": (
-        "round must be the current round {now}, got {round}",
+        "round must be {now}, the contest's current round, got {round}",
         "轮次须为当前的第 {now} 轮，实际为 {round}",
     ),
-    "contest_over": ("{name!r} has finished; you can only close positions", "{name!r} 已结束，只能平仓"),
-    "contest_paused": ("{name!r} is paused; you cannot open positions", "{name!r} 已暂停，不能开仓"),
+    "contest_over": (
+        "contest {name!r} has finished; you can only close positions",
+        "比赛 {name!r} 已结束，只能平仓",
+    ),
+    "contest_paused": (
+        "contest {name!r} is paused; you cannot open positions",
+        "比赛 {name!r} 已暂停，不能开仓",
+    ),
     "contest_rounds_full": (
         "a contest may have at most {most} rounds; create a new contest",
         "每场比赛最多 {most} 轮，请新建比赛",
     ),
-    "contest_running": ("{name!r} is running; finish it first", "{name!r} 正在进行，请先结束比赛"),
+    "contest_running": (
+        "contest {name!r} is still running; finish it first",
+        "比赛 {name!r} 正在进行，请先结束比赛",
+    ),
     "contest_start_negative": (
         "start_ns must not be negative, got {start_ns}",
         "开始时间不能为负数，实际为 {start_ns}",
@@ -359,11 +403,11 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "最多只能有 {most} 场比赛，请删除旧的比赛",
     ),
     "correction_after_trade": (
-        "{instrument_id} has traded since the settlement; use cash adjustments",
+        "{instrument_id} has traded since the settlement; correct the affected accounts with cash adjustments instead",
         "{instrument_id} 在结算后已有成交，请改用资金调整",
     ),
     "correction_instrument_ended": (
-        "{instrument_id} is delisted or expired; use a cash adjustment",
+        "{instrument_id} is delisted or expired; correct the affected accounts with cash adjustments instead",
         "{instrument_id} 已摘牌或已到期，请改用资金调整",
     ),
     "correction_not_last_day": (
@@ -380,7 +424,10 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "{instrument_id} 正在切换交易阶段，请稍后使用新的请求编号重试",
     ),
     "correction_position_too_large": (
-        "the position of account {account_id} would exceed the maximum value; use a cash adjustment",
+        (
+            "after this correction, the position of account {account_id} would exceed the maximum value; use a cash "
+            "adjustment"
+        ),
         "账户 {account_id} 的持仓价值将超过上限，请改用资金调整",
     ),
     "correction_reason_invalid": (
@@ -448,7 +495,10 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "交易所未触发的条件单已达上限 {most} 笔",
     ),
     "exchange_has_real_time": (
-        "this exchange already runs on real time; use `qaexchange up --play` for the recording's dates",
+        (
+            "this exchange already runs on the real clock and cannot switch to a recording's dates; start a separate "
+            "exchange with `qaexchange up --play`"
+        ),
         "本交易所已按真实时间运行；如需使用行情记录的日期，请运行 `qaexchange up --play`",
     ),
     "exchange_instruments_full": (
@@ -462,8 +512,8 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
     "exchange_users_full": ("the exchange has reached its limit of {most} users", "交易所的用户数已达上限 {most} 个"),
     "exchange_work_limit": (
         (
-            "all users together sent more than {factor} times the work of {cancels} cancels or {trades} trades at "
-            "once; this request was not executed, so send it again"
+            "the exchange is overloaded: all users together sent more than {factor} times the per-user limit of "
+            "{cancels} cancels or {trades} trades at once; this request was not executed, so send it again"
         ),
         "全体用户同时提交的工作量超过了 {cancels} 笔撤单或 {trades} 笔成交的 {factor} 倍，本请求未执行，请重新发送",
     ),
@@ -477,7 +527,7 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "到期日 {expiry_day} 不能早于当前交易日 {trading_day}",
     ),
     "factor_secret_invalid": (
-        "the encrypted secret or its time step is invalid; set up two-factor authentication through the API",
+        "the encrypted TOTP secret or its time step is invalid; set up two-factor authentication through the API",
         "加密密钥或时间步无效，请通过接口设置双重验证",
     ),
     "freeze_kind_unknown": ("{value} is not a known freeze type", "冻结类型 {value} 无效"),
@@ -510,11 +560,11 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "账户 {account_id} 欠款 {debt} 元，而风险准备金仅有 {fund} 元",
     ),
     "generator_in_recorded_time": (
-        "this exchange runs on the dates of a recording, so it cannot generate a market",
+        "the simulated market cannot be started, because this exchange's clock follows recorded market data",
         "本交易所按行情记录的日期运行，不能生成模拟行情",
     ),
     "generator_stopped": (
-        "the generated market is not running; start it with `qaexchange market generate`",
+        "the simulated market is not running; start it with `qaexchange market generate`",
         "模拟行情未运行，请先运行 `qaexchange market generate`",
     ),
     "gfa_outside_auction": (
@@ -574,8 +624,8 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
     ),
     "import_time_invalid": (
         (
-            "trading day {day}, row {number}: the time must follow the previous row's, and be within {most} days "
-            "of that day"
+            "trading day {day}, row {number}: the time must be later than that of the previous row, and within {most} "
+            "days of the trading day"
         ),
         "交易日 {day} 第 {number} 条：时间须晚于上一条，且与该交易日相差不超过 {most} 天",
     ),
@@ -620,7 +670,7 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "委托需要保证金和手续费 {needed} 元，可用资金仅有 {available} 元",
     ),
     "key_addresses_invalid": (
-        "addresses may have at most {count} entries of 1 to {most} characters each",
+        "an API key may list at most {count} allowed addresses, each 1 to {most} characters long",
         "地址最多 {count} 个，每个须为 1 至 {most} 个字符",
     ),
     "key_digest_invalid": (
@@ -678,7 +728,10 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "账户 {account_id} 的强平 {liquidation_id} 正在进行",
     ),
     "liquidation_would_restart": (
-        "account {account_id} (margin {margin}, balance {balance}) would be liquidated again at once; add funds first",
+        (
+            "the liquidation cannot be stopped, because account {account_id} (margin {margin}, balance {balance}) "
+            "would be liquidated again at once; add funds first"
+        ),
         "账户 {account_id}（保证金 {margin}，权益 {balance}）会立即再次被强平，请先补足资金",
     ),
     "listing_day_while_held": (
@@ -737,8 +790,11 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "新的价格和数量与原委托相同，请至少修改一项",
     ),
     "moment_not_next": (
-        "the playback stands at {position_ns:time}, and is paused or does not continue with this moment",
-        "回放位于 {position_ns:time}，已暂停或下一时刻与此不符",
+        (
+            "these market snapshots cannot be played: the playback is paused, or they do not continue from its "
+            "current position {position_ns:time}"
+        ),
+        "无法播放这些行情快照：回放已暂停，或快照与当前回放位置 {position_ns:time} 不衔接",
     ),
     "names_and_more": ("{names} and {count} more", "{names} 及另外 {count} 个"),
     "names_and_others": ("{names} and {count} others", "{names} 及其他 {count} 个"),
@@ -796,8 +852,8 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
     ),
     "owner_pays_first": (
         (
-            "the same user's account {account_id} has {amount} yuan in margin, orders, today's profits or frozen "
-            "funds; that money must pay the debt first"
+            "the insurance fund cannot pay this debt yet: the debtor's account {account_id} has {amount} yuan in "
+            "margin, orders, today's profits or frozen funds; that money must pay the debt first"
         ),
         "同一用户的账户 {account_id} 还有 {amount} 元被保证金、挂单、当日盈利或冻结占用，须先用这笔资金偿还欠款",
     ),
@@ -852,10 +908,7 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "{price_type} 委托不能指定价格，实际为 {price}",
     ),
     "price_off_new_tick": (
-        (
-            "{field} {tick} does not fit the current price {price} of {instrument_id}; the price must be a multiple "
-            "of the tick"
-        ),
+        "the current price {price} of {instrument_id} must be a multiple of the new {field} {tick}",
         "{field} {tick} 与合约 {instrument_id} 的现有价格 {price} 不匹配，价格须为最小变动价位的整数倍",
     ),
     "price_outside_limits": (
@@ -870,7 +923,7 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
     "prices_empty": ("prices must contain at least one settlement price", "须至少提供一个结算价"),
     "priority_unknown": ("{value} is not a known priority", "优先级 {value} 无效"),
     "product_not_generated": (
-        "the generated market has no product {product}",
+        "the simulated market has no product {product}",
         "模拟行情中没有品种 {product}",
     ),
     "quota_accounts": ("accounts", "账户"),
@@ -878,7 +931,10 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
     "quota_ids": ("request IDs", "请求编号"),
     "quota_orders": ("open orders", "挂单"),
     "quota_reached": (
-        "this user has {own} {what}; the quota per user is {most} while {taken} of the exchange's {whole} are in use",
+        (
+            "this user has {own} {what}; the quota per user is {most} while the exchange is using {taken} of its "
+            "capacity of {whole}"
+        ),
         "该用户的{what}数量为 {own}；交易所总容量 {whole} 已使用 {taken}，此时每个用户的配额为 {most}",
     ),
     "real_name_invalid": (
@@ -886,7 +942,10 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "姓名须为 1 至 {most} 个字符，不能包含控制字符，首尾不能有空格",
     ),
     "recording_in_the_past": (
-        "this exchange's clock stands at {now_ns:time} and cannot go back; play later days, or start a new exchange",
+        (
+            "this exchange's clock is already at {now_ns:time} and cannot go back; play a recording of later days, or "
+            "start a new exchange"
+        ),
         "本交易所的时钟位于 {now_ns:time}，不能倒退；请回放之后的交易日，或新建交易所",
     ),
     "recovery_code_used": ("each recovery code works only once; use another one", "每个恢复码只能使用一次，请换一个"),
@@ -916,8 +975,10 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "只有用户发起的请求才能带请求编号",
     ),
     "request_id_outdated": (
-        "ID {request_id!r} is more than {window} behind the newest of its sequence; it may have been used, and its "
-        "result is no longer stored",
+        (
+            "request ID {request_id!r} is too old: its number is more than {window} behind the newest of its "
+            "sequence, so it may have been used, and its result is no longer stored"
+        ),
         "编号 {request_id!r} 比同一序列的最新编号落后超过 {window}，可能已被使用，其结果已不再保留",
     ),
     "request_id_reused": (
@@ -950,7 +1011,7 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "当前规则级别为 {current}，只能升到级别 {next}，实际为 {level}",
     ),
     "scenario_needs_limit": (
-        "{product} has no such price limit, so its price cannot be locked there",
+        "cannot simulate a limit-up or limit-down for {product}, because it has no daily price limit in that direction",
         "品种 {product} 未设置该涨跌停板，无法封板",
     ),
     "scopes_invalid": (
@@ -998,11 +1059,14 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
     ),
     "settlement_running": ("trading day {trading_day} is being settled", "交易日 {trading_day} 正在结算"),
     "snapshot_invalid": (
-        "a snapshot of {instrument_id} needs sorted levels, bids below asks, and sizes of 1 to {most} lots",
+        (
+            "a market snapshot of {instrument_id} must have sorted price levels, bids below asks, and sizes of 1 to "
+            "{most} lots"
+        ),
         "合约 {instrument_id} 的行情快照须按价格排序、买价低于卖价，且数量在 1 至 {most} 手之间",
     ),
     "snapshot_not_next": (
-        "the next snapshot of {instrument_id} is number {expected}, got {number}",
+        "the next market snapshot of {instrument_id} must have sequence number {expected}, got {number}",
         "合约 {instrument_id} 的下一个行情快照序号为 {expected}，实际为 {number}",
     ),
     "stop_loss": ("stop loss", "止损"),
@@ -1034,7 +1098,7 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "用户 {user_id} 一个月内已注销 {count} 个会话，达到上限，请改为一次性注销全部会话",
     ),
     "totp_code_used": (
-        "the code is for time step {step}, but step {last} was already used",
+        "the one-time code is for time step {step}, but a code for step {last} was already used",
         "验证码对应时间步 {step}，而时间步 {last} 已被使用",
     ),
     "trading_account_closed": ("account {account_id} is closed and cannot trade", "账户 {account_id} 已销户，不能交易"),
@@ -1052,15 +1116,15 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
     ),
     "user_deleted": ("user {user_id!r} was deleted", "用户 {user_id!r} 已注销"),
     "user_ids_full": (
-        "the user has reached the limit of {most} remembered request IDs",
+        "the user has reached the limit of {most} stored request IDs (idempotency keys)",
         "该用户保留的请求编号已达上限 {most} 个",
     ),
     "user_not_found": ("user_id {user_id!r} does not exist", "用户 {user_id!r} 不存在"),
     "user_status_unknown": ("status {value} is not a known user status", "用户状态 {value} 无效"),
     "user_work_limit": (
         (
-            "user {user_id} sent more than the work of {cancels} cancels or {trades} trades at once; this request was "
-            "not executed, so send it again"
+            "user {user_id} sent too much at once (the limit is the equivalent of {cancels} cancels or {trades} "
+            "trades); this request was not executed, so send it again"
         ),
         "用户 {user_id} 同时提交的工作量超过了 {cancels} 笔撤单或 {trades} 笔成交，本请求未执行，请重新发送",
     ),

@@ -85,7 +85,9 @@ def test_it_shrinks_with_the_position_and_does_not_grow_back() -> None:
     assert market.legs() == [("PENDING", 3)] * 2
     market.place(market.maker, BUY, 4, 7000)
     events = market.place(market.me, SELL, 4, 7000, offset=CLOSETODAY)
-    assert [english(event.detail) for event in of(ConditionalEnded, events)] == ["its position was closed"] * 2
+    assert [english(event.detail) for event in of(ConditionalEnded, events)] == [
+        "the position that this stop loss or take profit protected was closed"
+    ] * 2
     market.hold(1)
     assert trades(market.trade(6990)) == [(6990, 1)]
 

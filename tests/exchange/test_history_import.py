@@ -97,7 +97,10 @@ def test_an_interrupted_tick_import_resumes(exchange):
         (bars(), "bar_count"),
         (bars(FRIDAY, THURSDAY), "20261119 is out of order"),
         (ImportBars(CU, 60, [(20261131, [bar(at(FRIDAY))])]), "valid date"),
-        (ImportBars(CU, 60, [(FRIDAY, [bar(at(FRIDAY))] * 2)]), "row 2: the time must follow"),
+        (
+            ImportBars(CU, 60, [(FRIDAY, [bar(at(FRIDAY))] * 2)]),
+            "row 2: the time must be later than that of the previous row",
+        ),
         (ImportBars(CU, 60, [(FRIDAY, [bar(at(FRIDAY) // 10**6)])]), "row 1: the time"),
         (ImportBars(CU, 60, [(FRIDAY, [bar(at(FRIDAY) + 1)])]), "multiple of 60 s"),
         (ImportBars(CU, 86_400, [(FRIDAY, [bar(at(FRIDAY))])]), "midnight"),
