@@ -31,7 +31,9 @@ USE_CONDITIONS: Final = any_of(P.CONDITIONAL_ORDER)
 
 
 class AccountRequests:
-    """Account request handlers for one logged-in client. `client` is the session that runs tasks and sends replies."""
+    """Handles one logged-in DIFF client's requests for transfers, statements, password changes, margin estimates and
+    conditional orders. `client` is the session that runs the tasks and sends the replies.
+    """
 
     def __init__(self, backend: Backend, trader: LoginResult, key: str, client: Any, address: str) -> None:
         self._backend = backend
@@ -46,7 +48,7 @@ class AccountRequests:
         `what`.
         """
 
-        async def told_if_refused() -> None:
+        async def run_and_report() -> None:
             try:
                 await self._backend.do(work)
             except ApiError as error:
@@ -55,7 +57,7 @@ class AccountRequests:
                 if then is not None:
                     then()
 
-        self._client.run(told_if_refused)
+        self._client.run(run_and_report)
 
     # Funds
 
@@ -109,7 +111,7 @@ class AccountRequests:
         self._client.send(frame(answer))
 
     def margin(self, pack: rq.InsertOrder) -> dict[str, Any] | None:
-        """Estimate the margin that an order would freeze. Raises ApiError.
+        """Estimate the margin that would be reserved for an order, without placing it. Raises ApiError.
 
         Return None if the request names no instrument. In a merge patch, None deletes the client's earlier estimate.
         """
@@ -162,7 +164,7 @@ class AccountRequests:
         self._do(work, "撤销条件单失败", self.conditionals)
 
     def conditionals(self) -> None:
-        """Send all of the account's conditional orders."""
+        """Send the client a list of all of its account's conditional orders."""
         day = self._backend.ask(TradingDay())
         self._client.send(
             frame(

@@ -26,7 +26,8 @@ MONDAY_NS: Final = SHANGHAI_NS + 3 * DAY * SECOND_NS  # from Monday midnight in 
 
 
 def base_of(seconds: int) -> int:
-    """Return the longest stored bar period that divides `seconds`, or 0 if the bars must be built from trades.
+    """Choose the stored bar period from which bars of `seconds` are aggregated: the longest one that divides it evenly.
+    Return 0 if there is none, so that they must be built from trades.
 
     >>> base_of(60), base_of(120), base_of(9), base_of(5), base_of(3 * 86400)
     (60, 60, 3, 0, 86400)
@@ -35,7 +36,7 @@ def base_of(seconds: int) -> int:
 
 
 class BarWindows:
-    """Maps timestamps to the bars of one duration."""
+    """Divides time into the intervals of a chart's bars (candles) of one duration."""
 
     def __init__(self, seconds: int, *, of_trades: bool = False) -> None:
         """Define bars that last `seconds`. If `of_trades` is true, they are built from trades, not from shorter
@@ -48,7 +49,9 @@ class BarWindows:
         self.offset_ns = MONDAY_NS if self.of_days else 0
 
     def start(self, moment_ns: int) -> int:
-        """Return the start of the bar containing `moment_ns`, or `moment_ns` itself if a trading day opened mid-bar."""
+        """Return the start time of the chart bar that contains `moment_ns`. If a trading day opened in the middle of
+        that bar's interval, the bar starts at the opening, so `moment_ns` is returned unchanged.
+        """
         begun = moment_ns - (moment_ns + self.offset_ns) % self.length_ns
         cut = self.base not in (TRADES, DAY) and moment_ns % (self.base * SECOND_NS)
         return moment_ns if cut else begun
@@ -58,7 +61,9 @@ class BarWindows:
         return moment_ns - (moment_ns + self.offset_ns) % self.length_ns + self.length_ns
 
     def together(self, earlier: Bar, later: Bar, opened_ns: int) -> bool:
-        """Return True if two shorter bars merge into the same bar. `opened_ns` is the start of the trading day."""
+        """Return True if two short bars belong to the same longer chart bar. Intraday bars are split at `opened_ns`,
+        the start of the trading day.
+        """
         offset, length = self.offset_ns, self.length_ns
         cut = not self.of_days and earlier.start_ns < opened_ns <= later.start_ns
         return (earlier.start_ns + offset) // length == (later.start_ns + offset) // length and not cut
@@ -74,7 +79,9 @@ def midnight(trading_day: int) -> int:
 
 
 def encode_bar(bar: Bar, open_interest: int) -> msgspec.Raw:
-    """Encode a bar in TqSdk's format. `open_oi` is the open interest before the bar's first trade."""
+    """Encode a chart bar (candle) as JSON in TqSdk's format. `open_interest` is the open interest before the bar's
+    first trade.
+    """
     return msgspec.Raw(
         encode(
             {
@@ -109,10 +116,10 @@ class Bars(Series):
         self.newest_part = newest_part
 
     def add(self, part: Bar, place: int, opened_ns: int) -> None:
-        """Merge a closed shorter bar or a log entry's trades (`part`) into the current bar, or start the next bar.
+        """Merge new data into a chart's current bar, or start the next bar with it.
 
-        `place` orders the parts: the start time of a shorter bar, or the log index of trades. Parts that were already
-        added are ignored.
+        `part` is a completed shorter bar, or the trades of one log entry. `place` is its sort key: the start time of
+        the shorter bar, or the log index of the trades. Data that was already added is ignored.
         """
         if place <= self.newest_part:
             return

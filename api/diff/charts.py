@@ -36,7 +36,9 @@ ChartFeed = BarsFeed | TickFeed | IndexBarsFeed | IndexTickFeed
 
 
 class Chart:
-    """One chart of one client. Call `open` first, then `patch` whenever one of its feeds changes."""
+    """One chart of bars or ticks that a DIFF client has requested. Call `open` first, then `patch` to get an update
+    whenever its market data changes.
+    """
 
     def __init__(self, shared: SharedState, subscriber: Any, pack: dict[str, Any], asked: rq.SetChart) -> None:
         """Create a chart from a `set_chart` request. Raises Malformed if the request is invalid."""
@@ -68,13 +70,13 @@ class Chart:
         self._older: dict[int, dict[int, msgspec.Raw]] = {}  # bars older than the feeds hold, by instrument index
         self._left = self._right = -1
         self._live = False  # True if the chart follows the latest bar
-        self._told = -1  # id of the first instrument's last bar sent to the client
+        self._last_sent_id = -1  # id of the first instrument's last bar sent to the client
         self._opened = False
         self.closed = False
         self._ready = False
 
     async def open(self) -> None:
-        """Subscribe to the feeds and load the chart's history. Raises ApiError.
+        """Subscribe to live market data for the chart and load its past bars or ticks. Raises ApiError.
 
         The result is discarded if the chart is closed in the meantime.
         """
@@ -90,7 +92,7 @@ class Chart:
             self._left = max(0, feeds[0].series.last_id - self._width + 1)
         if self._left < feeds[0].series.first_id:
             for place, feed in enumerate(feeds):
-                self._older[place] = await self._before(feed)
+                self._older[place] = await self._load_older(feed)
         shown = min(self._width, feeds[0].series.last_id + 1 - self._left)
         request_cost.count(
             max(0, shown) // BARS_PER_ROW + max(0, shown) * (len(feeds) - 1)
@@ -99,10 +101,11 @@ class Chart:
 
     @property
     def outdated(self) -> bool:
-        """True if the chart shows a continuous series (`KQ.m@` or `KQ.i@`) whose definition has changed.
+        """True if the chart must be reopened, because its past bars have changed.
 
-        This happens, for example, when another contract becomes the product's dominant one. The chart must then be
-        reopened. So must a chart whose history has been imported since it was opened.
+        This happens when history is imported for one of its instruments, or when it shows a continuous series (`KQ.m@`
+        or `KQ.i@`) whose definition changes, for example because another contract becomes the product's most active
+        one.
         """
         if self._import_versions() != self._imports:
             return True
@@ -110,7 +113,9 @@ class Chart:
         return any(source.edition != self._continuous[name].edition for name, source in now.items())
 
     def _import_versions(self) -> dict[str, int]:
-        """Return a counter of history imports for each of the chart's series, to detect later imports."""
+        """Return, for each instrument in the chart, a counter that changes whenever historical data is imported for it.
+        The chart is reopened when one changes.
+        """
         ask, spliced = self._shared.services.backend.ask, self._continuous
         return {
             name: ask(ImportVersion(spliced[name].product.contracts if name in spliced else [name]))
@@ -170,8 +175,8 @@ class Chart:
             return
         self._right = self._left + self._width - 1
 
-    async def _before(self, feed: ChartFeed) -> dict[int, msgspec.Raw]:
-        """Fetch the chart's bars that are older than those held by `feed`."""
+    async def _load_older(self, feed: ChartFeed) -> dict[int, msgspec.Raw]:
+        """Load from the history those bars of the chart that are older than the ones that `feed` keeps in memory."""
         count = min(feed.series.first_id - self._left, self._width)
         if count <= 0:
             return {}
@@ -180,7 +185,9 @@ class Chart:
     # Updates to the client
 
     def patch(self) -> dict[str, Any] | None:
-        """Return the changes to the chart and its bars, or None if it is not open yet or is outdated."""
+        """Return a JSON merge patch with the chart's changes since the last call, or None if the chart is not open yet
+        or must be reopened.
+        """
         if not self._opened:
             return None
         if self._continuous and (day := self._shared.services.backend.ask(TradingDay())) != self._day:
@@ -191,7 +198,7 @@ class Chart:
         last_id = max(first.last_id, 0)
         if self._live:
             self._left, self._right = max(0, last_id - self._width + 1), last_id
-        begin = self._left if self._told < 0 else max(self._left, self._told)
+        begin = self._left if self._last_sent_id < 0 else max(self._left, self._last_sent_id)
         end = min(self._right, last_id)
         chart: dict[str, Any] = {"left_id": self._left, "right_id": self._right}
         if not self._ready:
@@ -204,9 +211,9 @@ class Chart:
         }
         series = {self._names[0]: main}
         for name, feed in zip(self._names[1:], self.feeds[1:], strict=True):
-            binding, series[name] = self._beside(feed, begin, end)
+            binding, series[name] = self._align(feed, begin, end)
             main.setdefault("binding", {})[name] = binding
-        self._told = max(self._told, end)
+        self._last_sent_id = max(self._last_sent_id, end)
         self._older.clear()
         charts = {self.asked.chart_id: chart}
         if not self._seconds:
@@ -221,8 +228,8 @@ class Chart:
             return nothing if number == 0 else None
         return series.at(number) or self._older.get(place, {}).get(number)
 
-    def _beside(self, feed: ChartFeed, begin: int, end: int) -> tuple[dict[str, int], dict[str, Any]]:
-        """Match another instrument's bars to those of the chart's first instrument by start time.
+    def _align(self, feed: ChartFeed, begin: int, end: int) -> tuple[dict[str, int], dict[str, Any]]:
+        """Align another instrument's bars with those of the chart's first instrument, by start time.
 
         Return the mapping between their bar ids, and the matching bars.
         """

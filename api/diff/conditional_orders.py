@@ -1,4 +1,6 @@
-"""Conversion between DIFF conditional orders and the exchange's, which have one price trigger and one order."""
+"""Converts conditional orders between the DIFF protocol's format and the exchange's, which allows one price trigger and
+one order.
+"""
 
 from __future__ import annotations
 
@@ -85,8 +87,8 @@ def _limit(instrument: Contract, order: rq.ConditionOrder, trigger: int) -> trad
 
 
 def _volume(backend: Backend, account_id: str, order: rq.ConditionOrder) -> int:
-    """Return a conditional order's volume. For CLOSE_ALL it is the current position, recounted when the order
-    triggers.
+    """Return the number of lots of a conditional order. For the volume type CLOSE_ALL this is the size of the current
+    position, which is counted again when the order triggers.
     """
     if order.volume_type != "CLOSE_ALL":
         volume = whole(order.volume)

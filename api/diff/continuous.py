@@ -1,4 +1,6 @@
-"""The names of continuous series, `KQ.m@SHFE.cu` (main contract) and `KQ.i@SHFE.cu` (index), and their source rows."""
+"""Continuous futures series: `KQ.m@SHFE.cu` follows a product's main (most active) contract, and `KQ.i@SHFE.cu` is an
+index over all its contracts. This module resolves those names and builds the SQL that selects their history.
+"""
 
 from __future__ import annotations
 
@@ -15,9 +17,10 @@ INDEX_PREFIX: Final = "KQ.i@"
 
 
 class Continuous(NamedTuple):
-    """The current definition of a product's main contract series or index.
+    """The current definition of a continuous futures series, which either follows a product's main (most active)
+    contract or is an index over all its contracts.
 
-    A feed built from it is valid only while `edition` stays the same.
+    Quotes and charts built from it are valid only while `edition` stays the same.
     """
 
     name: str
@@ -29,18 +32,20 @@ class Continuous(NamedTuple):
 
     @property
     def main(self) -> str:
-        """The id of the product's current main contract, which supplies today's bars."""
+        """The instrument id of the product's current main (most active) contract, which supplies today's bars."""
         return self.product.rolls[-1][1]
 
     @property
     def instrument_ids(self) -> list[str]:
-        """The contracts whose updates change the series today."""
+        """The contracts that this continuous series is computed from today: the main contract or, for an index, all
+        listed contracts of the product.
+        """
         return list(dict.fromkeys((self.main, *self.product.listed))) if self.is_index else [self.main]
 
     @property
     def edition(self) -> str:
-        """A key that changes when the main contract changes. For an index, it also changes with the weights or
-        contracts.
+        """A version key for this continuous series, which changes when the product rolls to a new main contract. For an
+        index, it also changes when the weights or the listed contracts change.
         """
         product = self.product
         if self.is_index:
@@ -52,7 +57,9 @@ Source = str | Continuous  # what a series is made of; a string is an instrument
 
 
 def resolve(backend: Backend, names: Iterable[str]) -> dict[str, Continuous]:
-    """Return the continuous series among `names` whose product is listed."""
+    """Look up the continuous series names (`KQ.m@...`, `KQ.i@...`) among `names`, and return their definitions. Other
+    names, and products that are not listed, are skipped.
+    """
     products = {
         name: backend.ask(ProductOf(name.partition("@")[2]))
         for name in names
@@ -62,7 +69,7 @@ def resolve(backend: Backend, names: Iterable[str]) -> dict[str, Continuous]:
 
 
 def one_of(instrument_ids: Iterable[str]) -> str:
-    """Return an SQL condition that selects the rows of these instruments."""
+    """Return an SQL condition, `instrument_id IN (...)`, for the given instruments."""
     return f"instrument_id IN ({', '.join(map(text, dict.fromkeys(instrument_ids)))})"
 
 
@@ -74,7 +81,8 @@ def main_of_day(source: Continuous) -> str:
 
 
 def rows_of(source: Source, table: str, condition: str = "") -> str:
-    """Return the SQL after FROM that selects the rows of `source` from a history table.
+    """Return the FROM and WHERE parts of an SQL query that selects the rows of one instrument or continuous series from
+    a history table.
 
     If `source` is a continuous series, each trading day's rows come from the product's dominant contract on that day.
     """

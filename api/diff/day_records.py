@@ -24,7 +24,9 @@ def order_key(order: OrderView) -> str:
 
 
 class DayRecords:
-    """The most recent orders and trades of earlier trading days that were left out of a client's login snapshot."""
+    """Leaves the orders and trades of earlier trading days out of the account data that a DIFF client gets at login. It
+    remembers the most recent of them, in case the client asks about one.
+    """
 
     def __init__(self) -> None:
         self._omitted: dict[str, tuple[OwnOrder, list[OwnFill]]] = {}

@@ -20,7 +20,7 @@ from api.sockets.protocol import SocketProtocol
 OUTBOX_BYTES_MAX: Final = 16 * 1_048_576
 
 
-async def _converse(
+async def _serve_session(
     shared: SharedState,
     market: bool,
     trading: bool,
@@ -44,12 +44,14 @@ def _authenticate(shared: SharedState, authorization: str, address: str) -> Call
 
 
 def protocols(services: Services) -> dict[str, SocketProtocol[Encoding]]:
-    """Return the endpoints by URL path. The combined endpoint runs the shared background tasks."""
+    """Return the DIFF WebSocket endpoints by URL path. The combined market data and trading endpoint also runs the
+    background tasks that all of them share.
+    """
     shared = create_shared_state(services)
     return {
         path: SocketProtocol(
             ENCODINGS,
-            partial(_converse, shared, market, trading),
+            partial(_serve_session, shared, market, trading),
             authenticate=partial(_authenticate, shared),
             proxied=True,
             outbox_bytes_max=OUTBOX_BYTES_MAX,

@@ -1,4 +1,4 @@
-"""Rejections for DIFF clients, which display their messages to traders in Chinese."""
+"""Error messages for DIFF clients. They are in Chinese, because those clients show them directly to traders."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""TqSdk's GraphQL contract service, answered from this exchange's futures.
+"""Answers the GraphQL queries with which the TqSdk client library looks up instruments.
 
 Clients send fragments for every instrument class, so the schema defines them all, although only futures are listed.
 Queries run one at a time in a thread, and results are cached for all clients.
@@ -141,7 +141,7 @@ def _schema() -> GraphQLSchema:
 
 
 def answer(nodes: list[Node], query: str, variables: dict[str, Any] | None, strict: bool = False) -> dict[str, Any]:
-    """Execute a query. An invalid query returns an `error` instead of raising."""
+    """Execute a GraphQL query about instruments. An invalid query returns an `error` instead of raising."""
     from graphql import FieldNode, GraphQLError, execute_sync, parse, validate, visit
     from graphql.language import Visitor
 
@@ -168,7 +168,9 @@ def answer(nodes: list[Node], query: str, variables: dict[str, Any] | None, stri
 
 
 class Root:
-    """Root resolvers. graphql-core calls them with keyword arguments."""
+    """The resolvers for the top-level fields of the GraphQL instrument schema. graphql-core calls them with keyword
+    arguments.
+    """
 
     def __init__(self, nodes: list[Node], fields: int, strict: bool = False) -> None:
         self._nodes = nodes
@@ -176,7 +178,7 @@ class Root:
         self._strict = strict
 
     def multi_symbol_info(self, _info: Any, **wanted: Any) -> list[Node]:
-        """Return the instruments that match every argument.
+        """Resolve a GraphQL instrument search: return the instruments that match all the given filters.
 
         Raises ValueError if the result is too large, or in strict mode if an `instrument_id` is unknown.
         """

@@ -33,7 +33,7 @@ class BarRange(NamedTuple):
 
 
 async def newest(backend: Backend, source: Source, windows: BarWindows, count: int) -> BarRange:
-    """Load the most recent `count` bars. Raises ApiError."""
+    """Load a chart's most recent `count` bars from the node's history. Raises ApiError."""
     rows = await select(
         backend,
         f"{_bars(backend, source, windows)} SELECT *, COUNT(*) OVER () AS total FROM bars ORDER BY begun DESC "
@@ -49,7 +49,7 @@ async def newest(backend: Backend, source: Source, windows: BarWindows, count: i
 
 
 async def page(backend: Backend, source: Source, windows: BarWindows, first_id: int, count: int) -> BarRange:
-    """Load `count` bars starting at `first_id`. Raises ApiError."""
+    """Load `count` chart bars from the node's history, starting at the bar with id `first_id`. Raises ApiError."""
     before = min(first_id, 1)
     rows = await select(
         backend,

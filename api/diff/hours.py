@@ -13,7 +13,7 @@ ALWAYS: Final[Hours] = {"day": [["00:00:00", "24:00:00"]], "night": [["18:00:00"
 
 
 def clock(second: int) -> str:
-    """Format seconds since midnight as a time, which may exceed 24:00.
+    """Format seconds since midnight as HH:MM:SS. The hour may exceed 24, for a night session that runs past midnight.
 
     >>> clock(9 * 3600), clock(25 * 3600)
     ('09:00:00', '25:00:00')
@@ -22,7 +22,7 @@ def clock(second: int) -> str:
 
 
 def trading_time(details: Details) -> Hours:
-    """Return an instrument's continuous trading periods."""
+    """Return the start and end times of an instrument's day and night trading sessions, in TqSdk's format."""
     if details.day is None:
         return ALWAYS
     return {

@@ -21,7 +21,8 @@ from node.exchange.types import MONEY_SCALE
 
 
 def snapshot(backend: Backend, source: Continuous) -> MarketSnapshot:
-    """Return the current market snapshot of a product's index, using the main contract's tick size.
+    """Compute the current market data of a product's index: the prices of its contracts averaged by open interest,
+    rounded to the main contract's tick size.
 
     The snapshot has no order book, and no open, high or low price.
     """
@@ -52,7 +53,7 @@ def snapshot(backend: Backend, source: Continuous) -> MarketSnapshot:
 
 
 def points(backend: Backend, source: Continuous) -> str:
-    """Return the SQL tables of a WITH clause that computes a product's past index values.
+    """Return the SQL subqueries, for a WITH clause, that compute the past values of a futures product's price index.
 
     The last table, `points`, has one row per Raft log entry with a trade. It has the columns of `trades` that bars are
     built from, and the running daily totals `day_volume` and `day_turnover`.
@@ -101,7 +102,8 @@ def points(backend: Backend, source: Continuous) -> str:
 
 
 def imported_bars(backend: Backend, source: Continuous, period: int) -> str:
-    """Return a SELECT of the index's bars before the product traded here, built from its contracts' imported bars.
+    """Return an SQL SELECT that computes a product's index bars from the imported bars of its contracts, for the days
+    before the product was first traded on this exchange.
 
     Each price is the mean over the contracts that have a bar at that time, weighted by their open interest.
     """

@@ -1,4 +1,6 @@
-"""The quote, bars and ticks of a product's index. Each feed is subscribed under all of the product's contracts."""
+"""Live quotes, bars and ticks for a futures product's price index. Each feed listens to all of the product's contracts,
+because a trade in any of them moves the index.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +51,9 @@ class IndexQuoteFeed(QuoteFeed):
 
 
 class IndexPoints(SeriesFeed, Feed):
-    """Base class of the bar and tick feeds of a product's index. Calls `_point` for each log entry with a trade."""
+    """Base class of the live bar and tick feeds of a futures product's price index. It recomputes the index after each
+    log entry with a trade, and passes the value to `_point`.
+    """
 
     def __init__(self, backend: Backend, source: Continuous, scheduler: PushScheduler, count: int) -> None:
         Feed.__init__(self, backend, source.main)

@@ -25,30 +25,38 @@ POLL_S: Final = 0.5  # interval between checks for a change of main contract
 
 class MainContractListener(Protocol):
     def on_main_contract_change(self) -> None:
-        """Handle a possible change of main contracts, the trading day, the listed contracts or imported history."""
+        """Called when a product's main (most active) contract may have changed. It is also called when the trading day,
+        the listed contracts or the imported history change.
+        """
         ...
 
 
 class MainContractTracker:
-    """Resolves main contract names for one API server. `run` must be running for listeners to be notified."""
+    """Resolves names such as `KQ.m@SHFE.cu` to the product's current main (most active) contract, and notifies
+    listeners when that changes. `run` must be running for listeners to be notified.
+    """
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self.listeners: dict[MainContractListener, None] = {}
 
     def now(self) -> dict[str, str]:
-        """Map every main contract name to its current instrument."""
+        """Return a mapping from every main contract alias, such as `KQ.m@SHFE.cu`, to the instrument that it currently
+        refers to.
+        """
         return {f"{PREFIX}{product}": found for product, found in self._backend.ask(MainContracts()).items()}
 
     def resolve(self, names: list[str]) -> dict[str, str]:
-        """Map the main contract names among `names` to their current instruments."""
+        """Map each main contract alias among `names`, such as `KQ.m@SHFE.cu`, to the instrument that it currently
+        refers to.
+        """
         if not any(name.startswith(PREFIX) for name in names):
             return {}
         mains = self.now()
         return {name: mains[name] for name in names if name in mains}
 
     async def run(self) -> None:
-        """Notify the listeners of changes until cancelled."""
+        """Poll for changes of the products' main contracts and notify the listeners, until cancelled."""
         known: object = None
         while True:
             await trio.sleep(POLL_S)
@@ -62,7 +70,7 @@ class MainContractTracker:
 
 
 class MainFeed(QuoteFeed):
-    """The quote of an instrument, published under its main contract name."""
+    """The live quote of a product's main (most active) contract, published under an alias such as `KQ.m@SHFE.cu`."""
 
     def __init__(self, backend: Backend, instrument_id: str, scheduler: PushScheduler, name: str) -> None:
         super().__init__(backend, instrument_id, scheduler)

@@ -52,19 +52,21 @@ class Market:
         self._ended: dict[str, None] = {}
         self._opening = trio.Lock()
         self._symbols: dict[str, dict[str, Any] | None] = {}  # query results not yet sent
-        self._asked = 0
-        self._asking = trio.Lock()
+        self._pending_queries = 0
+        self._query_lock = trio.Lock()
         self._roots: dict[str, Any] = {"mdhis_more_data": False}
 
     @property
     def payer(self) -> str:
-        """The rate limit key: the user id, or the address of an unauthenticated client."""
+        """The key that this client's requests are rate-limited under: its user id, or its IP address if it is not
+        logged in.
+        """
         return str(self._client.payer)
 
     def close(self) -> None:
         self._wanted = None
         for name in tuple(self._quotes):
-            self._drop(name)
+            self._unsubscribe_quote(name)
         self._shared.mains.listeners.pop(self, None)
         for chart_id in tuple(self._charts):
             self._close(chart_id)
@@ -100,10 +102,10 @@ class Market:
         wanted: dict[str, str | Continuous] = {**listed, **mains, **self._indexes(names)}
         self._shared.meter(self.payer).count(self._rows_of([*wanted]))
         for name in [gone for gone in self._quotes if gone not in wanted]:
-            self._drop(name)
+            self._unsubscribe_quote(name)
         for name, source in wanted.items():
             if name not in self._quotes:
-                self._take(name, source, None)
+                self._subscribe_quote(name, source, None)
         self._follow_rolls(names)
         self._roots["ins_list"] = pack.ins_list
 
@@ -112,14 +114,16 @@ class Market:
         return continuous.resolve(self._shared.services.backend, dict.fromkeys(indexes))
 
     def _follow_rolls(self, names: list[str]) -> None:
-        """Subscribe to main contract changes for the rest of the connection, if any name is a main contract or an
-        index.
+        """If any of `names` is a continuous series (`KQ.m@` or `KQ.i@`), ask to be notified of contract rolls for the
+        rest of the connection.
         """
         if any(name.startswith((MAIN_PREFIX, INDEX_PREFIX)) for name in names):
             self._shared.mains.listeners[self] = None
 
-    def _take(self, name: str, source: str | Continuous, before: ObjectState | None) -> None:
-        """Subscribe to a quote. `before` is the state that the client already has under `name`."""
+    def _subscribe_quote(self, name: str, source: str | Continuous, before: ObjectState | None) -> None:
+        """Subscribe the client to one quote. `before` is the quote state that the client last received under `name`, if
+        any, so that only the differences are sent.
+        """
 
         def open_main(feeds: Feeds, instrument_id: str, _key: FeedKey) -> Feed:
             return MainFeed(feeds.backend, instrument_id, self._shared.scheduler, name)
@@ -141,8 +145,8 @@ class Market:
         self._sent[feed] = before
         self._changed[feed] = None
 
-    def _drop(self, name: str) -> ObjectState | None:
-        """Unsubscribe from a quote and return the last state sent under `name`."""
+    def _unsubscribe_quote(self, name: str) -> ObjectState | None:
+        """Unsubscribe the client from the quote `name`, and return the quote state that it last received."""
         feed = self._quotes.pop(name)
         self._changed.pop(feed, None)
         if isinstance(feed, IndexQuoteFeed):
@@ -153,14 +157,16 @@ class Market:
         return self._sent.pop(feed)
 
     def on_main_contract_change(self) -> None:
-        """Move the quotes and charts of continuous series to their new instruments."""
+        """After a contract roll, switch the client's quotes and charts of continuous futures series to the new
+        contracts.
+        """
         for name, instrument_id in self._shared.mains.resolve([*self._quotes]).items():
             if self._quotes[name].instrument_id != instrument_id:
-                self._take(name, instrument_id, self._drop(name))
+                self._subscribe_quote(name, instrument_id, self._unsubscribe_quote(name))
         for name, source in self._indexes([*self._quotes]).items():
             feed = self._quotes[name]
             if isinstance(feed, IndexQuoteFeed) and feed.source.edition != source.edition:
-                self._take(name, source, self._drop(name))
+                self._subscribe_quote(name, source, self._unsubscribe_quote(name))
         for chart in [chart for chart in self._charts.values() if chart.outdated]:
             with suppress(ApiError):  # another of its products has ended, so the chart gets no more bars
                 self.set_chart(chart.pack)
@@ -191,7 +197,9 @@ class Market:
         self._client.run(self._open_chart, chart)
 
     async def _open_chart(self, chart: Chart) -> None:
-        """Open charts one at a time, because loaded history stays in memory until it is sent."""
+        """Load a chart's history and schedule its first update. A client's charts load one at a time, because the
+        loaded bars stay in memory until they are sent.
+        """
         asked_at = trio.current_time()
         async with self._opening:
             await self._shared.cleared(self.payer, asked_at)
@@ -217,7 +225,9 @@ class Market:
         return True
 
     def _release(self, chart: Chart) -> None:
-        """Unsubscribe from the feeds that none of this client's other charts use."""
+        """Close a chart, and unsubscribe from those of its market data feeds that the client's other charts do not
+        use.
+        """
         chart.closed = True
         needed = {feed for other in self._charts.values() for feed in other.feeds}
         for feed in chart.feeds:
@@ -229,25 +239,27 @@ class Market:
     # Contract queries
 
     def ask(self, pack: rq.InsQuery) -> None:
-        """Start a GraphQL query. An empty query deletes the earlier result with the same id. Raises Malformed."""
+        """Start a client's GraphQL query about instruments in the background. An empty query deletes the earlier result
+        with the same id. Raises Malformed.
+        """
         if not pack.query:
             self._symbols[pack.query_id] = None
             return
-        if self._asked >= QUESTIONS_MAX:
+        if self._pending_queries >= QUESTIONS_MAX:
             raise malformed(f"本连接未完成的合约查询已达上限 {QUESTIONS_MAX} 个")
-        self._asked += 1
+        self._pending_queries += 1
         self._client.run(self._answer, pack)
 
     async def _answer(self, pack: rq.InsQuery) -> None:
         asked_at = trio.current_time()
         try:
-            async with self._asking:  # one at a time, so that each query is charged before the next starts
+            async with self._query_lock:  # one at a time, so that each query is charged before the next starts
                 await self._shared.cleared(self.payer, asked_at)
                 with self._shared.meter(self.payer):
                     strict = pack.query_id.startswith(TQSDK_QUOTE_QUERY)
                     answer = await self._shared.contracts.ask(pack.query, pack.variables, strict=strict)
         finally:
-            self._asked -= 1
+            self._pending_queries -= 1
         asked = {"query_id": pack.query_id, "query": pack.query}
         if pack.variables is not None:
             asked["variables"] = pack.variables  # type: ignore[assignment]
@@ -262,7 +274,8 @@ class Market:
         return not (self._changed or self._moved or self._ended or self._symbols or self._roots)
 
     def single_quote_frame(self) -> bytes | None:
-        """Return a cached frame if a single quote is the only change, which is the usual case.
+        """Return a ready-made WebSocket frame for the client's next update if only one quote has changed, which is the
+        usual case.
 
         Clients with the same previous state share the frame. Return b"" if the client is already up to date, or None if
         there are other changes.
@@ -279,7 +292,7 @@ class Market:
         return rendered or b""
 
     def patches(self) -> list[dict[str, Any]]:
-        """Return the patches for all changes since the previous call."""
+        """Return the JSON merge patches for all of this client's market data changes since the previous call."""
         found: dict[str, Any] = {}
         changed, self._changed = self._changed, {}
         quotes: dict[str, Any] = {}
@@ -309,7 +322,9 @@ class Market:
         return False
 
     def left_out(self, feed: Feed) -> None:
-        """Mark the feed as changed, to be sent after the client's next `peek_message`."""
+        """Record that a quote or chart feed has changed, so that the change is sent when the client next asks for an
+        update.
+        """
         if isinstance(feed, QuoteFeed):
             self._changed[feed] = None
         else:

@@ -1,4 +1,5 @@
-"""JSON merge patches (RFC 7396) between successive states of a business data object.
+"""Builds JSON merge patches (RFC 7396) between successive states of an object, such as a quote, that DIFF clients keep
+a copy of.
 
 A patch is built and encoded once, and then shared by all clients that have the same previous state.
 """
@@ -20,7 +21,9 @@ _MISSING: Final = object()
 
 
 class ObjectState:
-    """An immutable state of one object. Its keys never change, and each value is replaced as a whole."""
+    """An immutable version of a JSON object, such as a quote, from which merge patches are computed. Its keys never
+    change, and each value is replaced as a whole.
+    """
 
     __slots__ = ("_frames", "_patches", "fields", "number")
 
@@ -61,7 +64,7 @@ class ObjectState:
 
 
 def difference(before: Mapping[str, Any], now: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the fields that were added or changed.
+    """Return the items of the mapping `now` that are new or have a different value than in `before`.
 
     >>> difference({"last_price": 70000, "volume": 3}, {"last_price": 70010, "volume": 3})
     {'last_price': 70010}

@@ -16,7 +16,7 @@ LEVELS: Final = {"info": INFO, "warning": WARNING, "critical": ERROR}
 
 
 class Notices:
-    """The queue of notices not yet sent to one client."""
+    """The queue of notifications, such as error messages, that are waiting to be sent to one DIFF client."""
 
     def __init__(self, session_id: str) -> None:
         self._session_id = session_id
@@ -44,7 +44,7 @@ class Notices:
         self.add(level, error.code, f"{what}: {display_text(error)}")
 
     def take(self) -> dict[str, Any]:
-        """Remove and return all queued notices, by key."""
+        """Remove and return all queued notifications, keyed by id."""
         taken: dict[str, Any] = {}
         for notice in self._waiting:
             taken |= notice

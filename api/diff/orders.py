@@ -55,7 +55,9 @@ class Orders:
         complain: Complain,
         broken: Callable[[], None],
     ) -> None:
-        """Create the order handler. It calls `broken` if an order's result cannot be delivered to the client."""
+        """Create the handler for a DIFF client's orders. It calls `broken` if an order's result cannot be delivered to
+        the client.
+        """
         self._services = services
         self._backend = services.backend
         self._caller = trader.caller
@@ -79,22 +81,24 @@ class Orders:
         except ApiError as error:
             refusal = error.body
         if refusal is not None:
-            self._refused(pack, refusal)
+            self._report_rejection(pack, refusal)
         else:
             self._placing.setdefault(pack.order_id, False)
 
     def _placed(self, pack: rq.InsertOrder, error: ErrorBody | None) -> None:
         cancel = self._placing.pop(pack.order_id, False)
         if error is not None and error.outcome == "not_executed":
-            self._refused(pack, error)
+            self._report_rejection(pack, error)
         elif error is not None:
             self._notify_error(error, "下单")
         elif cancel:
             self.cancel(rq.CancelOrder(order_id=pack.order_id))
 
-    def _refused(self, pack: rq.InsertOrder, error: ErrorBody) -> None:
-        """Report a rejected order as finished, unless another order with its id exists or is in flight."""
-        found = self._behind(pack.order_id)
+    def _report_rejection(self, pack: rq.InsertOrder, error: ErrorBody) -> None:
+        """Tell the client that its order was rejected. The order is also reported as finished, unless its id belongs to
+        another order that exists or is still being submitted.
+        """
+        found = self._look_up(pack.order_id)
         if pack.order_id not in self._placing and not (found.used and found.order_id):
             self._tell(pack.order_id, refused_order(self._key, pack, found.time_ns, display_text(error)))
         self._notify_error(error, "下单失败")
@@ -109,9 +113,9 @@ class Orders:
         try:
             self._require(P.CANCEL_ORDER, pack.user_id)
             self._services.rates.cancels.take(self._caller.user_id)
-            found = self._behind(pack.order_id)
+            found = self._look_up(pack.order_id)
             if not found.order_id:
-                self._never_came(pack.order_id, found)
+                self._report_unknown_order(pack.order_id, found)
                 return
             if not found.alive:
                 raise Refused(rejects.ORDER_NOT_FOUND, zh=f"order_id {pack.order_id!r} 的委托已结束")
@@ -120,10 +124,10 @@ class Orders:
         except ApiError as error:
             self._notify_error(error.body, "撤单失败")
 
-    def _behind(self, order_id: str) -> OrderLookup:
+    def _look_up(self, order_id: str) -> OrderLookup:
         return self._backend.ask(LookUpOrder(self._account_id, order_id))
 
-    def _never_came(self, order_id: str, found: OrderLookup) -> None:
+    def _report_unknown_order(self, order_id: str, found: OrderLookup) -> None:
         """Report an order as finished when the client believes that it is live but the exchange never accepted it.
 
         This typically happens to an order that was sent just as the connection dropped.
@@ -152,11 +156,11 @@ class Orders:
         """
         if self._in_flight >= IN_FLIGHT_MAX:
             raise Unavailable(OVERLOADED, zh=f"本连接未完成的下单和撤单已达上限 {IN_FLIGHT_MAX} 笔")
-        crowded = self._services.context.replica.check_admission(
+        overloaded = self._services.context.replica.check_admission(
             relief=not self._in_flight or isinstance(order, requests.CANCELS)
         )
-        if crowded is not None:
-            raise self._services.leadership.error(crowded)
+        if overloaded is not None:
+            raise self._services.leadership.error(overloaded)
         tracer, committed = self._services.context.tracer, partial(self._committed, done)
         refusals = submit(self._backend, tracer, self._caller, [order], committed, trio.current_time())
         if refusals:
@@ -165,7 +169,9 @@ class Orders:
         return None
 
     def _committed(self, done: Callable[[ErrorBody | None], None], replies: Sequence[OrderResponse] | None) -> None:
-        """Deliver a command's result. Must not raise, because the consensus layer would stop the node."""
+        """Pass the result of a committed order or cancel to the callback `done`. This must not raise, because an
+        exception in a commit callback stops the node.
+        """
         self._in_flight -= 1
         try:
             if replies is not None:
@@ -206,7 +212,7 @@ def submission(account_id: str, instrument: Contract, pack: rq.InsertOrder) -> r
 
 
 def whole(volume: rq.Number) -> int | None:
-    """Return `volume` as an int, or None if it is fractional or out of range.
+    """Convert an order volume to an int. Return None if it is fractional or out of range.
 
     >>> whole(3), whole(Decimal("3.0")), whole(Decimal("3.5")), whole(Decimal("1e99999"))
     (3, 3, None, None)
@@ -215,7 +221,9 @@ def whole(volume: rq.Number) -> int | None:
 
 
 def units_of(instrument: Contract, limit_price: rq.Number) -> int:
-    """Convert a price to money units, rounding floating-point error to the nearest tick."""
+    """Convert a client's price to integer units of 0.0001. A tiny floating-point error is rounded away; any other price
+    that is not a multiple of the tick size raises Refused.
+    """
     tick = instrument.terms.tick_units
     exact = Decimal(str(limit_price)) * MONEY_SCALE
     if not exact.is_finite() or abs(exact) > trading_schemas.UNITS_MAX:
@@ -232,7 +240,9 @@ def units_of(instrument: Contract, limit_price: rq.Number) -> int:
 
 
 def refused_order(key: str, pack: rq.InsertOrder, time_ns: int, message: str) -> dict[str, Any]:
-    """Render a rejected order as finished, with the fields that the client sent."""
+    """Build the DIFF order object for a rejected order: the fields that the client sent, the status FINISHED, and the
+    reason.
+    """
     volume = whole(pack.volume) or 0
     return {
         "user_id": key,

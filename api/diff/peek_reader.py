@@ -28,7 +28,9 @@ HEADS: Final = {bytes((0x81, 0x80 | len(peek))): 2 + MASK_BYTES + len(peek) for 
 
 
 class IdleClient:
-    """A DIFF client with no partly received message. `peeked` is called for each `peek_message` that it sends."""
+    """A DIFF connection that is waiting for its client's next message. The callback `peeked` runs for each
+    `peek_message` (a request for the next update) that arrives.
+    """
 
     __slots__ = ("came", "peeked", "read", "task")
 
@@ -40,7 +42,9 @@ class IdleClient:
 
 
 class PeekReader:
-    """The shared reader of one API server. `run` must be running. `spent` receives the CPU seconds that it uses."""
+    """Reads from all idle DIFF connections in a single task, `run`, and handles their requests for updates without
+    waking each connection's own task. It reports the CPU seconds that it uses to the callback `spent`.
+    """
 
     def __init__(self, turn: Callable[[], Awaitable[None]], spent: Callable[[float], None]) -> None:
         self._turn = turn
@@ -51,7 +55,8 @@ class PeekReader:
     async def read(
         self, peeked: Callable[[], None], stream: ClientStream, max_bytes: int, turn: Callable[[], Awaitable[None]]
     ) -> bytes:
-        """Wait for data from an idle client, and return the first data that is not a `peek_message`.
+        """Wait for data from an idle DIFF client, and return the first data that is not just a request for the next
+        update (`peek_message`).
 
         `peeked` is called for each `peek_message` in the meantime.
         """
@@ -80,7 +85,7 @@ class PeekReader:
         return waiting.came
 
     async def run(self) -> None:
-        """Read from idle clients until cancelled."""
+        """Read incoming data from all idle DIFF connections, until cancelled."""
         while True:
             await trio.lowlevel.wait_readable(self._epoll)
             await self._turn()
@@ -109,8 +114,8 @@ class PeekReader:
         trio.lowlevel.reschedule(waiting.task)
 
     def _forget(self, number: int) -> None:
-        """Unregister a descriptor before it is closed: epoll keeps watching a socket that a forked child still
-        holds.
+        """Remove a socket from the epoll set. This must be done before closing it, because epoll keeps watching a
+        socket that a forked child process still holds.
         """
         del self._waiting[number]
         self._epoll.unregister(number)

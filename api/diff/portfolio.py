@@ -51,7 +51,9 @@ REASONS: Final = {
 
 
 class SentOrder(NamedTuple):
-    """An order as last sent to the client: its key, filled lots and cost in ticks times lots."""
+    """What a DIFF client was last told about an order: its id, the filled lots, and their total cost (price in ticks
+    times lots).
+    """
 
     key: str
     lots: int = 0
@@ -83,16 +85,18 @@ class Portfolio:
         return not self._changed
 
     def rows_due(self) -> int:
-        """Return the rate limit cost, in rows, of the account's first snapshot.
+        """Return how much the next account update costs against the user's rate limit on returned rows.
 
-        Later patches cost 0, because orders have their own rate limit.
+        Only the first, full snapshot has a cost. Later updates cost 0, because orders have their own rate limit.
         """
         return 0 if self._begun else self._backend.ask(SizeOf(self._account_id))
 
     # Change tracking
 
     def observe(self, events: Iterable[PrivateEvent]) -> bool:
-        """Note any events that affect this account. Return True if there are unsent changes."""
+        """Mark the account as changed if any of the events affects it. Return True if it has changes that the client
+        has not received yet.
+        """
         self._changed = self._changed or any(
             (type(event) is AccountChange and event.account_id == self._account_id)
             or (type(event) is OrderChange and event.view.account_id == self._account_id)
@@ -111,7 +115,9 @@ class Portfolio:
         return self._changed
 
     def recall(self, order_id: str) -> None:
-        """Include an order from an earlier trading day in the next patch, if it was left out of the login snapshot."""
+        """Include an order from an earlier trading day in the client's next update, if it was left out of the account
+        data sent at login.
+        """
         if self._records.recall(order_id):
             self._changed = True
 
@@ -141,7 +147,9 @@ class Portfolio:
         return self._whole(now, self._patch_orders(self._orders_of(now), trades, filled), trades)
 
     async def patch_in_turns(self, now: Now) -> dict[str, Any]:
-        """Build a large patch in chunks, encoding each chunk and yielding to other tasks in between."""
+        """Build a large account update for a DIFF client in chunks, yielding to other tasks in between so that the
+        event loop is not blocked.
+        """
         orders: dict[str, Any] = {}
         trades: dict[str, Any] = {}
         filled: Filled = {}
@@ -181,7 +189,9 @@ class Portfolio:
         return found
 
     def _orders_of(self, now: Now) -> Iterable[tuple[int, OwnOrder | None]]:
-        """Return the account's changed orders as (order id, order). The order is None if its details are gone."""
+        """Return the account's changed orders as (order id, order) pairs. The order is None if it has finished and was
+        already evicted from memory.
+        """
         if now.alive is None:
             return now.orders.items()
         return (dict.fromkeys(self._alive.keys() - now.orders.keys() - set(now.alive)) | now.orders).items()
@@ -189,7 +199,9 @@ class Portfolio:
     def _patch_orders(
         self, orders: Iterable[tuple[int, OwnOrder | None]], trades: dict[str, Any], filled: Filled
     ) -> dict[str, Any]:
-        """Return the patch for `orders`, and add a summary trade to `trades` for any fills that are missing."""
+        """Return the DIFF merge patch for the changed orders. If an order's trades do not add up to its filled volume,
+        because some are no longer in memory, add one summary trade for the rest to `trades`.
+        """
         found: dict[str, Any] = {}
         for number, own in orders:
             rendered = self._alive.pop(number, None)
@@ -302,7 +314,9 @@ class Portfolio:
         return found
 
     def _position(self, held: Holding) -> dict[str, Any]:
-        """Render a position in QIFI format, but with the margin charged to the account so that the totals agree."""
+        """Build a position object in the QIFI account format. Its margin is the amount actually charged to the account,
+        so that the positions' margins add up to the account's.
+        """
         body = qifi.sides_body(self.key, held.contract, held.figures())
         body["margin_long"], body["margin_short"] = money(held.margin_long), money(held.margin_short)
         body["margin"] = money(held.margin_long + held.margin_short)

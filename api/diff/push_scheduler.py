@@ -1,4 +1,5 @@
-"""Schedules DIFF updates: private changes at once, and market data in rounds at a rate that the node can sustain.
+"""Schedules updates to DIFF clients. Account changes are sent at once, and market data is sent in periodic rounds, at a
+rate that the node can sustain.
 
 All clients updated in one round end up with the same state, so they can share the next round's patches.
 """
@@ -23,7 +24,7 @@ REVALUE_S: Final = 0.5  # interval between revaluations of positions
 
 
 class Client(Protocol):
-    """The interface that the scheduler needs from a connection."""
+    """The methods that a DIFF connection must provide so that the scheduler can push updates to it."""
 
     def tell(self) -> None:
         """Send pending changes if the client has asked for an update."""
@@ -40,12 +41,16 @@ class ChangingFeed(Protocol):
     """A market data feed shared by several clients."""
 
     def watchers(self) -> list[Client]:
-        """Mark the feed as changed for every subscriber, and return the subscribers."""
+        """Tell every subscriber that this market data feed has changed, and return the subscribers so that they can be
+        sent an update.
+        """
         ...
 
 
 class PushScheduler:
-    """The push scheduler of one API server. `run` must be running."""
+    """Decides when each DIFF client of an API server is sent its pending updates. Nothing is sent unless the `run` task
+    is running.
+    """
 
     def __init__(self, supervisor: Supervisor | None = None) -> None:
         self._supervisor = supervisor or Supervisor()
@@ -58,7 +63,9 @@ class PushScheduler:
         self._nursery: trio.Nursery | None = None
 
     def push_soon(self, client: Client) -> None:
-        """Update a client as soon as the current batch of log entries has been applied."""
+        """Schedule an update to a DIFF client, to be sent as soon as the current batch of log entries has been
+        applied.
+        """
         self._waiting[client] = None
         self._wake.set()
 
@@ -71,18 +78,22 @@ class PushScheduler:
         self._moved[part] = None
 
     def spend(self, seconds: float) -> None:
-        """Record CPU time spent on DIFF clients between rounds of market data pushes. It counts toward the CPU
-        limit.
+        """Record CPU time spent on DIFF clients outside of market data pushes. The next push is delayed accordingly, to
+        keep the total under its CPU limit.
         """
         self._spent_s += seconds
 
     def start(self, work: Callable[[], Awaitable[None]]) -> None:
-        """Start a shared task that outlives any single client. The task must not raise."""
+        """Start a background task that is shared by DIFF clients, and keeps running if one of them disconnects. The
+        task must not raise.
+        """
         assert self._nursery is not None
         self._nursery.start_soon(work)
 
     async def run(self) -> None:
-        """Push updates and revalue positions until cancelled."""
+        """Send updates to DIFF clients, and periodically revalue their positions at the latest prices, until
+        cancelled.
+        """
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
             nursery.start_soon(self._supervisor.run, "diff_revaluation", self._revalue)
@@ -95,7 +106,7 @@ class PushScheduler:
                 await self._wake.wait()
             self._wake = trio.Event()
             waiting, self._waiting = self._waiting, {}
-            await self._tell(waiting)
+            await self._update_clients(waiting)
             if self._moved and trio.current_time() >= self._next_round_at:
                 await self._push_round()
 
@@ -103,11 +114,13 @@ class PushScheduler:
         began, spent_s = trio.current_time(), self._spent_s
         self._spent_s = 0.0
         moved, self._moved = self._moved, {}
-        spent_s += await self._tell({client: None for part in moved for client in part.watchers()})
+        spent_s += await self._update_clients({client: None for part in moved for client in part.watchers()})
         self._next_round_at = max(trio.current_time() + PACE_S, began + SHARE * spent_s)
 
-    async def _tell(self, clients: dict[Client, None]) -> float:
-        """Update the clients and return the CPU time used, excluding other tasks and processes."""
+    async def _update_clients(self, clients: dict[Client, None]) -> float:
+        """Send pending updates to the given DIFF clients. Return the CPU seconds that this took, excluding other tasks
+        and processes.
+        """
         took, began = 0.0, time.thread_time()
         for number, client in enumerate(clients, 1):
             call_or_disconnect(client, client.tell)
@@ -127,7 +140,9 @@ class PushScheduler:
 
 
 def call_or_disconnect(client: Client, act: Callable[[], None]) -> None:
-    """Call `act`. If it fails, disconnect this client only, so that it reconnects with a fresh state."""
+    """Run the callback `act` for one DIFF client. If it raises, log the error and disconnect only that client, which
+    then reconnects and gets a fresh state.
+    """
     try:
         act()
     except Exception:

@@ -33,7 +33,7 @@ class QuoteFeed(Feed):
         self._time_ns = self._now_ns()
         self._node: ObjectState | None = None
         self._stale = False  # True if the market has changed since `_node` was built
-        self._stands_until = 0.0
+        self._cached_until = 0.0
         self._terms: dict[str, Any] = {}
         self._terms_of: tuple[int, ...] = ()  # cache key of `_terms`
         self._hours: tuple[int, int] | None = None  # cached result of `_trading_hours`
@@ -54,14 +54,16 @@ class QuoteFeed(Feed):
         self._scheduler.moved(self)
 
     def refresh(self) -> None:
-        """Refresh an old timestamp for a new subscriber, because TqSdk uses the quote's time as the exchange's time."""
+        """Set the quote's timestamp to the current time if it is stale. This is done for each new subscriber, because
+        TqSdk takes the exchange's time from the quote.
+        """
         if self._now_ns() - self._time_ns > FRESH_NS:
             self.redefined()
-            self._stands_until = 0.0
+            self._cached_until = 0.0
 
     def watchers(self) -> list[Client]:
         """Mark the quote as changed for every subscriber, and return the subscribers."""
-        self._stands_until = 0.0
+        self._cached_until = 0.0
         clients: list[Client] = []
         for subscriber in self.subscribers:
             subscriber.left_out(self)
@@ -73,8 +75,8 @@ class QuoteFeed(Feed):
 
         It is cached briefly, so that clients share the same few states and patches however often the quote changes.
         """
-        if self._node is None or (self._stale and time.monotonic() >= self._stands_until):
-            self._stale, self._stands_until = False, time.monotonic() + CACHE_S
+        if self._node is None or (self._stale and time.monotonic() >= self._cached_until):
+            self._stale, self._cached_until = False, time.monotonic() + CACHE_S
             picture = self._snapshot()
             made_of = picture.edition, picture.status, picture.pre_settlement_ticks
             if made_of != self._terms_of:
@@ -83,7 +85,9 @@ class QuoteFeed(Feed):
         return self._node
 
     def _closing_prices(self, picture: MarketSnapshot) -> dict[str, Any]:
-        """Return the quote's `close` and `settlement` prices, which are shown only between two trading days."""
+        """Return the quote's `close` and `settlement` prices. They are present only from the end of one trading day to
+        the opening of the next.
+        """
         if self._hours is None:
             self._hours = self._trading_hours()
         opening_ns, closing_ns = self._hours
@@ -91,7 +95,7 @@ class QuoteFeed(Feed):
             return {"close": price(picture, picture.last_ticks)} if 0 < closing_ns <= picture.time_ns else {}
         if picture.time_ns < opening_ns:  # the day has been settled, so its prices have moved to `pre_`
             return {
-                "close": _of_day(picture, picture.pre_close_ticks),
+                "close": _price_or_none(picture, picture.pre_close_ticks),
                 "settlement": price(picture, picture.pre_settlement_ticks),
             }
         return {}
@@ -114,14 +118,16 @@ class QuoteFeed(Feed):
 
 
 def market(instrument: MarketSnapshot, time_ns: int) -> dict[str, Any]:
-    """Return an instrument's market data fields. `open_interest` counts one side."""
+    """Return the market data fields of an instrument's DIFF quote: prices, volumes and order book levels.
+    `open_interest` counts only one side, not long plus short.
+    """
     traded = instrument.day_volume > 0
     fields: dict[str, Any] = {
         "datetime": qifi.local_time(time_ns),
         "last_price": price(instrument, instrument.last_ticks),
-        "highest": _of_day(instrument, instrument.day_high_ticks),
-        "lowest": _of_day(instrument, instrument.day_low_ticks),
-        "open": _of_day(instrument, instrument.day_open_ticks),
+        "highest": _price_or_none(instrument, instrument.day_high_ticks),
+        "lowest": _price_or_none(instrument, instrument.day_low_ticks),
+        "open": _price_or_none(instrument, instrument.day_open_ticks),
         "close": NONE,
         "average": average(instrument, instrument.day_turnover_ticks, instrument.day_volume) if traded else NONE,
         "volume": instrument.day_volume,
@@ -184,7 +190,9 @@ def delivery(instrument: Contract) -> tuple[int, int]:
 
 
 def volumes(instrument: Contract) -> dict[str, int]:
-    """Return the minimum and maximum order volumes."""
+    """Return an instrument's minimum and maximum order volumes, for limit and market orders, under TqSdk's field
+    names.
+    """
     listed = instrument.terms
     market = listed.market_volume_max or listed.volume_max
     return {
@@ -209,5 +217,5 @@ def decimals(tick: Number) -> int:
     return 0 if isinstance(tick, int) else -int(tick.normalize().as_tuple().exponent)
 
 
-def _of_day(instrument: MarketSnapshot, ticks: int) -> Number | str:
+def _price_or_none(instrument: MarketSnapshot, ticks: int) -> Number | str:
     return price(instrument, ticks) if ticks else NONE

@@ -1,4 +1,6 @@
-"""DIFF request messages ("packs"), tagged by `aid`. Unknown fields are ignored, since clients keep adding them."""
+"""The request messages of the DIFF protocol, which calls them "packs". The field `aid` gives a message's type. Unknown
+fields are ignored, since clients keep adding them.
+"""
 
 from __future__ import annotations
 
@@ -128,5 +130,7 @@ def read(payload: bytes | bytearray | memoryview) -> dict[str, Any] | None:
 
 
 def convert(pack: dict[str, Any], kind: type[Pack]) -> Any:
-    """Validate a request as `kind`. Raises msgspec.ValidationError naming the invalid field."""
+    """Validate a decoded DIFF request and convert it to the struct type `kind`. Raises msgspec.ValidationError naming
+    the invalid field.
+    """
     return msgspec.convert(pack, kind, strict=False)

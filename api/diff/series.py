@@ -1,4 +1,6 @@
-"""Base classes for series of bars and ticks, whose ids count from the instrument's first item."""
+"""Base classes for the series of bars or ticks that charts show. Each bar or tick has a sequential id, counted from the
+instrument's first one.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +32,7 @@ class Series:
 
     @property
     def last_id(self) -> int:
-        """The id of the latest item, or -1 if the series is empty."""
+        """The id of the latest bar or tick, or -1 if the series is empty."""
         return self.first_id + len(self._lines) - 1
 
     @property
@@ -42,7 +44,9 @@ class Series:
         self._starts.append(start_ns)
 
     def trim(self, kept: int) -> None:
-        """Evict the oldest `kept` items once the series holds more than twice that many."""
+        """Limit memory use: once the series holds more than twice `kept` bars or ticks, drop the oldest `kept` of
+        them.
+        """
         if len(self._lines) > 2 * kept:
             del self._lines[:kept], self._starts[:kept]
             self.first_id += kept
@@ -64,13 +68,15 @@ class Series:
         return self.first_id + place if place or not self.first_id else None
 
     def begun_at(self, start_ns: int) -> int | None:
-        """Return the id of the item that starts exactly at `start_ns`, if any."""
+        """Return the id of the bar or tick that starts exactly at `start_ns`, or None."""
         place = bisect_left(self._starts, start_ns)
         return self.first_id + place if place < len(self._starts) and self._starts[place] == start_ns else None
 
 
 class SeriesFeed:
-    """Mixin for feeds that include history. Call `begin`, then run `load` in a task that no client can cancel."""
+    """A mixin for live feeds of bars or ticks that also load past ones from the history. Call `begin`, then run `load`
+    in a task that no client's disconnection can cancel.
+    """
 
     backend: Backend
     instrument_id: str
@@ -81,7 +87,7 @@ class SeriesFeed:
     series: Series
 
     def begin(self, contract: Contract, scheduler: PushScheduler, count: int) -> None:
-        """Initialize the feed. `count` is the number of items to load from history."""
+        """Initialize the chart feed. `count` is the number of past bars or ticks to load from the history."""
         self.contract = contract
         self.source = contract.instrument_id
         self.scheduler = scheduler
@@ -91,12 +97,12 @@ class SeriesFeed:
 
     @property
     def instrument_ids(self) -> list[str]:
-        """The instruments under which the feed is subscribed."""
+        """The instruments whose market data this chart feed listens to."""
         return [self.source] if isinstance(self.source, str) else self.source.instrument_ids
 
     @property
     def held(self) -> int:
-        """The number of items in memory, including those still loading."""
+        """The number of bars or ticks that this feed keeps in memory, including those still loading."""
         return max(self.count, self.series.last_id - self.series.first_id)
 
     async def load(self, meter: request_cost.Meter) -> None:
@@ -125,13 +131,15 @@ class SeriesFeed:
         return clients
 
     async def read(self) -> None:
-        """Fill `series` from history. Raises ApiError."""
+        """Load the most recent bars or ticks from the node's history into `series`. Raises ApiError."""
         raise NotImplementedError
 
     async def page(self, first_id: int, count: int) -> dict[int, msgspec.Raw]:
-        """Fetch items older than those in memory, by id. Raises ApiError."""
+        """Load `count` older bars or ticks, starting at `first_id`, from the node's history. Return them by id. Raises
+        ApiError.
+        """
         raise NotImplementedError
 
     async def count_until(self, moment_ns: int) -> int:
-        """Count the items that start at or before `moment_ns`. Raises ApiError."""
+        """Count the bars or ticks in the node's history that start at or before `moment_ns`. Raises ApiError."""
         raise NotImplementedError

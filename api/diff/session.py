@@ -52,7 +52,7 @@ AT_ONCE_MAX: Final = 200  # a patch with more orders and trades than this is bui
 
 
 class Session:
-    """The state of one accepted DIFF connection. `serve` returns when it closes."""
+    """Handles one client's WebSocket connection to the DIFF protocol. `serve` runs until the connection closes."""
 
     sockets: Final = 1
 
@@ -78,7 +78,7 @@ class Session:
         self._trader: LoginResult | None = None
         self._name = shared.context.random_bytes(8).hex()
         self._credit = True
-        self._making = False  # True while a background task prepares the next frame
+        self._updates_paused = False  # True while a background task prepares the next frame
         self._notices = Notices(self._name)
         self._refused: dict[str, Any] = {}  # unsent updates for orders that do not exist on the exchange
         self._margins: dict[str, dict[str, Any] | None] = {}  # unsent margin estimates, by order id
@@ -113,7 +113,9 @@ class Session:
 
     @property
     def payer(self) -> str:
-        """The rate limit key: the user id, or the address of an unauthenticated client."""
+        """The key that this client's requests are rate-limited under: its user id, or its IP address if it is not
+        logged in.
+        """
         return self.user_id or self._connection.address
 
     async def serve(self) -> None:
@@ -141,7 +143,7 @@ class Session:
             self._leave()
 
     def _leave(self) -> None:
-        """Unregister this session from all callbacks."""
+        """Remove all of this DIFF connection's subscriptions and log it out."""
         self._backend.leave(NodeEvents(), self)
         if self._market is not None:
             self._market.close()
@@ -177,7 +179,9 @@ class Session:
         self._connection.close(closing.INTERNAL)
 
     def taken_over(self) -> None:
-        """Do nothing: session names are random, so no other connection can take this one over."""
+        """Do nothing. This callback reports that another connection has claimed the same session name, which cannot
+        happen here because DIFF session names are random.
+        """
 
     # Requests from the client
 
@@ -190,7 +194,9 @@ class Session:
         call_or_disconnect(self, self.tell)
 
     async def _handle_request(self, pack: dict[str, Any] | None) -> None:
-        """Handle one request. Errors become notices, and the connection stays open."""
+        """Handle one request from a DIFF client. An error is sent to the client as a notification, and the connection
+        stays open.
+        """
         if pack is None:
             return
         aid = pack["aid"]
@@ -260,7 +266,9 @@ class Session:
             self._require_account().conditionals()
 
     def send(self, data: bytes) -> None:
-        """Send a frame immediately, without waiting for the client's `peek_message`. Do not use this for patches."""
+        """Send a WebSocket frame immediately, without waiting for the client to ask for an update (`peek_message`). Use
+        this for direct replies, never for merge patches.
+        """
         self._connection.send_frame(data)
 
     def run(self, work: Callable[..., Awaitable[None]], *args: Any) -> None:
@@ -276,7 +284,9 @@ class Session:
         self._nursery.start_soon(guarded)
 
     def _require_market(self) -> Market:
-        """Return the market data state. Raises ApiError if the endpoint or the caller has no access to it."""
+        """Return the object that manages this client's market data subscriptions. Raises ApiError if this endpoint
+        serves only trading, or if the client may not see market data.
+        """
         if self._market is None:
             raise malformed("此地址仅用于交易，行情请连接 /ws/diff 或 /ws/diff/md")
         caller = self._trader.caller if self._trader is not None else self._handshake_caller
@@ -362,7 +372,7 @@ class Session:
 
         `trade` and `notify` go in separate elements, because the JavaScript client drops anything next to a `notify`.
         """
-        if not self._credit or self._making or self._connection.gone:
+        if not self._credit or self._updates_paused or self._connection.gone:
             return
         alone = self._portfolio is None or (self._portfolio.up_to_date and not self._refused and not self._margins)
         if self._market is not None and alone and not self._notices:
@@ -377,18 +387,20 @@ class Session:
         portfolio = self._portfolio
         if portfolio is not None and (rows := portfolio.rows_due()) > request_cost.ORDINARY_ROWS:
             if self._shared.in_debt(self.payer):
-                self._make(partial(self._shared.services.rates.rows.cleared, self.payer))
+                self._run_with_updates_paused(partial(self._shared.services.rates.rows.cleared, self.payer))
                 return
             self._shared.meter(self.payer).count(rows)
         if portfolio is None or (now := portfolio.look()) is None:
             self._send({})
         elif len(now.orders) + len(now.fills) > AT_ONCE_MAX:
-            self._make(partial(self._send_in_turns, portfolio, now))
+            self._run_with_updates_paused(partial(self._send_in_turns, portfolio, now))
         else:
             self._send(portfolio.patch(now))
 
-    def _make(self, work: Callable[[], Awaitable[None]]) -> None:
-        """Run `work` in the background and hold back updates until it finishes. Requests are still handled."""
+    def _run_with_updates_paused(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Run `work` in the background, and send the client no updates until it finishes. The client's requests are
+        still handled in the meantime.
+        """
 
         async def made() -> None:
             try:
@@ -396,10 +408,10 @@ class Session:
             except Exception:
                 log.exception("could not update a DIFF client; disconnecting it")
                 self.broken()
-            self._making = False
+            self._updates_paused = False
             self._shared.scheduler.push_soon(self)
 
-        self._making = True
+        self._updates_paused = True
         self._nursery.start_soon(made)
 
     async def _send_in_turns(self, portfolio: Portfolio, now: Now) -> None:
@@ -408,7 +420,9 @@ class Session:
             self._send(account_patch)
 
     def _send(self, account_patch: dict[str, Any]) -> None:
-        """Send one frame with all pending changes. `account_patch` is the account's patch."""
+        """Send the client one frame with all pending changes: the given account patch, market data and
+        notifications.
+        """
         data: list[dict[str, Any]] = []
         if self._portfolio is not None:
             if self._refused:

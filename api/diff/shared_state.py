@@ -35,10 +35,10 @@ class SharedState:
         return self.services.context
 
     def meter(self, payer: str) -> request_cost.Meter:
-        """Return a meter that charges one request to the rate limit of `payer`, a user or IP address.
+        """Return a meter that charges the cost of one request to the rate limit of `payer`, a user or IP address.
 
-        The meter never rejects a request, because TqSdk would wait forever for the response. Expensive requests wait in
-        `cleared` instead.
+        The meter never rejects a request, because TqSdk would wait forever for the response. Expensive requests are
+        delayed instead, by `cleared`.
         """
         return request_cost.Meter(self.services.rates.rows, payer, request_cost.ORDINARY_SOCKET_ROWS, refuses=False)
 
@@ -51,7 +51,9 @@ class SharedState:
         return self.services.rates.rows.of(payer).take(0) > 0
 
     async def run(self) -> None:
-        """Run the shared background tasks until cancelled."""
+        """Run the background tasks that all DIFF connections share (pushing updates, reading idle sockets and tracking
+        contract rolls) until cancelled.
+        """
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.scheduler.run)
             nursery.start_soon(self.context.supervisor.run, "diff_peeks", self.peeks.run)

@@ -1,4 +1,4 @@
-"""Instrument descriptions for TqSdk's contract service, as GraphQL nodes and as a single JSON file."""
+"""Describes instruments for the TqSdk client library, both as GraphQL objects and as a single JSON file."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ Made = tuple[int | str, ...]
 
 
 class Symbols:
-    """A cache of the GraphQL nodes of all instruments, rebuilt when any instrument changes."""
+    """A cache of the descriptions of all instruments for GraphQL queries. It is rebuilt when any instrument changes."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
@@ -136,14 +136,18 @@ def node(instrument: MarketSnapshot, details: Details) -> Node:
 
 
 def main(name: str, future: Node) -> Node:
-    """Describe a product's main contract, with `future` as its underlying."""
+    """Build the GraphQL description of a continuous series that follows a product's main (most active) contract.
+    `future` is the description of that contract.
+    """
     own = {"__typename": "cont", "class": "CONT", "instrument_id": name, "ins_id": name, "exchange_id": "KQ"}
     underlying = {"count": 1, "edges": [{"node": future, "underlying_multiple": 1}]}
     return future | own | {"english_name": name, "expire_datetime": None, "underlying": underlying}
 
 
 def index(name: str, future: Node) -> Node:
-    """Describe a product's index, with the units and trading hours of `future`."""
+    """Build the GraphQL description of a product's price index. It copies the tick size, multiplier and trading hours
+    from the contract description `future`.
+    """
     shared = ("product_id", "price_tick", "price_decs", "volume_multiple", "trading_day", "trading_time", "expired")
     return {key: future[key] for key in (*shared, "categories", "derivatives", "derivative")} | {
         "__typename": "index",

@@ -30,7 +30,9 @@ Side = list[tuple[int, int]]  # (price in ticks, lots) per level
 
 
 def tick(instrument: Contract, time_ns: int, bids: Side, asks: Side, day: Day | None) -> msgspec.Raw:
-    """Encode a tick in TqSdk's format. `day` is None for rows recorded by releases before 0.4.0."""
+    """Encode a market data tick (an order book snapshot with the day's statistics) in TqSdk's format. `day` holds the
+    statistics; it is None for ticks recorded by releases before 0.4.0.
+    """
     fields: dict[str, Any] = {"datetime": time_ns}
     if day is None:
         fields |= dict.fromkeys(
@@ -55,9 +57,9 @@ def tick(instrument: Contract, time_ns: int, bids: Side, asks: Side, day: Day | 
 
 
 def index_tick(units: Contract, time_ns: int, last: int, volume: int, turnover: int, interest: int) -> msgspec.Raw:
-    """Encode a market data tick of a product's index, which has no order book, high or low.
+    """Encode a market data tick of a product's price index, which has no order book, high or low.
 
-    `last` and `turnover` are counted in price steps of the contract `units`.
+    `last` and `turnover` are given as multiples of the tick size of the contract passed as `units`.
     """
     return tick(units, time_ns, [], [], Day(last, 0, 0, volume, turnover, interest))
 
@@ -75,7 +77,9 @@ NOTHING: Final = msgspec.Raw(
 
 
 class TickFeed(SeriesFeed, Feed):
-    """The ticks of one instrument, shared by all subscribed clients."""
+    """The live series of market data ticks (order book snapshots) of one instrument, shared by all subscribed
+    clients.
+    """
 
     recorded_levels = DEPTH
 

@@ -46,7 +46,9 @@ def is_key(text: str) -> bool:
 
 
 def verify(text: str, users: Mapping[str, User], now_s: float, address: str) -> tuple[User, Claims]:
-    """Return the user and claims of a key that is valid now from this address. Raises Unauthenticated."""
+    """Authenticate an API key, checking its expiry and the client's IP address. Return its user and claims. Raises
+    Unauthenticated.
+    """
     found = KEY_FORM.fullmatch(text)
     user = users.get(found[1]) if found is not None else None
     key = user.keys.get(found[2]) if user is not None and found is not None else None
@@ -60,7 +62,7 @@ def verify(text: str, users: Mapping[str, User], now_s: float, address: str) -> 
 
 
 def check(key: ApiKey, now_s: float, address: str) -> None:
-    """Raise Unauthenticated if the key has expired or is not allowed from this address."""
+    """Raise Unauthenticated if an API key has expired or may not be used from the client's IP address."""
     if key.expires_ns and key.expires_ns <= now_s * 1e9:
         raise Unauthenticated(
             f"API key {key.name!r} has expired; create another with `qaexchange key create`",

@@ -31,8 +31,8 @@ class AttemptLimiter:
         self._asked: OrderedDict[str, list[float]] = OrderedDict()
 
     def count(self, key: str, most: int, period: Period = HOUR) -> None:
-        """Count an attempt under `key`, or raise a rate limit error (HTTP 429) if `most` were already made in the
-        period.
+        """Record an attempt for `key`, such as an IP address. Raises a rate limit error (HTTP 429) instead if it has
+        already made `most` attempts within `period`.
         """
         self.check(key, most, period)
         self._asked[key].append(self._now_s())

@@ -38,7 +38,9 @@ class ClientAddresses:
 
 
 def marked(head: bytes, keys: TokenKeys, *, cluster: str, address: str, now_s: float) -> bytes:
-    """Add the signed client address to a raw HTTP request head."""
+    """Add a signed header with the client's IP address to the raw headers of an HTTP request that is forwarded to
+    another node.
+    """
     token = node_tokens.sign(keys, _audience(cluster), address, now_s)
     first, end, rest = head.partition(b"\r\n")
     return b"%b\r\n%b: %b%b%b" % (first, HEADER.encode(), token.encode(), end, rest)

@@ -51,10 +51,11 @@ def authenticated_requester(user: User, origin: str) -> Requester:
 
 
 def choose_eviction(waiting: Sequence[Requester]) -> int:
-    """Return the index of the job to evict from `waiting`, which is in arrival order.
+    """Choose which job to drop when the password hashing queue is full. Return its index in `waiting`, which is in
+    arrival order.
 
-    A user above the quota is evicted first. Otherwise choose among non-administrators: the address with the most jobs,
-    then its user with the most. Ties go to the lowest priority, then the newest job.
+    A user above the quota is chosen first. Otherwise, among non-administrators, choose the IP address with the most
+    jobs, then its user with the most. Ties go to the lowest priority, then the newest job.
     """
     users = Counter((one.priority, one.who) for one in waiting)
     places = Counter((one.priority, one.place) for one in waiting)
@@ -97,7 +98,9 @@ class _RoundRobin:
         self._since = {key: self._since[key] for one in self.waiting.values() for key in _keys(one)}
 
     def call(self) -> None:
-        """Start the job whose user and address have both waited longest."""
+        """Start the next password hashing job: the one whose user and IP address have both waited longest for their
+        turn.
+        """
         since, waiting = self._since, self.waiting
         granted = min(waiting, key=lambda one: sorted((since[key] for key in _keys(waiting[one])), reverse=True))
         since.update(dict.fromkeys(_keys(waiting[granted]), next(self._ticks)))

@@ -45,13 +45,13 @@ async def log_in(
     former: str | None = None,
     code: str | None = None,
 ) -> Principal:
-    """Check a name and a password or API key, and start a session that can be revoked individually.
+    """Log a user in with a name and a password or API key, and start a session that can be revoked individually.
 
-    `client` is the program's name, `former` an Authorization header from an earlier login, and `code` the two-factor
-    code. An unknown name takes the same time and gets the same error as a wrong password.
+    `client` is the client program's name, `former` an Authorization header from an earlier login, and `code` the
+    two-factor code. An unknown name takes the same time and gets the same error as a wrong password.
 
-    Raises Unauthenticated; Refused for a frozen user; 429 after too many failures in a row; or Unavailable while a new
-    cluster has no administrator yet.
+    Raises Unauthenticated; Refused for a frozen user; HTTP 429 after too many failures in a row; or Unavailable while a
+    new cluster has no administrator yet.
     """
     await services.context.replica.read_now()  # a password that was changed through another node must not work here
     listed = services.context.machine.rules.keeps_logins
@@ -60,7 +60,7 @@ async def log_in(
     if api_keys.is_key(password):
         user, claims = await _by_key(services, name, password, origin)
         if listed:
-            attempt = RecordAttempt(user.user_id, True, address_key(origin), login_id, _shown(client))
+            attempt = RecordAttempt(user.user_id, True, address_key(origin), login_id, _sanitized(client))
             await _record(services, attempt, origin)
         if not claims.hold(user):
             raise Unauthenticated("the API key was revoked or its user was disabled during the login", LOGIN_FAILED)
@@ -119,14 +119,14 @@ async def check_password(
     claimant = attempt.claimant if asker is None else authenticated_requester(asker, origin)
     async with services.passwords.turn(attempt.counted, claimant):
         attempt.check_delay()
-        looked_at = user.password_hash if user is not None else None
-        fits = await services.passwords.matches(password, looked_at, claimant)
-        if user is None or not fits or user.password_hash != looked_at:
-            await attempt.record(False, login_id, _shown(client))
+        checked_hash = user.password_hash if user is not None else None
+        fits = await services.passwords.matches(password, checked_hash, claimant)
+        if user is None or not fits or user.password_hash != checked_hash:
+            await attempt.record(False, login_id, _sanitized(client))
         else:
-            await attempt.accept(user, code, login_id, _shown(client))
+            await attempt.accept(user, code, login_id, _sanitized(client))
     # Reject the old password if it was changed during the check.
-    if user is None or not fits or user.password_hash != looked_at:
+    if user is None or not fits or user.password_hash != checked_hash:
         raise Unauthenticated("user name or password is wrong", LOGIN_FAILED)
     return user
 
@@ -139,7 +139,7 @@ class _Attempt:
         self._user = user
         self._origin = origin
         self._place = address_key(origin)
-        self._by_place = services.context.machine.rules.keeps_logins
+        self._by_address = services.context.machine.rules.keeps_logins
         self._places = user.places if user is not None else services.unknown_users.places(name)
         place = self._places.get(self._place)
         self._device = device
@@ -152,9 +152,9 @@ class _Attempt:
             self.counted += f" {device or self._place}"
 
     def check_delay(self) -> None:
-        """Raise 429 if earlier failures have delayed this login."""
+        """Raise a rate limit error (HTTP 429) if logins are temporarily blocked because of earlier failed attempts."""
         failures = blocked_until_ns = 0
-        if self._by_place:
+        if self._by_address:
             deciding = credentials.limiting_source(self._places, self._place, self._device)
             if deciding is not None:
                 failures, blocked_until_ns = deciding.failures, deciding.blocked_until_ns
@@ -173,8 +173,8 @@ class _Attempt:
     async def accept(self, user: User, code: str | None, login_id: str, client: str) -> None:
         """Check the two-factor code and record a successful login. Raises Unauthenticated.
 
-        The caller then issues a token that no earlier revocation affects. This method therefore rechecks any change to
-        the user's credentials that happened while it waited.
+        The user's credentials may change while this method waits for the commit. It checks them again afterwards,
+        because such a change would not revoke the token that the caller is about to issue.
         """
         password_hash, factor = user.password_hash, user.factor
         if code is not None:
@@ -206,26 +206,28 @@ class _Attempt:
             raise
 
     async def record(self, success: bool, login_id: str, client: str) -> None:
-        """Record a login attempt in the log. Raises ApiError or ConsensusError."""
+        """Record a login attempt in the replicated log. Raises ApiError or ConsensusError."""
         user = self._user
         command: Command
         if user is None:  # do not record the name: it may be a password typed in the wrong field
             credentials.record(self._places, self._place, False, self._services.context.replica.log_time_ns())
             command = RecordAccess("login", code=LOGIN_FAILED.code, detail="nobody has this name")
-        elif self._by_place:
+        elif self._by_address:
             command = RecordAttempt(user.user_id, success, self._place, login_id, client, self._device)
         else:
             command = RecordLogin(user.user_id, success)
         await _record(self._services, command, self._origin)
 
 
-def _shown(client: str) -> str:
+def _sanitized(client: str) -> str:
     """Sanitize a client program's name for the session list."""
     return "".join(letter if letter.isprintable() else " " for letter in client)[:CLIENT_MAX]
 
 
 async def _record(services: Services, command: Command, origin: str) -> None:
-    """Record a login attempt in the log. Raises ApiError or ConsensusError."""
+    """Commit a login attempt to the replicated log, and email the user if it came from a new address. Raises ApiError
+    or ConsensusError.
+    """
     (receipt,) = await services.context.replica.submit([encode_command(with_origin(command, origin))])
     answer = receipt.result[0]
     if isinstance(answer, CommandRejected):

@@ -34,7 +34,7 @@ def mixed_scripts(text: str) -> list[str]:
 
 
 def skeleton(text: str) -> str:
-    """Return the UTS #39 skeleton, which is equal for texts that look alike.
+    """Map a text to a canonical form (its UTS #39 "skeleton") that is the same for all texts that look alike.
 
     >>> skeleton("modern") == skeleton("modem"), skeleton("B0B") == skeleton("BOB"), skeleton("b2") == skeleton("b3")
     (True, True, False)
@@ -44,7 +44,9 @@ def skeleton(text: str) -> str:
 
 @cache
 def _table() -> dict[int, str]:
-    """Return the table that maps each confusable character to its prototype."""
+    """Return the translation table that maps each easily confused Unicode character to the standard character that it
+    resembles.
+    """
     singles: dict[int, str] = {}
     several: dict[int, str] = {}
     for line in files("api.identity").joinpath("lookalikes.txt").read_text("utf-8").splitlines():

@@ -38,7 +38,9 @@ class Names:
         self._alike: set[str] = set()
 
     async def find(self, name: str) -> User | None:
-        """Return the user with this name in any spelling; None if there is none or the name is ambiguous."""
+        """Find a user by name, ignoring differences in letter case and Unicode form. Return None if there is no such
+        user, or more than one.
+        """
         machine = self._machine
         user = machine.usernames.get(name)
         if user is not None:
@@ -51,7 +53,8 @@ class Names:
         return found[0] if len(found) == 1 else None
 
     async def for_registration(self, name: str, request_id: str) -> str:
-        """Validate a new name and return it normalized. For a retry with the same `request_id`, return the stored name.
+        """Validate the user name in a registration and return it normalized. If this is a retry of a registration with
+        the same `request_id`, return the name that was stored then.
 
         Call this again after any wait, just before proposing the command. Raises Refused.
         """
@@ -69,7 +72,7 @@ class Names:
         if reads_like_an_id(written):
             raise _bad(name, "it looks like an id")
         usernames = self._machine.usernames
-        if any(text in usernames or text in self._same or text in self._alike for text in _looks(written)):
+        if any(text in usernames or text in self._same or text in self._alike for text in _lookalike_forms(written)):
             raise Refused(
                 rejects.USERNAME_TAKEN,
                 f"username {name!r} looks like another user's name",
@@ -78,8 +81,8 @@ class Names:
         return written
 
     async def _index(self) -> None:
-        """Index the users added since the last call. Entries are never removed, because a deleted user keeps the
-        name.
+        """Add the users registered since the last call to the name index. Entries are never removed, because a deleted
+        user keeps the name.
         """
         while True:
             batch, self._indexed = batch_after(self._machine.users, "U", self._indexed, SLICE)
@@ -94,7 +97,7 @@ class Names:
         same = canonical_name(name)
         if same != name:
             self._same.setdefault(same, []).append(user)
-        self._alike.update(text for text in _looks(name) if text not in (name, same))
+        self._alike.update(text for text in _lookalike_forms(name) if text not in (name, same))
 
 
 def reads_like_an_id(name: str) -> bool:
@@ -108,8 +111,10 @@ def reads_like_an_id(name: str) -> bool:
     return _ID.fullmatch(text[:head] + text[head:].translate(_AS_DIGITS)) is not None
 
 
-def _looks(name: str) -> tuple[str, ...]:
-    """Return the normalized forms of a name. Two names that share one of these forms count as lookalikes."""
+def _lookalike_forms(name: str) -> tuple[str, ...]:
+    """Return the normalized forms of a user name that are used to detect lookalikes. Two names that share one of these
+    forms count as lookalikes.
+    """
     same = canonical_name(name)
     return same, skeleton(name), skeleton(same)
 

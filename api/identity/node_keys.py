@@ -29,7 +29,7 @@ class NodeKey:
 
 
 class NodeKeys:
-    """This node's signing key and the public keys of all members."""
+    """The keys for access tokens: this node's signing key and the public keys of all cluster members."""
 
     def __init__(
         self,
@@ -56,7 +56,9 @@ class NodeKeys:
         return None
 
     def public(self, kid: str) -> Ed25519PublicKey | None:
-        """Return the public key with this id, or None if no current member has it."""
+        """Return the public key for verifying tokens that have the key id `kid`, or None if no current cluster member
+        has that key.
+        """
         members = self._members()
         if members is not self._seen:
             found = {_kid(one.name, one.token_key): _read(one.token_key) for one in members if one.token_key}
@@ -75,8 +77,8 @@ def _kid(node: str, public: str) -> str:
 
 
 def _read(public: str) -> Ed25519PublicKey | None:
-    """Parse a member's public key, or return None if it is malformed. Members report their own keys, so this can
-    happen.
+    """Parse a cluster member's public key. Return None if it is malformed, which is possible because each member
+    reports its own key.
     """
     try:
         return Ed25519PublicKey.from_public_bytes(urlsafe_b64decode(public + "=" * (-len(public) % 4)))

@@ -22,7 +22,7 @@ def issue(keys: TokenKeys, *, cluster: str, node: str, now_s: float) -> str:
 
 
 def verify(keys: TokenKeys, authorization: str | None, *, cluster: str, members: Collection[str], now_s: float) -> str:
-    """Return the member that an `Authorization: Bearer` header identifies. Raises Unauthenticated."""
+    """Authenticate another node by its `Authorization: Bearer` header, and return its name. Raises Unauthenticated."""
     scheme, _, token = (authorization or "").partition(" ")
     if scheme.lower() != "bearer" or not token:
         raise Unauthenticated("this route is for the other nodes of the cluster, and requires a node's token")
@@ -35,7 +35,9 @@ def verify(keys: TokenKeys, authorization: str | None, *, cluster: str, members:
 
 
 def sign(keys: TokenKeys, audience: str, subject: str, now_s: float) -> str:
-    """Sign a token for another node, valid for one minute and one audience."""
+    """Sign a JWT with which this node authenticates to another node. It is valid for one minute, and only for the given
+    audience.
+    """
     claims = {"iss": ISSUER, "aud": audience, "sub": subject, "exp": int(now_s) + LIFE_S}
     return keys.sign(claims, between_nodes=True)
 
@@ -46,7 +48,9 @@ def signed_subject(keys: TokenKeys, audience: str, token: str, now_s: float) -> 
 
 
 def _verify(keys: TokenKeys, audience: str, token: str, now_s: float) -> tuple[str, str]:
-    """Verify a node's token. Return its subject and the signing node, which is empty for a shared key."""
+    """Verify a token from another node. Return its subject and the name of the node that signed it, or "" if it was
+    signed with a key that all nodes share.
+    """
     if len(token) > TOKEN_CHARACTERS_MAX:
         raise Unauthenticated("this route is for the other nodes of the cluster, and requires a node's token")
     try:

@@ -21,7 +21,8 @@ _DOT: Final = re.compile(f"(?<={_HAN})[\u00b7\u2022\u2027\u2219\u22c5\uff65\u30f
 
 
 def normalize_name(name: str) -> str:
-    """Normalize a new name for storage. Raises ValueError, saying what is not allowed.
+    """Normalize the Unicode form and spacing of a new user name. Raises ValueError with the reason if the name is not
+    allowed.
 
     >>> normalize_name("Ａｄａ　Ｌ")
     'Ada L'
@@ -38,7 +39,8 @@ def normalize_name(name: str) -> str:
 
 
 def canonical_name(name: str) -> str:
-    """Return the form shared by all spellings of a name. For any valid new name, this is its UsernameCaseMapped form.
+    """Return the lowercase, Unicode-normalized form of a user name, which is the same for all its spellings. For any
+    valid new name, this is its UsernameCaseMapped form.
 
     >>> canonical_name(" E\u0301va") == canonical_name("\u00c9VA")
     True

@@ -56,13 +56,17 @@ If this was not you, change your password in the settings and choose to revoke a
 
 
 def count(services: Services, name: str, origin: str) -> None:
-    """Count a reset request against the rate limits, whether or not the user exists. Raises 429."""
+    """Count a password reset request against the rate limits per IP address and per user name, whether or not the user
+    exists. Raises a rate limit error (HTTP 429).
+    """
     services.attempt_limiter.count(f"address {address_key(origin)}", PER_ADDRESS)
     services.attempt_limiter.count(f"name {canonical_name(name)}", PER_NAME)
 
 
 class ResetMail(NamedTuple):
-    """A reset email, to be sent after `command` has stored the digest of its code."""
+    """A password reset email, with the command that stores the hash of its reset code. Send the email only after that
+    command has been committed.
+    """
 
     command: AllowReset
     address: str
@@ -70,7 +74,9 @@ class ResetMail(NamedTuple):
 
 
 def prepare_mail(services: Services, user: User | None) -> ResetMail | None:
-    """Prepare a reset email. Return None if the user is unknown, inactive or has no email address."""
+    """Prepare a password reset email with a new reset code. Return None if the user is unknown, inactive or has no
+    email address.
+    """
     if user is None or user.status != UserStatus.ACTIVE or not user.email:
         return None
     code = f"{user.user_id}.{urlsafe_b64encode(services.context.random_bytes(CODE_BYTES)).decode()}"
@@ -118,8 +124,8 @@ def notify_new_key(services: Services, user: User, key: str, may: list[str], ori
 
 
 def _pages(services: Services) -> str:
-    """Return the configured URL of the web pages, or this node's. The Host header is never used, as it can be
-    forged.
+    """Return the base URL for links in emails: the configured URL of the web pages, or else this node's API URL. The
+    Host header is never used, as it can be forged.
     """
     post = services.context.post
     if post is not None and post.settings.pages:
@@ -128,17 +134,19 @@ def _pages(services: Services) -> str:
 
 
 def user_of(services: Services, code: str) -> User:
-    """Return the user to whom a valid reset code belongs. Raises Malformed."""
+    """Return the user to whom a password reset code belongs. Raises Malformed if the code is invalid, used or
+    expired.
+    """
     code = trim(code)
     user = services.context.machine.users.get(code.partition(".")[0])
     if user is None or user.status != UserStatus.ACTIVE or not hmac.compare_digest(user.reset_digest, _digest(code)):
-        raise _void()
+        raise _invalid_code()
     if user.reset_until_ns < services.context.replica.log_time_ns():
-        raise _void()
+        raise _invalid_code()
     return user
 
 
-def _void() -> Malformed:
+def _invalid_code() -> Malformed:
     return Malformed(
         "code: invalid, already used or older than 30 minutes; request another email to reset your password",
         zh="重置链接无效、已使用或已超过 30 分钟，请重新申请",

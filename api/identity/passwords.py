@@ -39,7 +39,9 @@ class Passwords:
         self, cost: int, random_bytes: Callable[[int], bytes], now_s: Callable[[], float] = time.monotonic
     ) -> None:
         self._cost = cost
-        self._nobody = f"$2b${cost:02}$" + "." * 53  # a well-formed hash that matches no password, for unknown users
+        self._dummy_hash = (
+            f"$2b${cost:02}$" + "." * 53
+        )  # a well-formed hash that matches no password, for unknown users
         self._hashing = HashQueue()
         self._waiting: dict[trio.CancelScope, Requester] = {}  # jobs waiting for a lock or a hash, oldest first
         self._served: trio.CancelScope | None = None  # the job being hashed
@@ -57,8 +59,8 @@ class Passwords:
 
     @asynccontextmanager
     async def turn(self, counted: str, requester: Requester) -> AsyncIterator[None]:
-        """Serialize the login attempts that share a failure counter (`counted`), so that parallel guesses cannot evade
-        the login delay.
+        """Run login attempts one at a time if they count toward the same failed-login counter (`counted`), so that
+        parallel password guesses cannot evade the login delay.
 
         Hold this context from reading the counter until it is updated. Raises Unavailable if the queue is full or the
         client disconnects.
@@ -94,7 +96,7 @@ class Passwords:
         if not spellings:
             spellings, password_hash = [b"\xff"], None
         for data in spellings:
-            fits = await self._run(requester, bcrypt.checkpw, data, (password_hash or self._nobody).encode("ascii"))
+            fits = await self._run(requester, bcrypt.checkpw, data, (password_hash or self._dummy_hash).encode("ascii"))
             if fits and password_hash is not None:
                 self._remember(password_hash, data)
                 return True

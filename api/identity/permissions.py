@@ -12,7 +12,9 @@ from node.exchange.types import Role
 
 
 class Permission(StrEnum):
-    """A permission. Its value is the CamelCase name used in the API."""
+    """An action that a role or an API key may be allowed to perform. Its value is the CamelCase name used in the
+    API.
+    """
 
     @staticmethod
     def _generate_next_value_(name: str, start: int, count: int, last_values: list[str]) -> str:
@@ -95,7 +97,7 @@ ROLE_NAMES: Final[dict[Role, str]] = {
 
 
 def role_names(mask: int) -> list[str]:
-    """Return the names of the roles in a mask, primary role first.
+    """Return the names of the roles in a bit mask, highest-ranking role first.
 
     >>> role_names(0x81)
     ['Admin', 'Trader']
@@ -105,7 +107,7 @@ def role_names(mask: int) -> list[str]:
 
 @lru_cache(maxsize=256)
 def permissions_of(mask: int) -> frozenset[Permission]:
-    """Return the permissions that a mask of roles grants."""
+    """Return the permissions granted by a bit mask of roles."""
     allowed: set[Permission] = set()
     for role, permissions in OF_ROLE.items():
         if mask & role:
@@ -124,13 +126,16 @@ SCOPE_NAMES: Final = {SCOPE_READ: "read", SCOPE_TRADE: "trade", SCOPE_WITHDRAW: 
 
 @lru_cache(maxsize=256)
 def permissions_of_key(roles: int, scopes: int) -> frozenset[Permission]:
-    """Return the permissions of an API key, given its user's roles. Every key has the read scope."""
+    """Return the permissions of an API key: those that both its scopes and its user's roles allow. Every key has the
+    read scope.
+    """
     allowed = (permissions for scope, permissions in OF_SCOPE.items() if scope & (scopes | SCOPE_READ))
     return permissions_of(roles) & frozenset[Permission]().union(*allowed)
 
 
 class Allow:
-    """A route's access rule: public, for other nodes only, or for holders of any of some permissions.
+    """The access rule of an API route. The route is either public, only for other cluster nodes, or for users who have
+    at least one of the listed permissions.
 
     `oneself` also admits users who have yet to set up required two-factor authentication. `market_data` also
     admits requests without a token, if `[api] public_market_data` is set.

@@ -21,7 +21,9 @@ ACCOUNTS_LISTED_MAX: Final = 20  # in the error for a user id that stands for se
 
 @dataclass(frozen=True, slots=True)
 class Principal:
-    """An authenticated user. `user` is the live state: its roles and accounts are always the current ones."""
+    """An authenticated user. `user` refers to the exchange's live record of that user, so role and account changes show
+    up in it at once.
+    """
 
     user: User
     claims: Claims
@@ -46,7 +48,7 @@ class Principal:
         return permission in self.permissions
 
     def require(self, allow: Allow) -> None:
-        """Raise Forbidden, naming the required permissions, unless the access rule admits this caller."""
+        """Raise Forbidden, naming the required permissions, unless the route's access rule allows this user."""
         if not allow.oneself:
             self.require_factor()
         elif self.lacks_factor:
@@ -63,7 +65,8 @@ class Principal:
         """Raise Forbidden if the caller used an API key, so that a leaked key cannot gain more access."""
         if self.claims.grant.key_id:
             raise Forbidden(
-                "an API key cannot do this; log in with your password", zh="密钥不能执行此操作，请用密码登录"
+                "this action is not allowed with an API key; log in with your password",
+                zh="密钥不能执行此操作，请用密码登录",
             )
 
     @property
@@ -74,8 +77,8 @@ class Principal:
     # Another user's object gets the same error as one that does not exist.
 
     def user_of(self, machine: Machine, user_id: str, view_all: Permission) -> User:
-        """Return a user, if it is the caller or the caller has the permission `view_all`. Raises Refused (404)
-        otherwise.
+        """Look up a user by id. Raises Refused (404) unless it is the authenticated user, or the authenticated user has
+        the permission `view_all`.
         """
         user = machine.users.get(user_id)
         if user is None or (user is not self.user and not self.may(view_all)):
@@ -83,7 +86,9 @@ class Principal:
         return user
 
     def own_account(self, account_id: str | None, user_id: str | None = None) -> Account:
-        """Return one of the caller's own accounts, by account id or as the user's only account. Raises ApiError."""
+        """Return the authenticated user's account with the given id, or their only account if no account id is given.
+        Raises ApiError.
+        """
         name = account_id or user_id or self.user_id
         account = self._only_account(self.user) if name == self.user_id else self.user.accounts.get(name)
         return _owned_by(account, name, user_id)
@@ -91,10 +96,11 @@ class Principal:
     def account_of(
         self, machine: Machine, account_id: str | None, view_all: Permission, user_id: str | None = None
     ) -> Account:
-        """Return the caller's account, or any account if the caller has `view_all`.
+        """Look up the account that a request refers to. It must belong to the authenticated user, unless that user has
+        the permission `view_all`.
 
-        A user id stands for that user's only account, and no id at all for the caller's. If both ids are given, the
-        account must belong to the user. Raises Refused (404), or 400 if the user has several accounts.
+        A user id selects that user's only account, and no id at all selects the authenticated user's. If both ids are
+        given, the account must belong to the user. Raises Refused (404), or HTTP 400 if the user has several accounts.
         """
         if not self.may(view_all):
             return self.own_account(account_id, user_id)
@@ -125,8 +131,8 @@ class Principal:
         )
 
     def order_of(self, machine: Machine, order_id: str | int, view_all: Permission) -> Order:
-        """Return an order, if it is the caller's own or the caller has the permission `view_all`. Raises Refused (404)
-        otherwise.
+        """Look up an order by id. Raises Refused (404) unless it belongs to the authenticated user, or that user has
+        the permission `view_all`.
         """
         order = machine.orders.get(order_number(order_id))
         if order is None or (order.account.user is not self.user and not self.may(view_all)):
@@ -151,7 +157,7 @@ def _owned_by(account: Account | None, name: str, user_id: str | None) -> Accoun
 
 
 def require(permissions: frozenset[Permission], allow: Allow, *, by_key: bool) -> None:
-    """Raise Forbidden unless `permissions` includes one that `allow` requires.
+    """Raise Forbidden unless the user has at least one of the permissions that the route's access rule `allow` accepts.
 
     `by_key` is True if the caller used an API key, in which case the error also mentions the key's scopes.
     """
@@ -189,7 +195,9 @@ def numbered(letter: str, text: str | int) -> int:
 def bearer(authorization: str | None) -> str:
     """Return the token or API key in an `Authorization: Bearer` header. Raises Unauthenticated."""
     if authorization is None:
-        raise Unauthenticated("send the token from /api/auth/login as `Authorization: Bearer`")
+        raise Unauthenticated(
+            "authentication is required: send the token from /api/auth/login as `Authorization: Bearer`"
+        )
     scheme, _, token = authorization.partition(" ")
     if scheme.lower() != "bearer" or not token:
         raise Unauthenticated("the Authorization header must be `Bearer` followed by a token")

@@ -1,4 +1,5 @@
-"""A daily registration quota per address. The number of users is limited, and a user name is never freed.
+"""Limits how many users one IP address may register per day, because the total number of users is limited and a user
+name is never freed.
 
 The quota shrinks as the exchange fills, like those in `node.exchange.quotas`. It is counted by address because the
 client is not a user yet. The leader keeps the counts, and a new leader starts from zero.

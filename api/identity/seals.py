@@ -53,7 +53,9 @@ class Seals:
         key = self.keys.get(self.active)
         if key is None:
             raise Unavailable(
-                SERVICE_UNAVAILABLE, f"this node has no sealing key; {HOW}", zh="本节点缺少加密密钥，请联系管理员"
+                SERVICE_UNAVAILABLE,
+                f"this node has no key for encrypting secrets; {HOW}",
+                zh="本节点缺少加密密钥，请联系管理员",
             )
         nonce = self._random_bytes(NONCE_BYTES)
         sealed = AESGCM(key).encrypt(nonce, data, purpose.encode())
@@ -64,9 +66,9 @@ class Seals:
         kid, _, sealed = text.partition(".")
         key = self.keys.get(kid)
         if key is None:
-            raise UnsealError("sealed with a key that this node does not have")
+            raise UnsealError("encrypted with a key that this node does not have")
         try:
             data = urlsafe_b64decode(sealed + "=" * (-len(sealed) % 4))
             return AESGCM(key).decrypt(data[:NONCE_BYTES], data[NONCE_BYTES:], purpose.encode())
         except (ValueError, InvalidTag):
-            raise UnsealError("damaged or sealed for another purpose") from None
+            raise UnsealError("damaged or encrypted for another purpose") from None

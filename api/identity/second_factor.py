@@ -53,11 +53,13 @@ class NewSecret(NamedTuple):
 
 
 def begin(services: Services, user: User) -> NewSecret:
-    """Generate a secret that takes effect only once it is confirmed. Raises Unavailable."""
+    """Start two-factor setup by generating a TOTP secret. It takes effect only once the user confirms it with a code.
+    Raises Unavailable.
+    """
     secret = b32encode(services.context.random_bytes(SECRET_BYTES)).decode()
     uri = pyotp.TOTP(secret).provisioning_uri(name=user.username, issuer_name=f"qaexchange {services.context.cluster}")
     expires_s = int(services.tokens.now_s()) + SETUP_S
-    setup = services.context.seals.seal(_setup_of(user), f"{expires_s} {secret}".encode())
+    setup = services.context.seals.seal(_setup_purpose(user), f"{expires_s} {secret}".encode())
     return NewSecret(secret, uri, setup)
 
 
@@ -69,27 +71,27 @@ def confirmed(services: Services, user: User, setup: str, code: str) -> tuple[st
     """
     now_s = services.tokens.now_s()
     try:
-        expires_s, secret = services.context.seals.open(_setup_of(user), setup).decode().split()
+        expires_s, secret = services.context.seals.open(_setup_purpose(user), setup).decode().split()
     except UnsealError:
-        detail = "setup does not match your last POST /api/auth/second-factor; request a new secret"
+        detail = "`setup` does not match your last POST /api/auth/second-factor; request a new secret"
         raise Refused(rejects.BAD_FACTOR, detail, zh="本次设置已失效，请重新开始") from None
     if int(expires_s) < now_s:
         raise Refused(
             rejects.BAD_FACTOR,
-            f"setup is older than {SETUP_S // 60} minutes; request a new secret",
+            f"the two-factor setup is older than {SETUP_S // 60} minutes; request a new secret",
             zh=f"本次设置已超过 {SETUP_S // 60} 分钟，请重新开始",
         )
     step = _step_of(secret, code, now_s)
     if step is None:
         raise _wrong()
-    return services.context.seals.seal(_kept_of(user), secret.encode()), step
+    return services.context.seals.seal(_secret_purpose(user), secret.encode()), step
 
 
-def _setup_of(user: User) -> str:
+def _setup_purpose(user: User) -> str:
     return f"second factor to be {user.user_id} {user.generation}"
 
 
-def _kept_of(user: User) -> str:
+def _secret_purpose(user: User) -> str:
     return f"second factor {user.user_id}"
 
 
@@ -111,7 +113,7 @@ def digest(recovery_code: str) -> str:
 
 
 async def use(services: Services, user: User, code: str, origin: str) -> None:
-    """Verify a code and mark it as used. Raises Unauthenticated for a wrong or used code, ApiError or
+    """Verify a user's two-factor code and mark it as used. Raises Unauthenticated for a wrong or used code, ApiError or
     ConsensusError.
     """
     factor = user.factor
@@ -129,7 +131,7 @@ async def use(services: Services, user: User, code: str, origin: str) -> None:
     if isinstance(answer, CommandRejected):
         if answer.code == rejects.CODE_USED.code:
             raise Unauthenticated(
-                "the code has already been used; wait for the next one",
+                "the two-factor code has already been used; wait for the next one",
                 SECOND_FACTOR_WRONG,
                 zh="该验证码已使用，请等待下一个",
             )
@@ -152,7 +154,7 @@ def _read(services: Services, user: User, factor: SecondFactor, code: str) -> Us
 
 def _secret_of(seals: Seals, user: User, factor: SecondFactor) -> str:
     try:
-        return seals.open(_kept_of(user), factor.sealed).decode()
+        return seals.open(_secret_purpose(user), factor.sealed).decode()
     except UnsealError as error:
         raise Unavailable(
             SERVICE_UNAVAILABLE,
@@ -163,7 +165,9 @@ def _secret_of(seals: Seals, user: User, factor: SecondFactor) -> str:
 
 
 def _step_of(secret: str, code: str, now_s: float) -> int | None:
-    """Return the time step that matches the code within the allowed drift, or None."""
+    """Return the 30-second TOTP time step in which `code` is valid, allowing for clock drift, or None if the code is
+    wrong.
+    """
     app = pyotp.TOTP(secret)
     now = int(now_s) // STEP_S
     steps = range(now - DRIFT_STEPS, now + DRIFT_STEPS + 1)
@@ -177,7 +181,7 @@ def _ascii(text: str) -> str:
 
 def _wrong() -> Unauthenticated:
     return Unauthenticated(
-        "the code is wrong or has expired; check that your phone's clock is correct",
+        "the two-factor code is wrong or has expired; check that your phone's clock is correct",
         SECOND_FACTOR_WRONG,
         zh="请确认验证码未过期，且手机时间准确",
     )

@@ -1,4 +1,4 @@
-"""Tickets: long-lived tokens for TqSdk that are valid only for DIFF.
+"""Tickets: long-lived tokens for the TqSdk client library, which are valid only for its WebSocket protocol, DIFF.
 
 TqSdk logs in once and then reconnects for weeks with the same token, so a ticket outlives an access token. It gives
 access to market data and the user's accounts. A password change or logout revokes it, like any token.
@@ -44,8 +44,8 @@ class Tickets:
         )
 
     def issue(self, user: User, grant: Grant = NO_GRANT) -> str:
-        """Issue a login token in the format that TqSdk expects. Its subject is a long-lived token for DIFF (a
-        ticket).
+        """Issue a login token in the format that the TqSdk client library expects. Its `sub` claim holds a second,
+        long-lived token (a "ticket"), which grants access to the DIFF protocol.
         """
         ticket, expires_s = self._tickets.issue(user, grant)
         claims: dict[str, Any] = {

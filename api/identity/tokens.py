@@ -54,12 +54,13 @@ NO_GRANT: Final = Grant()
 
 
 class KeysError(ValueError):
-    """The signing keys are invalid. The message never contains a key."""
+    """Raised when the keys for signing access tokens are invalid. The message never contains a key."""
 
 
 @dataclass(slots=True, repr=False)
 class TokenKeys:
-    """The shared signing keys by id, and the per-node keys. `active` is empty if there is no shared key.
+    """The keys that sign and verify tokens: those that all nodes share, by id, and each node's own. `active` is the id
+    of the shared key that signs, or empty if there is none.
 
     All signers and verifiers hold the same object, so that keys can be rotated in place.
     """
@@ -70,22 +71,25 @@ class TokenKeys:
 
     def __post_init__(self) -> None:
         if self.active not in self.keys and (self.active or self.keys):
-            raise KeysError(f"the active key {self.active!r} is not among the keys")
+            raise KeysError(f"the active signing key {self.active!r} is not among the configured keys")
         if len(self.keys) > KEYS_MAX:
-            raise KeysError(f"there are {len(self.keys)} keys; at most {KEYS_MAX} are allowed")
+            raise KeysError(f"there are {len(self.keys)} signing keys; at most {KEYS_MAX} are allowed")
         for kid, key in self.keys.items():
             if len(key) < KEY_BYTES_MIN:
-                raise KeysError(f"key {kid!r} has {len(key)} bytes; at least {KEY_BYTES_MIN} are needed")
+                raise KeysError(f"signing key {kid!r} has {len(key)} bytes; at least {KEY_BYTES_MIN} are needed")
 
     def take(self, active: str, keys: Mapping[str, bytes]) -> None:
-        """Replace the shared keys. Raises KeysError and keeps the old ones if the new ones are invalid."""
+        """Replace the token signing keys that all nodes share, after a key rotation. Raises KeysError and keeps the old
+        ones if the new ones are invalid.
+        """
         found = TokenKeys(active, keys)
         self.active, self.keys = found.active, found.keys
 
     def sign(self, claims: Mapping[str, Any], *, between_nodes: bool = False) -> str:
         """Sign a token. Raises Unavailable if this node has no signing key that all other nodes can verify yet.
 
-        With `between_nodes`, use this node's own key in that case. Nodes that do not know the key yet reject the token.
+        With `between_nodes`, sign with this node's own key instead of raising. Nodes that do not know that key yet will
+        reject the token.
         """
         own = self.nodes.signer
         if own is None and not self.active and between_nodes:
@@ -226,7 +230,9 @@ class Tokens:
         return self._keys.sign(claims), expires
 
     def verify(self, token: str, users: Mapping[str, User]) -> tuple[User, Claims]:
-        """Return a token's user and claims. Raises Unauthenticated if it is forged, foreign, expired or revoked."""
+        """Verify an access token, and return its user and claims. Raises Unauthenticated if it is forged, expired,
+        revoked or from another cluster.
+        """
         claims = self._verified.get(token)
         if claims is None:
             claims = self._decode(token)
@@ -253,7 +259,8 @@ class Tokens:
         return bool(user.roles & self._factor_roles) and user.factor is None and not grant.key_id
 
     def device_of(self, token: str, user: User | None) -> str:
-        """Return a device id if `token` was issued to this user earlier, even if it has expired. Otherwise return "".
+        """Recognize a device that has logged in before: return a device id if `token` was issued to this user, even if
+        it has expired. Otherwise return "".
 
         A known device has its own counter of failed logins, so other people's wrong passwords do not delay it. A
         revoked token does not count, so that a thief cannot use it to keep guessing passwords.
@@ -268,7 +275,7 @@ class Tokens:
         return f"login {login_id}" if login_id and not claims.grant.key_id else ""
 
     def hear(self, claims: Claims) -> None:
-        """Record that a token's session is in use."""
+        """Record activity in a token's login session, which restarts its idle timeout."""
         login_id = claims.grant.login_id
         if self._idle_s and login_id and self._idle_checks_from_s is not None:
             self._last_used[login_id] = self.now_s()

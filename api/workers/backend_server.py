@@ -1,4 +1,6 @@
-"""The node's side of the link to one API worker. It executes the worker's backend calls."""
+"""The node's end of its connection to one API worker process. It runs the orders, queries and subscriptions that the
+worker sends on behalf of its clients.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +46,7 @@ CALLERS_MAX: Final = 16_384
 
 
 class RemoteListener:
-    """Subscribes on behalf of a listener in the worker, and forwards each notification over the link."""
+    """Subscribes to updates in the node on behalf of an API worker process, and forwards each update to that worker."""
 
     __slots__ = ("_number", "_server", "topics")
 
@@ -97,7 +99,9 @@ class RemoteListener:
 
 
 class BackendServer:
-    """Serves one worker. `run` handles its messages until the link closes, then drops its subscriptions."""
+    """Handles the requests of one API worker process inside the node. `run` processes its messages until the worker
+    disconnects, then removes its subscriptions.
+    """
 
     def __init__(
         self,
@@ -132,7 +136,7 @@ class BackendServer:
         }
 
     async def run(self) -> None:
-        """Serve the worker. Raises LinkClosed when it ends."""
+        """Handle an API worker's messages until its connection to the node closes, then raise LinkClosed."""
         try:
             async with trio.open_nursery() as self._nursery:
                 self._nursery.start_soon(self.link.run)
@@ -148,12 +152,14 @@ class BackendServer:
             self._backend.ask(backend_queries.ClosedBars(more=False, asker=self._number))
 
     def handle_messages(self) -> None:
-        """Handle the messages that have arrived. Raises LinkClosed."""
+        """Handle the messages that have arrived from the API worker. Raises LinkClosed."""
         for message in self.link.receive():
             try:
                 self._handlers[type(message)](message)
             except Exception:
-                log.exception("%s from an API worker failed; closing its sockets", type(message).__name__)
+                log.exception(
+                    "failed to handle a %s message from an API worker; closing its sockets", type(message).__name__
+                )
                 self._abandon_sockets()
         self._submitter.propose()
         if self._awaited:
@@ -178,7 +184,7 @@ class BackendServer:
             else:
                 self._enter(message)
         except Exception:
-            log.exception("orders of user %s from an API worker failed", message.user_id)
+            log.exception("failed to submit orders that an API worker sent for user %s", message.user_id)
             self._reply(message, None)
 
     def _enter(self, message: Submit) -> None:
@@ -222,7 +228,7 @@ class BackendServer:
         except ApiError as error:
             return Answer(workers_protocol.failure_of(error), None)  # type: ignore[arg-type]
         except Exception:
-            log.exception("%s from an API worker failed", type(query).__name__)
+            log.exception("failed to run the query %s for an API worker", type(query).__name__)
             return Answer(workers_protocol.failure_of(Internal()), None)  # type: ignore[arg-type]
 
     async def _do(self, message: Do) -> None:
@@ -231,7 +237,7 @@ class BackendServer:
         except ApiError as error:
             answer = Answer(workers_protocol.failure_of(error), None)  # type: ignore[arg-type]
         except Exception:
-            log.exception("%s from an API worker failed", type(message.work).__name__)
+            log.exception("failed to run the operation %s for an API worker", type(message.work).__name__)
             answer = Answer(workers_protocol.failure_of(Internal()), None)  # type: ignore[arg-type]
         following = [] if answer.failure is not None else [self._answer(query) for query in message.following]
         self.link.enqueue(Answered(message.number, answer, following))
@@ -243,19 +249,21 @@ class BackendServer:
         if listener is None:
             listener = self._subscriptions[message.number] = RemoteListener(self, message.number)
         listener.topics[workers_protocol.topic_key(message.topic)] = message.topic
-        if isinstance(message.topic, backend_queries.SessionClaim) and not self._has_room(message.topic):
+        if isinstance(message.topic, backend_queries.SessionClaim) and not self._below_socket_limit(message.topic):
             listener.broken()  # the client reconnects and then gets the proper error
             return
         self._backend.listen(message.topic, listener)
         if isinstance(message.topic, backend_queries.Book) and message.topic.levels is not None:
-            self._tell_now(listener, message.topic.instrument_id, message.topic.levels)
+            self._send_current_book(listener, message.topic.instrument_id, message.topic.levels)
 
-    def _has_room(self, seat: backend_queries.SessionClaim) -> bool:
-        """Check the user's socket limit again. Other sockets may have connected since the worker checked."""
-        others = self._backend.ask(backend_queries.OtherSessionCount(seat.user_id, seat.session))
+    def _below_socket_limit(self, claim: backend_queries.SessionClaim) -> bool:
+        """Return True if the user is still below the limit of open WebSockets. The API worker has checked this too, but
+        the user may have opened more since.
+        """
+        others = self._backend.ask(backend_queries.OtherSessionCount(claim.user_id, claim.session))
         return others < self._context.settings.user_sockets_max
 
-    def _tell_now(self, listener: RemoteListener, instrument_id: str, levels: int) -> None:
+    def _send_current_book(self, listener: RemoteListener, instrument_id: str, levels: int) -> None:
         """Send an order book's current state to the worker, because it may have changed between the worker's query and
         its subscription.
         """

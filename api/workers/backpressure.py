@@ -27,8 +27,8 @@ class _Admission(AdmissionController):
 
 
 class Backpressure:
-    """Limits how fast an API worker reads from its clients. Keep `run` running, and call `renew` after each batch of
-    messages from the node.
+    """Limits how fast an API worker reads from its clients. The `run` task must be running, and the worker must call
+    `renew` after each batch of messages from the node.
     """
 
     def __init__(self, link: Link[Any], hurry: Callable[[], None]) -> None:
@@ -40,7 +40,7 @@ class Backpressure:
         self._rested = trio.Event()  # a throttled client is waiting, or just was
         self._turns = Scheduler(time.monotonic, hurry)
         self._admission = _Admission()
-        self._under_way: OrderedDict[int, tuple[float, int]] = OrderedDict()  # submission -> (send time, order count)
+        self._in_flight: OrderedDict[int, tuple[float, int]] = OrderedDict()  # submission -> (send time, order count)
         self._waiting = self._taken = 0  # orders awaiting a reply; orders ever sent
         self._reported = 0  # rejections already reported to the node
         self.check_admission = self._admission.refusal
@@ -61,16 +61,16 @@ class Backpressure:
         self._admission.lead(time.monotonic())
 
     def sent(self, number: int, orders: int) -> None:
-        self._under_way[number] = time.monotonic(), orders
+        self._in_flight[number] = time.monotonic(), orders
         self._waiting += orders
         self._taken += orders
 
     def answered(self, number: int) -> None:
-        self._waiting -= self._under_way.pop(number)[1]
+        self._waiting -= self._in_flight.pop(number)[1]
 
     def renew(self) -> None:
         now = time.monotonic()
-        oldest_s = now - next(iter(self._under_way.values()))[0] if self._under_way else 0.0
+        oldest_s = now - next(iter(self._in_flight.values()))[0] if self._in_flight else 0.0
         self._admission.unheard_s = self._turns.waiting_s
         self._admission.look(now, oldest_s, self._waiting, self._taken)
         self._turns.renew()
@@ -81,7 +81,7 @@ class Backpressure:
         return self._reported - before
 
     async def turn(self) -> None:
-        """Wait until the worker may read from a client. This blocks while too much is queued for sending to the
+        """Wait until the API worker may read from a client. This blocks while too much is queued for sending to the
         node.
         """
         await self._link.clear()

@@ -26,7 +26,9 @@ _read_client: Final = reader(Client).decode
 async def send_connection(
     handoff_socket: socket.socket, client: Client, stream: trio.SocketStream
 ) -> trio.SocketStream:
-    """Send a connection to a worker and close it here. Return the node's end of the control socket. Raises OSError."""
+    """Pass a client's socket to an API worker process and close the node's copy. Return the node's end of a new control
+    socket, on which the worker reports about that connection. Raises OSError.
+    """
     here, there = socket.socketpair()
     try:
         with there:
@@ -44,7 +46,8 @@ async def send_connection(
 
 
 async def follow(control: trio.SocketStream) -> None:
-    """Wait for a connection that was handed to a worker to end, by reading its control socket.
+    """Wait until a client connection that was handed to an API worker ends, and meanwhile record the user that the
+    worker reports on the control socket.
 
     Cancelling this call closes the connection.
     """
@@ -60,7 +63,9 @@ async def follow(control: trio.SocketStream) -> None:
 async def receive_connection(
     handoff_socket: socket.socket,
 ) -> tuple[Client, trio.SocketStream, trio.SocketStream] | None:
-    """Receive a connection and its control socket, or None if descriptors were lost. Raises OSError or EOFError."""
+    """In an API worker, receive a client's socket and its control socket from the node. Return None if they were lost
+    because this process is out of file descriptors. Raises OSError or EOFError.
+    """
     while True:
         await trio.lowlevel.wait_readable(handoff_socket)
         try:

@@ -25,7 +25,9 @@ T = TypeVar("T")
 
 
 class LinkClosed(Exception):
-    """The other side has exited or stopped reading."""
+    """Raised when the connection between a node and its API worker has ended, because the other process has exited or
+    stopped reading.
+    """
 
 
 class Link(Generic[T]):
@@ -47,13 +49,15 @@ class Link(Generic[T]):
     # Sending
 
     def enqueue(self, message: Message) -> None:
-        """Queue a message. It is sent once the tasks that are runnable now have run."""
+        """Queue a message for the other process (the node or its API worker). All messages queued in one event loop
+        iteration are sent together.
+        """
         if not self._queued:
             self._wake.set()
         self._queued.append(message)
 
     async def run(self) -> None:
-        """Write queued messages until cancelled. Raises LinkClosed."""
+        """Send the queued messages between a node and its API worker, until cancelled. Raises LinkClosed."""
         while True:
             await self._wake.wait()
             self._wake = trio.Event()
@@ -73,10 +77,12 @@ class Link(Generic[T]):
             await self._clear.wait()
 
     def send(self) -> bool:
-        """Write as much as the kernel accepts, and return True if nothing is left. Raises LinkClosed."""
+        """Write as much queued data to the socket as possible without blocking. Return True if all of it was written.
+        Raises LinkClosed.
+        """
         if self._queued:
-            said, self._queued = self._queued, []
-            data = encode(said)
+            batch, self._queued = self._queued, []
+            data = encode(batch)
             self._unsent += len(data).to_bytes(HEAD_BYTES, "big")
             self._unsent += data
         unsent = self._unsent
@@ -85,7 +91,10 @@ class Link(Generic[T]):
                 del unsent[: self.end.send(unsent)]
         except BlockingIOError:
             if len(unsent) > UNSENT_BYTES_MAX:
-                raise LinkClosed(f"the other side has not read {len(unsent)} bytes") from None
+                raise LinkClosed(
+                    f"the link between the node and its API worker is stuck: the receiving process has stopped "
+                    f"reading, and {len(unsent)} bytes are waiting to be sent"
+                ) from None
             return False
         except OSError as error:
             raise LinkClosed(str(error)) from error
@@ -94,8 +103,10 @@ class Link(Generic[T]):
     # Receiving
 
     def receive(self, reads: int = 1) -> list[T]:
-        """Read at most `reads` times, and return the complete messages. Raises LinkClosed."""
-        came = self._received
+        """Read from the socket without blocking, at most `reads` times, and return the messages that have fully
+        arrived. Raises LinkClosed.
+        """
+        buffer = self._received
         for _ in range(reads):
             try:
                 data = self.end.recv(RECEIVE_BYTES)
@@ -105,25 +116,27 @@ class Link(Generic[T]):
                 raise LinkClosed(str(error)) from error
             if not data:
                 raise LinkClosed("the other process closed the link between the node and its API worker")
-            came += data
+            buffer += data
             if len(data) < RECEIVE_BYTES:
                 break
         messages: list[T] = []
         position = 0
-        while len(came) - position >= HEAD_BYTES:
+        while len(buffer) - position >= HEAD_BYTES:
             start = position + HEAD_BYTES
-            end = start + int.from_bytes(came[position:start], "big")
-            if end > len(came):
+            end = start + int.from_bytes(buffer[position:start], "big")
+            if end > len(buffer):
                 break
             # copied, because Raw fields keep referring to it
-            messages += self._read(memoryview(bytes(came[start:end])))
+            messages += self._read(memoryview(bytes(buffer[start:end])))
             position = end
         if position:
-            del came[:position]
+            del buffer[:position]
         return messages
 
     def exchange(self) -> list[Any]:
-        """Send everything and wait for incoming messages, blocking the event loop. Raises LinkClosed."""
+        """Send the queued messages and wait for at least one incoming message, blocking the event loop. Raises
+        LinkClosed.
+        """
         while True:
             sent = self.send()
             poll = select.poll()

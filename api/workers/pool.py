@@ -42,7 +42,9 @@ class WorkerHandle:
 
     @contextmanager
     def client(self) -> Iterator[None]:
-        """Count one more client for the duration of the block."""
+        """A context manager that counts one more client for this API worker, so that new connections go to the least
+        busy worker.
+        """
         self.clients += 1
         try:
             yield
@@ -50,14 +52,18 @@ class WorkerHandle:
             self.clients -= 1
 
     async def give(self, stream: trio.SocketStream, client: Client) -> trio.SocketStream | None:
-        """Send a connection to the worker. Return the control socket, or None if the worker has exited."""
+        """Pass a client connection to this API worker. Return the control socket on which the worker reports about it,
+        or None if the worker has exited.
+        """
         try:
             return await handoff.send_connection(self._handoff_socket, client, stream)
         except OSError:
             return None
 
     async def follow(self, control: trio.SocketStream) -> None:
-        """Count a WebSocket as served by this worker until its control socket closes."""
+        """Wait until a WebSocket that this API worker serves has ended, and include it in the worker's socket count
+        until then.
+        """
         self.server.sockets += 1
         try:
             await handoff.follow(control)
@@ -81,7 +87,7 @@ class WorkerPool:
         self._begun = trio.Event()  # all workers are ready, or `START_S` has passed
 
     async def run(self) -> None:
-        """Run the workers until cancelled."""
+        """Start the API worker processes and restart any that exit, until cancelled."""
         context = self._services.context
         context.replica.add_role_listener(context.supervisor.guard("api_workers", lambda *_: self._send_status()))
         await context.supervisor.run("api_workers", self._run_all)
@@ -91,7 +97,7 @@ class WorkerPool:
             nursery.start_soon(self._share_rates)
             begun = [trio.Event() for _ in range(self._count)]
             for number, event in enumerate(begun, 1):
-                nursery.start_soon(self._keep, number, event)
+                nursery.start_soon(self._keep_running, number, event)
             nursery.start_soon(self._wait_for, begun)
             while True:
                 await trio.sleep(STATUS_INTERVAL_S)
@@ -104,8 +110,10 @@ class WorkerPool:
         self._begun.set()
 
     async def serve(self, stream: trio.SocketStream, address: str, path: str, first: bytes) -> bool:
-        """Have a worker serve a WebSocket until it ends. Return False if no worker is available."""
-        worker = await self._chosen()
+        """Hand a WebSocket connection to an API worker process, and wait until it ends. Return False if no worker is
+        available.
+        """
+        worker = await self._choose_worker()
         if worker is None:
             return False
         with worker.client():
@@ -115,12 +123,14 @@ class WorkerPool:
         return control is not None
 
     async def secure(self, stream: trio.SocketStream, address: str, serve: tls_handoff.Serve) -> bool:
-        """Have a worker terminate TLS for a connection until it ends. Return False if no worker is available.
+        """Hand a TLS connection to an API worker process, which does the handshake and the encryption, and wait until
+        it ends. Return False if no worker is available.
 
-        `serve` handles the decrypted stream if the worker does not serve it itself.
+        If the worker does not serve the client itself, it relays the decrypted stream to the node, where `serve`
+        handles it.
         """
         services, handshakes = self._services, self._services.context.tls
-        if handshakes is None or handshakes.shown is None or (worker := await self._chosen()) is None:
+        if handshakes is None or handshakes.shown is None or (worker := await self._choose_worker()) is None:
             return False
         with worker.client():
             control = await worker.give(stream, Client(address, "", services.leadership.term, b""))
@@ -128,7 +138,7 @@ class WorkerPool:
                 await tls_handoff.admit(control, handshakes, services.connections, address, serve, worker.follow)
         return control is not None
 
-    async def _chosen(self) -> WorkerHandle | None:
+    async def _choose_worker(self) -> WorkerHandle | None:
         """Return the worker with the fewest clients, or None if the node must serve the client itself.
 
         Early clients wait briefly for the workers to start, because a connection cannot move later.
@@ -147,10 +157,10 @@ class WorkerPool:
     def _send_status(self) -> None:
         for worker in self._workers.values():
             worker.server.send_status()
-            self._show(worker)
+            self._send_certificate(worker)
 
-    def _show(self, worker: WorkerHandle) -> None:
-        """Send the API certificate to a worker if it has changed."""
+    def _send_certificate(self, worker: WorkerHandle) -> None:
+        """Send the API server's TLS certificate to a worker process if it has changed."""
         tls = self._services.context.tls
         if tls is not None and tls.shown is not None and tls.shown is not worker.shown:
             worker.shown = tls.shown
@@ -162,7 +172,7 @@ class WorkerPool:
         while True:
             await trio.sleep(SYNC_INTERVAL_S)
             if spent := rates.taken():
-                self._owe(spent)
+                self._queue_usage(spent)
             for worker in self._workers.values():
                 if worker.owed:
                     worker.server.link.enqueue(UsageElsewhere(worker.owed))
@@ -172,16 +182,16 @@ class WorkerPool:
         rates = self._services.rates
         assert isinstance(rates, SharedRates)
         rates.spend(spent)
-        self._owe(spent, number)
+        self._queue_usage(spent, number)
 
-    def _owe(self, spent: Usage, but: int = 0) -> None:
+    def _queue_usage(self, spent: Usage, but: int = 0) -> None:
         for number, worker in self._workers.items():
             if number != but:
                 add(worker.owed, spent)
 
     # Processes
 
-    async def _keep(self, number: int, begun: trio.Event) -> None:
+    async def _keep_running(self, number: int, begun: trio.Event) -> None:
         while True:
             try:
                 await self._run_one(number, begun)
@@ -194,7 +204,7 @@ class WorkerPool:
             await trio.sleep(RESTART_DELAY_S)
 
     async def _run_one(self, number: int, begun: trio.Event) -> None:
-        """Start one worker and serve it until it exits. Raises LinkClosed or OSError."""
+        """Start one API worker process and handle its requests until it exits. Raises LinkClosed or OSError."""
         link_end, link_there = socket.socketpair()
         handoff_socket, handoff_there = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         handoff_socket.setblocking(False)
@@ -225,7 +235,7 @@ class WorkerPool:
                 await server.ready.wait()
                 server.send_status()
                 self._workers[number] = worker = WorkerHandle(number, server, handoff_socket)
-                self._show(worker)
+                self._send_certificate(worker)
                 begun.set()
         finally:
             self._workers.pop(number, None)

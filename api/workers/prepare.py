@@ -67,8 +67,8 @@ class OrderPreparer:
     """Builds order commands and their replies in an API worker, to take that work off the node's matching thread."""
 
     def __init__(self, look_up: Callable[[str], None]) -> None:
-        """Create the preparer. It calls `look_up` when it needs the terms of an unknown instrument; pass the result to
-        `learn`.
+        """Create the object that encodes orders in an API worker. When it sees an unknown instrument, it calls
+        `look_up`, which must fetch that instrument's contract terms and pass them to `learn`.
         """
         self._look_up = look_up
         self._contracts: dict[str, Contract] = {}
@@ -106,7 +106,7 @@ class OrderPreparer:
         return prepared
 
     def answered(self, orders: Sequence[Order], executed: Executed) -> list[OrderResponse]:
-        """Build the replies from the events of executed orders."""
+        """Build the responses to a client's orders from the events that the node reported for them."""
         index, time_ns, digest = executed.index, executed.time_ns, executed.digest
         receipts = [Receipt(index, 0, time_ns, digest, events) for events in executed.results]
         return replies(self._answers, [(order.id, None) for order in orders], receipts)

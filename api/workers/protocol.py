@@ -38,7 +38,9 @@ class Message(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class Submit(Message, frozen=True, tag=1):
-    """A worker's request to submit orders (`Backend.submit`). The node responds with one `Replied`."""
+    """A message from an API worker that asks the node to submit a client's orders. The node responds with one `Replied`
+    message.
+    """
 
     number: int
     user_id: str
@@ -48,8 +50,8 @@ class Submit(Message, frozen=True, tag=1):
 
 
 class Ask(Message, frozen=True, tag=2):
-    """A worker's request to run a query (`Backend.ask`). The node responds with one `Answered`, unless `number` is
-    0.
+    """A message from an API worker that asks the node to run a query. The node responds with one `Answered` message,
+    unless the request `number` is 0.
     """
 
     number: int
@@ -57,8 +59,8 @@ class Ask(Message, frozen=True, tag=2):
 
 
 class Do(Message, frozen=True, tag=3):
-    """A worker's request to run an operation (`Backend.do`). The node responds with one `Answered`, which also has the
-    results of the queries in `following`.
+    """A message from an API worker that asks the node to run an asynchronous operation, such as a login, and then the
+    queries in `following`. The node returns all results in one `Answered` message.
     """
 
     number: int
@@ -67,8 +69,8 @@ class Do(Message, frozen=True, tag=3):
 
 
 class Listen(Message, frozen=True, tag=4):
-    """A worker's request to subscribe to updates (`Backend.listen`). Each resulting `Notification` carries the same
-    number.
+    """A message from an API worker that subscribes to a topic on the node. Each update that the node sends for it
+    carries this subscription's `number`.
     """
 
     number: int
@@ -90,7 +92,9 @@ class UsageReport(Message, frozen=True, tag=6):
 
 
 class Prepared(Message, frozen=True):
-    """An order that the worker has encoded as a command, with the account and tick size that the node must verify."""
+    """An order that an API worker has already encoded as a command. The node must still check that the account belongs
+    to the user, and that the tick size is current.
+    """
 
     account_id: str  # must belong to the user
     instrument_id: str
@@ -99,9 +103,10 @@ class Prepared(Message, frozen=True):
 
 
 class Place(Message, frozen=True, tag=8):
-    """A message with orders that the worker has already encoded as commands.
+    """A message from an API worker to the node, with orders that the worker has already encoded as commands.
 
-    The node responds with `Executed`, or with a `Replied` whose replies lack the request ids.
+    The node responds with the orders' events (`Executed`), or with finished responses (`Replied`) to which the worker
+    adds the clients' request ids.
     """
 
     number: int
@@ -111,11 +116,13 @@ class Place(Message, frozen=True, tag=8):
 
 
 class Ready(Message, frozen=True, tag=7):
-    """The worker is ready for connections."""
+    """A message that tells the node that an API worker has started and can take connections."""
 
 
 class Client(Message, frozen=True):
-    """The details of a connection, sent along with its descriptor."""
+    """The details of a client connection that the node sends to an API worker, along with the socket's file
+    descriptor.
+    """
 
     address: str
     path: str
@@ -127,7 +134,7 @@ class Client(Message, frozen=True):
 
 
 class Init(Message, frozen=True, tag=1):
-    """The first message: the worker's configuration."""
+    """The node's first message to a new API worker, with the worker's configuration."""
 
     cluster: str
     node: str
@@ -136,14 +143,16 @@ class Init(Message, frozen=True, tag=1):
 
 
 class Certificate(Message, frozen=True, tag=8):
-    """A new API certificate and its key, in PEM."""
+    """A message that gives an API worker a new TLS certificate and its private key, in PEM format."""
 
     certificate: bytes
     key: bytes
 
 
 class NodeStatus(Message, frozen=True, tag=2):
-    """The replica's status, and the offset of the node's clock from the system clock."""
+    """A message that gives an API worker its node's Raft status, and the offset of the node's clock from the system
+    clock.
+    """
 
     status: ReplicaStatus
     ahead_ns: int
@@ -155,7 +164,9 @@ class Replied(Message, frozen=True, tag=4):
 
 
 class Executed(Message, frozen=True, tag=9):
-    """The node's response to `Place`: the events of each order. All of them come from one log entry."""
+    """A message from the node to an API worker with the events that each of its submitted orders produced. All of them
+    come from one log entry.
+    """
 
     number: int
     index: int
@@ -165,7 +176,7 @@ class Executed(Message, frozen=True, tag=9):
 
 
 class Failure(Message, frozen=True):
-    """A serialized ApiError."""
+    """An ApiError, serialized so that the node can send it to an API worker."""
 
     kind: str
     text: str
@@ -184,8 +195,8 @@ class Answered(Message, frozen=True, tag=5):
 
 
 class Notification(Message, frozen=True, tag=6):
-    """An update from the node for one of the worker's subscriptions: the name of a listener method, and its
-    argument.
+    """A message from the node with an update for one of an API worker's subscriptions. It names the method to call on
+    the subscribers, and that method's argument.
     """
 
     number: int
@@ -237,7 +248,7 @@ def result_type(query_type: type) -> Any:
 
 
 def topic_key(topic: backend_queries.Topic[Any]) -> Hashable:
-    """Return a key that identifies a topic regardless of its options."""
+    """Return a key that identifies a subscription topic, ignoring options such as the order book depth."""
     if isinstance(topic, backend_queries.SessionClaim):
         return topic.user_id, topic.session
     return topic.instrument_id if isinstance(topic, backend_queries.Book) else topic
@@ -261,7 +272,7 @@ def error_of(failure: Failure) -> ApiError:
 
 
 class _Reply(msgspec.Struct, frozen=True, gc=False, tag_field="type", tag="order_response"):
-    """An `OrderResponse` whose `data` is not decoded yet."""
+    """A response to an order whose `data` field is still raw MessagePack, because its type has to be inferred."""
 
     id: MessageId
     success: bool
@@ -294,7 +305,9 @@ def replies_of(data: msgspec.Raw) -> list[OrderResponse] | None:
 
 
 def restore_types(answer: Any) -> Any:
-    """Restore the numeric types in the `data` of a query response, keeping only the fields that were sent."""
+    """Convert the fields of a query response from the node back to their declared types, such as Decimal, which
+    MessagePack does not preserve. Only the fields that were sent are kept.
+    """
     if not isinstance(answer, QueryResponse) or answer.data is None:
         return answer
     for kind in DATA[QueryResponse]:

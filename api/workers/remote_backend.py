@@ -1,4 +1,5 @@
-"""The `Backend` of an API worker. It sends every call over the link to the node.
+"""The interface through which an API worker process reaches the exchange. It sends every call to the node over a socket
+pair. It sends every call over the link to the node.
 
 `submit`, `do` and `listen` do not block the process, but `ask` does. Messages that arrive in the meantime are
 dispatched afterwards, so the caller sees no other change. A query takes one iteration of the node's event loop, so no
@@ -55,7 +56,7 @@ PER_LISTENER: Final = (backend_queries.SessionClaim, backend_queries.Book, backe
 
 
 class Subscription:
-    """One subscription on the node, identified by `number`, and the listeners in this worker that share it."""
+    """An API worker's subscription to updates from the node, and the worker's listeners that share it."""
 
     __slots__ = ("listeners", "newest", "number", "pending", "topics")
 
@@ -75,8 +76,8 @@ class RemoteBackend:
     takes_rows = False  # the worker expands them, which costs the node nothing
 
     def __init__(self, link: Link[workers_protocol.FromNode], *, traces: bool = False) -> None:
-        """Create the backend. With `traces`, the node gets the original order requests, which it needs to trace
-        them.
+        """Create an API worker's connection to the exchange. If `traces` is true, orders are sent to the node as the
+        original requests instead of as encoded commands, so that the node can trace them.
         """
         self._traces = traces
         self._link = link
@@ -100,17 +101,17 @@ class RemoteBackend:
         }
 
     def on(self, kind: type[L], handle: Callable[[L], None]) -> None:
-        """Register a handler for another kind of message from the node."""
+        """Register the function that handles messages of type `kind` from the node."""
         self._handlers[kind] = handle
 
     async def read(self) -> None:
-        """Receive messages until the node exits, then raise LinkClosed."""
+        """Receive and queue messages from the node until it exits, then raise LinkClosed."""
         while True:
             await trio.lowlevel.wait_readable(self._link.end)
             self._take(self._link.receive(READS))
 
     async def dispatch(self) -> None:
-        """Dispatch received messages in order."""
+        """Pass each message received from the node to its handler, in order, until cancelled."""
         while True:
             await self._wake.wait()
             self._wake = trio.Event()
@@ -140,7 +141,9 @@ class RemoteBackend:
     # Orders
 
     def submit(self, caller: Caller, orders: Sequence[Order], done: Done) -> dict[int, OrderResponse]:
-        """Send orders to the node. All replies arrive through `done`, including immediate rejections."""
+        """Send a client's orders from an API worker to the node. All responses, including immediate rejections, are
+        passed to the callback `done`.
+        """
         number = next(self._numbers)
         prepared = None if self._traces else self._preparer.prepare(caller, orders)
         self.backpressure.sent(number, len(orders))
@@ -166,7 +169,9 @@ class RemoteBackend:
         done(self._preparer.answered(orders, message))
 
     def _look_up(self, instrument_id: str) -> None:
-        """Fetch an instrument's contract in the background, for later orders."""
+        """Ask the node for an instrument's contract terms without waiting, so that this worker can encode later orders
+        for it itself.
+        """
         if instrument_id in self._looked_up:
             return
         self._looked_up.add(instrument_id)
@@ -198,7 +203,9 @@ class RemoteBackend:
         return self._outcome(self._wait_for(number).answer, kind)  # type: ignore[no-any-return]
 
     def _wait_for(self, number: int) -> Answered:
-        """Block until a result arrives. Other messages stay queued. Raises LinkClosed."""
+        """Block the API worker until the node's response to request `number` arrives. Other messages stay queued.
+        Raises LinkClosed.
+        """
         while True:
             for message in self._received:
                 if type(message) is Answered and message.number == number:
@@ -207,7 +214,9 @@ class RemoteBackend:
             self._take(self._link.exchange())
 
     def _outcome(self, answer: Answer, query_type: type) -> Any:
-        """Decode a result, or raise its ApiError."""
+        """Decode the node's response to a query or operation. If the node reported an error, raise it as an
+        ApiError.
+        """
         if answer.failure is not None:
             raise workers_protocol.error_of(answer.failure)
         return workers_protocol.restore_types(workers_protocol.reader(result_type(query_type)).decode(answer.outcome))
@@ -279,7 +288,9 @@ class RemoteBackend:
         subscription.pending, subscription.newest = 0, self._outcome(answered.answer, backend_queries.NewestEvent)
 
     def _newest(self, user_id: str) -> int:
-        """Return the number of the last private event dispatched here. A new listener gets every later event."""
+        """Return the sequence number of the last order or account event that this API worker has dispatched for a user.
+        A listener that subscribes now gets every later event.
+        """
         subscription = self._subscription_for(user_id)
         if subscription.pending:
             answered = self._wait_for(subscription.pending)
@@ -306,5 +317,7 @@ class RemoteBackend:
 
 
 def _key(topic: backend_queries.Topic[Any], listener: Any) -> Hashable:
-    """Return the key of the node-side subscription that serves this listener."""
+    """Return the key under which an API worker stores its subscription to a topic. Listeners share one subscription,
+    except for topics that the node tracks per listener.
+    """
     return (type(topic), listener) if type(topic) in PER_LISTENER else topic

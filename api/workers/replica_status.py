@@ -16,7 +16,9 @@ RoleListener = Callable[[Role, str | None, int], None]
 
 
 class Replica:
-    """The part of `ReplicaPort` that sockets and `api.leader` use."""
+    """An API worker's stand-in for the node's Raft replica. It provides only the status and flow control that WebSocket
+    handlers need.
+    """
 
     def __init__(self, status: ReplicaStatus, backpressure: Backpressure) -> None:
         self._status = status
@@ -43,7 +45,7 @@ class Replica:
 
 
 class Clock:
-    """The node's wall clock."""
+    """An API worker's copy of the node's wall clock: the system time plus the offset that the node reports."""
 
     def __init__(self) -> None:
         self.ahead_ns = 0

@@ -18,7 +18,9 @@ SYNC_INTERVAL_S: Final = 0.05
 
 
 class _Bucket(Bucket):
-    """A bucket that records its usage."""
+    """A token bucket for rate limiting that also records how many tokens were taken, so that other processes can be
+    told.
+    """
 
     __slots__ = ("_key", "_noted")
 
@@ -49,13 +51,13 @@ class _Buckets(Buckets):
 
 
 class SharedRates(Rates):
-    """The rate limits of one process."""
+    """One process's copy of the rate limits that a node shares with its API workers."""
 
     def _buckets(self, what: str, rate: float, now_s: Callable[[], float]) -> Buckets:
         return _Buckets(what, rate, now_s)
 
     def taken(self) -> Usage:
-        """Return the local usage since the previous call."""
+        """Return how much of each rate limit was used in this process since the previous call."""
         found: Usage = {}
         for kind, buckets in vars(self).items():
             if buckets.noted:
@@ -64,7 +66,7 @@ class SharedRates(Rates):
         return found
 
     def spend(self, spent: Usage) -> None:
-        """Deduct the usage of other processes."""
+        """Deduct from this process's rate limits what clients have used in the node's other processes."""
         for kind, by_key in spent.items():
             buckets = getattr(self, kind)
             for key, count in by_key.items():

@@ -1,4 +1,6 @@
-"""The node's side of prepared orders (see `prepare`): checks them, proposes them and returns their results."""
+"""Runs in the node and handles orders that an API worker has already encoded as commands: checks them, proposes them to
+Raft and returns their results.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +35,7 @@ log = logging.getLogger(__name__)
 
 
 class PendingBatch(NamedTuple):
-    """One client's orders, waiting for their commit."""
+    """A batch of one client's orders that is waiting to be committed through Raft."""
 
     message: Place
     errors: dict[int, ApiError]  # rejected orders, by index
@@ -56,7 +58,7 @@ class PreparedSubmitter:
         return Principal(self._context.machine.users[user_id], claims_of(user_id, key_id))
 
     def enter(self, message: Place) -> None:
-        """Validate orders and queue them for the next `propose`."""
+        """Check the orders that an API worker has sent, and queue the valid ones for the next Raft proposal."""
         principal, instruments = self._principal(message.user_id, message.key_id), self._context.machine.instruments
         accounts, errors = principal.user.accounts, dict[int, ApiError]()
         try:
@@ -68,7 +70,7 @@ class PreparedSubmitter:
             if order.account_id not in accounts:
                 errors[place] = Refused(rejects.ACCOUNT_NOT_FOUND, f"account_id {order.account_id!r}")
             elif instruments[order.instrument_id].terms.tick_units != order.tick_units:
-                text = f"the terms of {order.instrument_id} have just changed; send the order again"
+                text = f"the tick size of {order.instrument_id} has just changed; send the order again"
                 errors[place] = Unavailable(SERVICE_UNAVAILABLE, text, retry="after_ms", retry_after_ms=RETRY_MS)
             else:
                 self._commands.append(order.command)
@@ -122,7 +124,7 @@ class PreparedSubmitter:
 
 
 def _is_plain(receipts: Sequence[Receipt]) -> bool:
-    """Return True if all results come from one log entry, and the worker can build the replies without exchange
-    state.
+    """Return True if an API worker can build the responses to these orders by itself: all results come from one log
+    entry, and none needs the exchange's state.
     """
     return receipts[0].index == receipts[-1].index and all(type(one.result[0]) in PLAIN for one in receipts)

@@ -59,23 +59,25 @@ async def admit(
                         await send_error(control, service_unavailable(refusal))
                     return
                 await control.send_all(ADMITTED)
-                said = await control.receive_some(1)
-                if said == SOCKET:
+                marker = await control.receive_some(1)
+                if marker == SOCKET:
                     await follow(control)
-                elif said == OTHER:
+                elif marker == OTHER:
                     await serve(control, address)
         except (trio.BrokenResourceError, trio.TooSlowError):
             pass  # the client disconnected or does not speak TLS
 
 
 async def request_admission(control: trio.SocketStream) -> bool:
-    """Report a completed handshake to the node, and return True if the node admits the client."""
+    """Tell the node that an API worker has completed a client's TLS handshake. Return True if the node's connection
+    limits allow the client.
+    """
     await control.send_all(SECURED)
     return await control.receive_some(1) == ADMITTED
 
 
 async def relay(client: ClientStream, control: trio.SocketStream, first: bytes) -> None:
-    """Relay bytes and end-of-stream in both directions until the node ends the connection."""
+    """Relay bytes in both directions between a TLS client and the node, until the node ends the connection."""
     keep_alive(client.socket)  # the node cannot do this, because it has only the control socket
     async with trio.open_nursery() as nursery:
 

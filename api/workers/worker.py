@@ -64,7 +64,7 @@ class _Untraced(TracerPort):
 
 @dataclass(frozen=True, slots=True)
 class _Context:
-    """The part of `ApiContext` that sockets use."""
+    """An API worker's stand-in for `ApiContext`, with only the settings and objects that WebSocket handlers use."""
 
     cluster: str
     settings: ApiSettings
@@ -78,7 +78,7 @@ class _Context:
 
 @dataclass(frozen=True, slots=True)
 class _Services:
-    """The part of `Services` that sockets use."""
+    """An API worker's stand-in for the API server's `Services`, with only those that WebSocket handlers use."""
 
     context: _Context
     backend: Backend
@@ -88,10 +88,10 @@ class _Services:
 
 
 class Worker:
-    """An API worker. `run` serves the connections from the handoff socket until the node exits."""
+    """An API worker process. `run` serves the client connections that the node passes to it, until the node exits."""
 
     def __init__(self, link_end: socket.socket, handoff_socket: socket.socket) -> None:
-        """Block until the node has sent its configuration and status. Raises LinkClosed."""
+        """Set up the API worker, blocking until the node has sent its configuration and status. Raises LinkClosed."""
         self._handoff_socket = handoff_socket
         self._link = link = Link(link_end, decode_from_node)
         begin, status, *_ = link.exchange()
@@ -100,7 +100,7 @@ class Worker:
         self._backend = backend = RemoteBackend(link, traces=begin.traces)
         self._clock, self._replica = Clock(), Replica(status.status, backend.backpressure)
         self._clock.ahead_ns = status.ahead_ns
-        self._stood = trio.Event()  # set and replaced on each status message
+        self._status_received = trio.Event()  # set and replaced on each status message
         settings = ApiSettings(**begin.settings)
         self._rates = SharedRates(
             requests=settings.requests_per_second,
@@ -111,8 +111,8 @@ class Worker:
             rows_busy_percent=settings.rows_busy_percent,
             now_s=time.monotonic,
         )
-        backend.on(NodeStatus, self._stand)
-        backend.on(Certificate, self._show)
+        backend.on(NodeStatus, self._on_status)
+        backend.on(Certificate, self._install_certificate)
         backend.on(UsageElsewhere, lambda others: self._rates.spend(others.spent))
         tracer = _Untraced() if begin.traces else None
         context = _Context(begin.cluster, settings, self._clock, self._replica, tracer)
@@ -150,14 +150,16 @@ class Worker:
         except* (LinkClosed, EOFError, OSError) as gone:
             log.debug("the node has exited: %s", gone.exceptions)
 
-    def _stand(self, status: NodeStatus) -> None:
-        self._stood.set()
-        self._stood = trio.Event()
+    def _on_status(self, status: NodeStatus) -> None:
+        self._status_received.set()
+        self._status_received = trio.Event()
         self._clock.ahead_ns = status.ahead_ns
         self._replica.take(status)
 
-    def _show(self, shown: Certificate) -> None:
-        """Install a new certificate. The ssl module loads only files, so a memfd keeps the key off the disk."""
+    def _install_certificate(self, shown: Certificate) -> None:
+        """Install a new TLS certificate. The ssl module can load only files, so an in-memory file (memfd) is used to
+        keep the private key off the disk.
+        """
         context = server_context()
         with os.fdopen(os.memfd_create("certificate"), "wb", buffering=0) as file:
             file.write(shown.certificate + b"\n" + shown.key)
@@ -183,15 +185,15 @@ class Worker:
     async def _serve(self, client: Client, stream: trio.SocketStream, control: trio.SocketStream) -> None:
         """Serve one connection until it ends. A failure affects only this connection."""
         try:
-            await self._hear_of(client.term)
+            await self._wait_for_term(client.term)
             if client.path:
-                await self._converse(client.path, stream, control, client.address, client.first)
+                await self._serve_socket(client.path, stream, control, client.address, client.first)
             else:
                 await self._secure(stream, control, client.address)
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             pass
         except Exception:
-            log.exception("a connection failed")
+            log.exception("unexpected error in an API worker while serving a client connection")
         finally:
             await trio.aclose_forcefully(stream)
             await trio.aclose_forcefully(control)
@@ -211,33 +213,33 @@ class Worker:
             path = self._detector.path_of(first)
             if path is not None and self._leadership.leads and END_OF_HEAD in first[:HEAD_BYTES_MAX]:
                 await control.send_all(tls_handoff.SOCKET)
-                await self._converse(path, client, control, address, first)
+                await self._serve_socket(path, client, control, address, first)
             elif first:
                 await tls_handoff.relay(client, control, tls_handoff.OTHER + first)
         finally:
             await trio.aclose_forcefully(client)
 
-    async def _converse(
+    async def _serve_socket(
         self, path: str, stream: ClientStream, control: trio.SocketStream, address: str, first: bytes
     ) -> None:
-        """Serve one WebSocket until it ends or the node closes the control socket."""
+        """Serve one client's WebSocket until it ends, or until the node tells this worker to close it."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(_hold, control, nursery.cancel_scope)
+            nursery.start_soon(_cancel_on_close, control, nursery.cancel_scope)
             handoff.report_user_to(control)
             await serve_socket(self._services, self._protocols[path], stream, address, first)
             nursery.cancel_scope.cancel()
 
-    async def _hear_of(self, term: int) -> None:
+    async def _wait_for_term(self, term: int) -> None:
         """Wait until the worker has the node's status for Raft term `term`.
 
         A connection can be handed over before the message that the node has become leader.
         """
         with trio.move_on_after(LEADS_S):
             while self._leadership.term < term:
-                await self._stood.wait()
+                await self._status_received.wait()
 
 
-async def _hold(control: trio.SocketStream, connection: trio.CancelScope) -> None:
+async def _cancel_on_close(control: trio.SocketStream, connection: trio.CancelScope) -> None:
     """Wait until the node closes a connection's control socket, then cancel that connection."""
     try:
         await control.receive_some(1)

@@ -58,7 +58,7 @@ async def test_a_peer_that_does_not_read_causes_backpressure_and_then_an_error(
         nursery.cancel_scope.cancel()
     monkeypatch.setattr(link, "UNSENT_BYTES_MAX", 20_000)
     here.enqueue(large)
-    with pytest.raises(LinkClosed, match="the other side has not read"):
+    with pytest.raises(LinkClosed, match="the receiving process has stopped reading"):
         here.send()
 
 
