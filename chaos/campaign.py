@@ -1,4 +1,4 @@
-"""A series of scenario runs, with console progress and one HTML report."""
+"""Runs a series of fault-injection scenarios, prints their progress and writes one HTML report."""
 
 from __future__ import annotations
 
@@ -27,8 +27,8 @@ _STYLES: Final[dict[Outcome, str]] = {"passed": "green", "skipped": "yellow", "f
 
 
 def run(scenarios: Sequence[Scenario], seed: int, to: Path, options: RunOptions, console: Console) -> int:
-    """Run and check each scenario in its own directory under `to`, until done or interrupted. Return the exit
-    status.
+    """Run and check each chaos scenario, each in its own subdirectory of `to`, until all are done or the user
+    interrupts. Return the exit status.
     """
     interrupted: list[Outcome] = []
     try:
@@ -66,7 +66,9 @@ def exit_status(outcomes: Collection[Outcome]) -> int:
 
 
 def attach(config: ClusterConfig, seconds: float, seed: int, to: Path, console: Console) -> int:
-    """Trade on a running cluster and check the result. Return the exit status."""
+    """Run test clients against an existing cluster, check the responses that they receive, and return the exit
+    status.
+    """
     _print(console, f"[bold]{config.id}[/], seed {seed}")
     with console.status("looking for the leader") as status:
         trio.run(run_attended, config, seconds, seed, to, ProgressPrinter(console, status))
@@ -84,7 +86,7 @@ def _show(target: Path) -> Report:
 
 
 def replay(target: Path, console: Console) -> int:
-    """Check saved runs again and return the exit status. Raises DirectoryError."""
+    """Run the checkers again on saved chaos runs, and return the exit status. Raises DirectoryError."""
     outcomes = []
     for run_dir in directory.runs(target):
         saved = directory.load_run(run_dir)
@@ -94,7 +96,7 @@ def replay(target: Path, console: Console) -> int:
 
 
 def judge(place: Path, console: Console) -> Outcome:
-    """Check a run directory, save the verdict there and print it."""
+    """Run the checkers on the directory of a chaos run, save their verdict there and print it."""
     ended = directory.load_run(place)
     result, reason = None, ended.skipped or ended.stuck or ended.broken
     if (place / directory.HISTORY).exists() and not ended.skipped:
@@ -119,7 +121,7 @@ def judge(place: Path, console: Console) -> Outcome:
 
 
 class ProgressPrinter:
-    """Live progress of a run: one line per fault, and a request count beside the spinner."""
+    """Prints the progress of a chaos run: one line per fault, and a request count beside the spinner."""
 
     def __init__(self, console: Console, status: Status) -> None:
         self._console = console
@@ -146,7 +148,7 @@ def _print(console: Console, markup: str, text: str = "") -> None:
 
 
 def _prune(place: Path) -> None:
-    """Delete the data directories of a passed run, keeping the nodes' log output."""
+    """Delete the nodes' data directories after a chaos run has passed, but keep their log output."""
     for printed in (place / directory.CLUSTER / "data").glob("*/log/node.log*"):
         (place / directory.PRINTED).mkdir(exist_ok=True)
         shutil.copyfile(printed, place / directory.PRINTED / printed.name.replace("node", printed.parents[1].name, 1))

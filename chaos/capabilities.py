@@ -13,7 +13,7 @@ from chaos.disk import mount
 
 
 class CapabilityMissing(Exception):
-    """A required capability is unavailable. The message gives the reason and the remedy."""
+    """This machine lacks a feature that a fault needs, such as FUSE. The message gives the reason and the remedy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +32,9 @@ class Capability:
 
 @cache
 def detect() -> Mapping[str, Capability]:
-    """Probe all capabilities and return them by name, in report order."""
+    """Test which fault-injection features this machine supports. Return the results by name, in the order in which
+    reports list them.
+    """
     return MappingProxyType({name: Capability(name, why_not()) for name, why_not in _PROBES.items()})
 
 

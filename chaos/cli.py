@@ -108,7 +108,9 @@ def list_scenarios() -> None:
 
 @app.command()
 def replay(target: Target) -> None:
-    """Check saved runs again, without a cluster. The same directory always gives the same verdict."""
+    """Run the checkers again on saved chaos runs, without a cluster. The same directory always gives the same
+    verdict.
+    """
     from rich.console import Console
 
     from chaos import campaign
@@ -123,7 +125,7 @@ def report(
         Path | None, typer.Option(metavar="FILE", help="Also write the results to this file as Markdown.")
     ] = None,
 ) -> None:
-    """Regenerate the HTML report of saved runs."""
+    """Regenerate the HTML report of saved chaos runs."""
     from chaos import directory
     from chaos.report import Report
 

@@ -46,6 +46,8 @@ def wrong_clock(library: Path, offset: Path) -> dict[str, str]:
 
 
 def set_clock(offset: Path, seconds: int) -> None:
-    """Set the clock offset in seconds; negative values set the clock back."""
+    """Shift a node's wall clock by writing an offset in seconds to its offset file. A negative offset sets the clock
+    back.
+    """
     with offset.open("r+b") as file:
         file.write(_OFFSET.pack(seconds))

@@ -1,4 +1,6 @@
-"""The context passed to scenario scripts: the cluster, its clients, a seeded generator and recorded faults."""
+"""The context that a chaos scenario's script receives: the cluster, its clients, a seeded random generator, and a
+method that injects and records faults.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +26,9 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class ScenarioContext:
-    """The context of one scenario run. `smoke` selects the shortest version."""
+    """Gives a chaos scenario's script access to the cluster and its clients. If `smoke` is set, the script should run
+    its shortest version.
+    """
 
     rig: Harness
     traffic: Traffic

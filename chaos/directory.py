@@ -31,13 +31,15 @@ Outcome = Literal["passed", "failed", "invalid", "skipped"]
 
 
 class DirectoryError(OperatorError):
-    """A run directory is missing or unreadable."""
+    """The directory with the results of a chaos run is missing or unreadable."""
 
     exit_status = 2
 
 
 class Run(msgspec.Struct, frozen=True, kw_only=True):
-    """Description of a run, written at its start and again at its end."""
+    """The description of a chaos run (scenario, seed, machine and errors), saved in run.json at its start and again at
+    its end.
+    """
 
     scenario: str  # S02
     name: str  # kill a follower
@@ -55,7 +57,9 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def outcome(run: Run, verdict: Verdict | None) -> Outcome:
-    """Return the outcome of a run. A violation fails the run even if it is otherwise invalid."""
+    """Return the overall outcome of a chaos run, such as passed, failed or invalid. A violated guarantee fails the run
+    even if it is also invalid.
+    """
     if run.skipped:
         return "skipped"
     if run.stuck or (verdict is not None and verdict.violations):
@@ -68,18 +72,22 @@ def save(directory: Path, run: Run) -> None:
 
 
 def load_run(directory: Path) -> Run:
-    """Read run.json. Raises DirectoryError."""
+    """Read the description of a chaos run from its run.json. Raises DirectoryError."""
     run: Run = _load(directory / RUN, Run)
     return run
 
 
 def load_verdict(directory: Path) -> Verdict | None:
-    """Read the verdict, or return None if the run has not been checked. Raises DirectoryError."""
+    """Read the checkers' saved verdict on a chaos run, or return None if the run has not been checked. Raises
+    DirectoryError.
+    """
     return _load(directory / VERDICT, Verdict) if (directory / VERDICT).exists() else None
 
 
 def runs(directory: Path) -> list[Path]:
-    """Return `directory` if it is a run, otherwise the runs inside it, sorted. Raises DirectoryError."""
+    """List the chaos runs in `directory`: the directory itself if it holds one run, and otherwise its subdirectories
+    that do, sorted. Raises DirectoryError.
+    """
     found = [directory] if (directory / RUN).exists() else sorted(path.parent for path in directory.glob(f"*/{RUN}"))
     if not found:
         raise DirectoryError(

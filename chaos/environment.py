@@ -1,4 +1,4 @@
-"""The time, commit and machine recorded with each run."""
+"""Finds the time, git commit and machine description that are saved with each chaos run."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Input for the checkers: the history, then the replayed log joined with the history records about each index.
+"""Reads a saved chaos run for the checkers: first the history of requests and responses, and then the Raft log.
 
-The log is replayed through the exchange. Every claim about an index (an acknowledgement, read, push or state hash) is
-presented with the state after that entry. Both files are streamed; only line offsets and index-to-line references (8
-bytes each) stay in memory.
+The log is replayed through the exchange. Each history record that names a log index (an acknowledgement, read, push or
+state hash) is passed on together with the state after that entry. Both files are streamed; only line offsets and
+index-to-line references (8 bytes each) stay in memory.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class Step:
 
     @property
     def observed_s(self) -> float:
-        """Return the time at which this index was first observed, or 0 if it never was."""
+        """Return the time at which a client or a status poll first saw this log entry's index, or 0 if none did."""
         records = (*(told.done for told in self.told), *(one for _, one in self.pushed), *(one for _, one in self.seen))
         return min((record.at_s for record in records), default=0.0)
 
@@ -72,7 +72,7 @@ class Begin:
 
 
 class Evidence:
-    """Reader for a run directory. Iterate `records` once, then call `begin`, then iterate `steps`."""
+    """Reads a saved chaos run for the checkers. Iterate `records` once, then call `begin`, then iterate `steps`."""
 
     def __init__(self, directory: Path) -> None:
         self.log = ReplicatedLog(directory / LOG)
@@ -98,7 +98,9 @@ class Evidence:
             yield line, record
 
     def begin(self) -> Begin:
-        """Return the initial state: empty, or a snapshot if the cluster was already running. Raises LogError."""
+        """Return the exchange state from which the log is replayed. It is empty, or restored from a snapshot if the
+        cluster was running before the test. Raises LogError.
+        """
         snapshot = self.log.begin()
         if snapshot is None:
             return Begin(Machine(), {})
@@ -137,7 +139,9 @@ class Evidence:
         self.unfounded = [(claim >> _LINE_BITS, claim & _LINE_MASK) for claim in claims[at:]]
 
     def _note(self, line: int, record: AnyRecord) -> None:
-        """Remember a record's line and the log indexes it refers to."""
+        """Index a history record by the Raft log indexes that it mentions, so that it can be found when the log is
+        replayed.
+        """
         if isinstance(record, Invoke):
             missing = record.op + 1 - len(self._invoked)  # operation numbers are dense and ordered
             self._invoked.extend([0] * missing)

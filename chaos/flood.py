@@ -40,7 +40,9 @@ _OVERLOADED: Final = b'"OVERLOADED"'
 
 @dataclass(slots=True)
 class FloodResult:
-    """Result of a flood. Latencies are in seconds from the moment the bytes were passed to the kernel."""
+    """The counts and latencies measured while flooding a cluster with orders. Latencies are in seconds, from the moment
+    an order was passed to the kernel.
+    """
 
     seconds: float = 0.0
     sent: int = 0
@@ -58,7 +60,7 @@ class FloodResult:
 
 
 class _Connection:
-    """One WebSocket, reconnected whenever it closes."""
+    """One of the load generator's WebSocket connections. It is reopened whenever it closes."""
 
     def __init__(self) -> None:
         self.socket: socket.socket | None = None
@@ -72,7 +74,7 @@ class _Connection:
 
 class Flood:
     def __init__(self, urls: Sequence[str], token: str, order: bytes, sockets: int = SOCKETS) -> None:
-        """Prepare a flood. `order` is the JSON of one `submit_order` message."""
+        """Create a load generator that repeatedly sends `order`, the JSON of one `submit_order` message."""
         self._addresses = [_address(url) for url in urls]
         self._target = self._addresses[0]
         self._token = token
@@ -167,7 +169,7 @@ class Flood:
         self._send(line, head.encode())
 
     def _elsewhere(self, line: _Connection) -> None:
-        """Switch to the next node and reconnect after a short delay."""
+        """Reconnect a WebSocket to the next node, after a short delay."""
         self._target = self._addresses[(self._addresses.index(self._target) + 1) % len(self._addresses)]
         line.redial_at = time.perf_counter() + REDIAL_S
 
@@ -258,7 +260,7 @@ def _address(url: str) -> tuple[str, int]:
 
 
 def masked(payload: bytes) -> bytes:
-    """Build a client text frame. The mask is zero, which leaves the payload unchanged."""
+    """Build a WebSocket text frame as a client sends it. The mask is zero, which leaves the payload unchanged."""
     length = len(payload)
     head = bytes([0x81, 0x80 | length]) if length < 126 else b"\x81\xfe" + length.to_bytes(2, "big")
     return head + bytes(4) + payload
@@ -268,7 +270,9 @@ _QUIET: Final = masked(b'{"type":"unsubscribe","id":0,"channels":["account"]}')
 
 
 def frames(buffer: bytearray) -> Iterator[tuple[int, int]]:
-    """Yield the payload offsets of each complete server frame, without copying, to leave CPU for the nodes."""
+    """Yield the payload offsets of each complete WebSocket frame in a receive buffer. Nothing is copied, to leave CPU
+    for the nodes under test.
+    """
     start, end = 0, len(buffer)
     while end - start >= 4:  # no expected frame is shorter
         length, begin = buffer[start + 1], start + 2
@@ -293,7 +297,7 @@ def only_refusals(buffer: bytearray) -> int:
 
 
 def percentiles_ms(latencies_s: Sequence[float]) -> tuple[float, float]:
-    """Return p50 and p99 in milliseconds, or zeros for no samples."""
+    """Return the median and the 99th percentile of latencies in milliseconds, or zeros if there are no samples."""
     ordered = sorted(latencies_s) or [0.0]
     return tuple(ordered[-(-len(ordered) * percent // 100) - 1] * 1_000 for percent in (50, 99))  # type: ignore[return-value]
 

@@ -177,7 +177,9 @@ class Greedy:
                     await trio.sleep(PAUSE_S)
 
     async def _listen(self, wanted: Sequence[str], *, task_status: trio.TaskStatus[bool]) -> None:
-        """Read and discard messages. Report through `task_status` whether the socket was accepted."""
+        """Open a WebSocket, subscribe, and discard everything that it receives. Report through `task_status` whether
+        the server accepted the connection.
+        """
         entered = False
         async with self._socket() as connection:
             welcome = msgspec.json.decode(await connection.get_message())
@@ -239,7 +241,7 @@ class Greedy:
         return body.get("data") or {}
 
     async def _trade(self, deed: Callable[[Connection], Awaitable[None]]) -> None:
-        """Run the coroutine function `deed` on a WebSocket that receives no account events, reconnecting if it
+        """Run the coroutine function `action` on a WebSocket that receives no account events, reconnecting if it
         closes.
         """
         while True:
@@ -306,7 +308,7 @@ class Greedy:
 
 
 def _subscriptions(instruments: Sequence[str]) -> list[str]:
-    """Return subscription messages for every channel open to a trader."""
+    """Return the WebSocket messages that subscribe to every channel that a trader may use."""
     wanted: list[dict[str, Any]] = [
         {"channels": ["orderbook", "tick", "last_price", "trades"], "instruments": instruments, "depth": 20},
         *({"channels": ["kline"], "instruments": instruments, "period": period} for period in PERIODS),
@@ -326,7 +328,10 @@ def take(url: str, token: str, order: Mapping[str, Any], seconds: float) -> list
 
 
 def listen(url: str, token: str, order: Mapping[str, Any], seconds: float) -> list[Haul]:
-    """Hold sockets and subscriptions for `seconds` and return the totals and rejections. Blocks."""
+    """Open as many WebSockets and subscriptions as one user may have, and hold them for `seconds`. Blocks.
+
+    Return how many of each the user obtained, and the rejections that it received.
+    """
     os.nice(19)  # let the node buffer unread messages instead of competing with it for CPU
     greedy = Greedy(url, token, order)
     trio.run(greedy.listen, seconds)

@@ -42,7 +42,9 @@ class NoLeader(Exception):
 
 @dataclass(slots=True)
 class Harness:
-    """The nodes of one run with their network, proxies and disks. Use it from one trio task at a time."""
+    """A local test cluster with the virtual network, TCP proxies and FUSE disks that inject faults into it. Use it from
+    one trio task at a time.
+    """
 
     cluster: LocalCluster
     network: Network | None = None  # one namespace per node; needs "namespaces"
@@ -64,10 +66,12 @@ class Harness:
         seed: int = 0,
         **overrides: Any,
     ) -> AsyncIterator[Self]:
-        """Start a new cluster in the empty `directory`. `overrides` are passed to `LocalCluster.temporary`.
+        """Start a new cluster for fault injection in the empty `directory`. `overrides` are passed to
+        `LocalCluster.temporary`.
 
-        With "releases", all nodes start on the oldest release, with its `cluster.toml`. `bug` names a bug from
-        `chaos.sim.mutations` to plant in every node. `seed` seeds the proxies' jitter.
+        If `needs` includes "releases", all nodes start on the oldest qaexchange release, with that release's
+        `cluster.toml`. `bug` names a deliberate bug from `chaos.sim.mutations` to inject into every node. `seed` is the
+        random seed for the proxies' jitter.
 
         Raises CapabilityMissing before doing anything, or LocalClusterError.
         """
@@ -106,7 +110,9 @@ class Harness:
                 yield rig
 
     def _launch(self, name: str, *, steered: bool, bug: str, library: Path | None) -> Launch:
-        """Return the launch settings that give a node the requested capabilities."""
+        """Return the settings with which to start a node process so that the requested kinds of fault can be injected
+        into it.
+        """
         within = nullcontext if self.network is None else partial(self.network.inside, name)
         environ = {} if library is None else clocks.wrong_clock(library, self.clock_path(name))
         if not (steered or self.wires):
@@ -125,7 +131,7 @@ class Harness:
         return Launch(module="chaos.node", environ=environ, within=within)
 
     def runs(self, node: str, release: str) -> None:
-        """Select the release that a node runs from its next start."""
+        """Select the qaexchange release that a node will run when it is next started."""
         launch = self.launches[node]
         if release in self.earlier:  # never patched: its internals differ from this release's
             environ = {**launch.environ, **released.environ(self.earlier[release])}
@@ -155,7 +161,7 @@ class Harness:
         return self.cluster.config
 
     def urls(self) -> list[str]:
-        """Return the URLs for clients, in node order."""
+        """Return the API URL at which clients reach each node, in the order of the nodes."""
         through = self._api_urls()
         return [through.get(node.name, node.api_url) for node in self.config.nodes]
 
@@ -182,7 +188,9 @@ class Harness:
 
 
 def require(means: Mapping[str, Capability], needs: Collection[str]) -> None:
-    """Raise CapabilityMissing, listing every reason, unless all of `needs` are available."""
+    """Check that this machine supports every fault-injection feature in `needs`. If not, raise CapabilityMissing with
+    all the reasons.
+    """
     missing = [f"{name}: {means[name].why}" for name in sorted(needs) if not means[name].available]
     if missing:
         raise CapabilityMissing("; ".join(missing))

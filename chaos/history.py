@@ -1,4 +1,4 @@
-"""The history of a run: client requests and responses, node status and faults.
+"""The history file of a chaos run, which records client requests and responses, node status and faults.
 
 One process with one clock writes one JSON object per line. Together with the replicated log, this is enough to check a
 run without the cluster. Checkers refer to lines by number, starting at 1.
@@ -31,7 +31,9 @@ BUFFER_BYTES: Final = 1 << 18  # write buffer; the history is never held in memo
 
 
 class Record(msgspec.Struct, frozen=True, gc=False, omit_defaults=True, tag_field="kind"):
-    """Base of all records. `at_s`: monotonic seconds since the run began."""
+    """Base class of the records in a chaos run's history. `at_s` is the time in seconds since the run began, on a
+    monotonic clock.
+    """
 
     at_s: float
 
@@ -50,10 +52,11 @@ class Invoke(Record, frozen=True, gc=False, tag="invoke"):
 
 
 class Done(Record, frozen=True, gc=False, tag="done"):
-    """The final result of a request, after all retries.
+    """A history record with the final result of a client request, after all retries.
 
-    `ok`: committed at `log_index`. `fail`: it had no effect; with a `log_index`, the exchange rejected it there with
-    `code`. `unknown`: either may be true. For a read, `applied_index` is the index it was served at.
+    The outcome `ok` means that it was committed at `log_index`. `fail` means that it had no effect; if there is a
+    `log_index`, the exchange rejected it in that entry with the error `code`. `unknown` means that the client cannot
+    tell. For a read, `applied_index` is the log index at which it was served.
     """
 
     op: int
@@ -171,7 +174,7 @@ class Served(Record, frozen=True, gc=False, tag="served"):
 
 
 class Note(Record, frozen=True, gc=False, tag="note"):
-    """A free-text line for the timeline."""
+    """A history record with a line of free text, shown in the report's timeline."""
 
     text: str
 
@@ -180,11 +183,11 @@ AnyRecord = Invoke | Done | Pushed | Fault | Seen | Held | Offered | Greed | Tak
 
 
 class HistoryError(Exception):
-    """A history cannot be read. The message names the file and line."""
+    """The history file of a chaos run cannot be read. The message names the file and line."""
 
 
 class History:
-    """Writer for a run's history. The `recorded` callback receives each record and its line number."""
+    """Writes the history file of a chaos run. The `recorded` callback receives each record and its line number."""
 
     def __init__(self, file: BinaryIO, clock: Callable[[], float] = time.perf_counter) -> None:
         self._file = file
@@ -214,7 +217,7 @@ class History:
         return round(self._clock() - self._began_s, 6)
 
     def write(self, record: AnyRecord) -> int:
-        """Append a record and return its line number."""
+        """Append a record to the history file and return its line number."""
         self._encode(record, self._line)
         self._line += b"\n"
         self._file.write(self._line)
@@ -244,13 +247,13 @@ decode: Final[Callable[[bytes], AnyRecord]] = msgspec.json.Decoder(AnyRecord, fl
 
 
 def read(path: Path) -> Iterator[tuple[int, AnyRecord]]:
-    """Yield each record with its line number. Raises HistoryError."""
+    """Yield each record of a history file with its line number. Raises HistoryError."""
     for line, _, record in read_sized(path):
         yield line, record
 
 
 def read_sized(path: Path) -> Iterator[tuple[int, int, AnyRecord]]:
-    """Yield each record with its line number and size in bytes."""
+    """Yield each record of a history file with its line number and its size in bytes."""
     with path.open("rb") as file:
         for line, text in enumerate(file, 1):
             try:

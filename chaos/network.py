@@ -51,10 +51,12 @@ def why_not() -> str:
 
 
 class Network:
-    """A bridge with one host per name, plus one for clients. Use it as a context manager."""
+    """A virtual network in which each node, and the clients, have a network namespace connected to one bridge. Use it
+    as a context manager.
+    """
 
     def __init__(self, names: Sequence[str]) -> None:
-        """Create the namespaces. Raises OSError or NetworkError."""
+        """Create the network namespaces and connect them. Raises OSError or NetworkError."""
         self._held = ExitStack()
         self._namespaces: dict[str, int] = {}
         self._hosts = {name: f"{SUBNET}.{number}" for number, name in enumerate(names, 1)}
@@ -104,7 +106,9 @@ class Network:
             _place.reset(token)
 
     def drop(self, pairs: Sequence[tuple[str, str]], share: float = 1.0) -> Rule:
-        """Randomly drop `share` of the packets for each (source, target) pair until the rule is lifted."""
+        """Add a firewall rule that randomly drops the fraction `share` of the packets between each (source, target)
+        pair of hosts.
+        """
         self._tables += 1
         table = f"chaos{self._tables}"
         chance = "" if share >= 1 else f"numgen random mod 1000 < {round(share * 1000)} "
@@ -141,7 +145,7 @@ class Network:
                 probe.sendto(b"", (self.host(target), 9))
 
     def _make(self) -> int:
-        """Create a namespace and return its descriptor."""
+        """Create a network namespace and return its file descriptor."""
         with _entered(None):
             if _libc.unshare(_CLONE_NEWNET):
                 raise _os_error()
@@ -163,7 +167,7 @@ class Rule:
     lifted: bool = field(default=False, init=False)
 
     def counts(self) -> dict[tuple[str, str], tuple[int, int]]:
-        """Return the packets seen and dropped for each pair."""
+        """Return how many packets this firewall rule has seen and dropped, for each pair of hosts."""
         said = json.loads(self.network.nft("-j", "list", "table", "bridge", self.table))["nftables"]
         counters = [
             part["counter"]["packets"]

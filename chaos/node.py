@@ -34,7 +34,9 @@ from storage.wal import SyncJob
 
 @contextmanager
 def patched(steering: NodeControl) -> Iterator[None]:
-    """Patch the product for the duration of the context."""
+    """Patch the node's code with the test hooks (proxies, crash points and an injected bug) until the `with` block
+    ends.
+    """
     with ExitStack() as patches:
         if steering.dial:
             patches.enter_context(_redirect_connections(steering.dial))
@@ -71,7 +73,9 @@ def _redirect_connections(dial: dict[str, str]) -> AbstractContextManager[Any]:
 
 
 class _Failpoints:
-    """Hooks that SIGKILL the process at the failpoint named in the control file."""
+    """Hooks that kill this process with SIGKILL at a chosen point in the processing of a command. The test harness
+    names that point in a file.
+    """
 
     def __init__(self, path: Path) -> None:
         self._path = path

@@ -26,13 +26,15 @@ class NoRelease(Exception):
 
 
 def versions() -> list[str]:
-    """Return the known releases, oldest first."""
+    """Return the version numbers of the earlier qaexchange releases, oldest first."""
     found = [path.parent.name for path in NAMED.glob("*/COMMIT")]
     return sorted(found, key=lambda version: [int(part) for part in version.split(".")])
 
 
 def why_not() -> str:
-    """Return the reason why a release is unavailable, or an empty string."""
+    """Return the reason why an earlier qaexchange release cannot be extracted from git, or an empty string if it
+    can.
+    """
     known = versions()
     if not known:
         return "an installed package has no history to take earlier releases from; a checkout has"

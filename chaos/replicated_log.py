@@ -32,8 +32,10 @@ POLL_S: Final = 0.2  # much shorter than the time until a snapshot deletes a seg
 
 
 class LogCollector:
-    """Collector that links the logs of `nodes` (name → data directory) into `into`. Call `run` during the run and
-    `finish` after it.
+    """Preserves the nodes' Raft logs for the checkers by hard-linking their segments into the directory `into`.
+
+    `nodes` maps each node's name to its data directory. Keep `run` running during the test, and call `finish`
+    afterwards.
     """
 
     def __init__(self, nodes: Mapping[str, Path], into: Path) -> None:
@@ -43,7 +45,7 @@ class LogCollector:
         self._seen: dict[tuple[str, str], int] = {}  # node and segment → inode
 
     def add(self, node: str, directory: Path) -> None:
-        """Start collecting from another node."""
+        """Start collecting the Raft log of another node."""
         self._nodes[node] = directory
 
     async def run(self) -> None:
@@ -58,12 +60,12 @@ class LogCollector:
                 self._look(node, over=False)
 
     def finish(self) -> None:
-        """Collect the remaining segments once the nodes are stopped or idle. Raises OSError."""
+        """Collect the remaining Raft log segments once the nodes are stopped or idle. Raises OSError."""
         for node in self._nodes:
             self._look(node, over=True)
 
     def _look(self, node: str, *, over: bool) -> None:
-        """Collect one node's segments. `over` means that writing has finished."""
+        """Collect one node's Raft log segments. `over` means that the node has stopped writing to them."""
         directory = self._nodes[node]
         if node not in self._lives:
             self._lives[node] = 1
@@ -119,7 +121,7 @@ class Entry:
 
 @dataclass(slots=True)
 class _Span:
-    """Consecutive entries of one term."""
+    """A range of consecutive Raft log entries that have the same term."""
 
     first: int
     last: int
@@ -186,8 +188,8 @@ class _Log:
                 self.spans.pop()
 
     def _records(self) -> Iterator[tuple[int, bytes]]:
-        """Yield all readable records. After damage, which may be an injected bit flip, continue with the next
-        segment.
+        """Yield all readable records of a node's write-ahead log. After a damaged record, which may be an injected bit
+        flip, continue with the next segment.
         """
         with WalReader(self.directory) as reader:
             while True:
@@ -205,7 +207,9 @@ class _Log:
 
 
 class ReplicatedLog:
-    """The collected logs in `directory`, which may be missing. Scans them once and keeps no entries in memory."""
+    """Reads the Raft logs that were collected from all nodes into `directory`, which need not exist. It scans them once
+    and keeps no entries in memory.
+    """
 
     def __init__(self, directory: Path) -> None:
         kept = directory.iterdir() if directory.is_dir() else ()
@@ -227,9 +231,10 @@ class ReplicatedLog:
         self.damage = [log.damage for log in self._logs if log.damage]
 
     def begin(self) -> Snapshot | None:
-        """Return the snapshot to replay from, or None if a log starts at entry 1.
+        """Return the snapshot from which to replay the Raft log, or None if some node's log starts at entry 1.
 
-        This is the oldest valid snapshot that some log continues. Raises LogError if there is none.
+        It is the oldest valid snapshot whose following entries are in some node's log. Raises LogError if there is
+        none.
         """
         if any(log.spans and log.spans[0].first == 1 for log in self._logs):
             return None
@@ -247,10 +252,11 @@ class ReplicatedLog:
         )
 
     def entries(self, known: Mapping[str, int], first: int = 1) -> Iterator[Entry]:
-        """Yield every entry from `first` to the last one in any log. Raises LogError.
+        """Merge the nodes' Raft logs, and yield every entry from index `first` to the end of the longest log. Raises
+        LogError.
 
-        `known` maps each node to its reported commit index. Entries beyond it may have been about to be truncated, so
-        they do not count as disagreement. Where logs differ, the entry with the higher term wins.
+        `known` maps each node to its reported commit index. A node's later entries might still have been overwritten,
+        so they do not count as disagreement. Where logs differ, the entry with the higher term wins.
         """
         readers = [(log, (found for found in log.entries() if found.index >= first)) for log in self._logs]
         heads = {id(log): next(reader, None) for log, reader in readers}

@@ -32,7 +32,7 @@ LINE_CHARS_MAX: Final = 600
 
 @dataclass(frozen=True)
 class RunView:
-    """Template data for one run."""
+    """The data about one chaos run that the HTML report's template displays."""
 
     key: str
     path: str  # run directory, relative to the page
@@ -51,7 +51,9 @@ class RunView:
         return self.violations[:VIOLATIONS_MAX]
 
     def excerpt(self, violation: Violation) -> list[tuple[int, str, bool]]:
-        """Return (number, text, highlighted) for a violation's history lines and their context."""
+        """Return the lines of the history file that prove a violation, with the lines around them, each as (line
+        number, text, highlighted).
+        """
         meant = set(violation.lines[:LINES_MAX])
         return [(line, self.excerpts[line], line in meant) for line in _around(meant) if line in self.excerpts]
 
@@ -92,13 +94,13 @@ class Outages:
 
 @dataclass(frozen=True)
 class Report:
-    """A report on runs from one machine and commit."""
+    """An HTML or Markdown report on chaos runs that were made on one machine and git commit."""
 
     runs: Sequence[RunView]
 
     @classmethod
     def of(cls, target: Path) -> Self:
-        """Load one run, or all runs in a directory. Raises DirectoryError."""
+        """Build the report for one chaos run, or for all runs in a directory. Raises DirectoryError."""
         return cls([_show(path, target) for path in directory.runs(target)])
 
     @property

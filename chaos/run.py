@@ -1,6 +1,6 @@
-"""Execution of one run, on a new cluster or a running one, recorded in a run directory.
+"""Runs one chaos test, on a new cluster or an existing one, and records it in a directory.
 
-Every run ends the same way: faults are healed, all nodes reach the same index, and the final state is read.
+Every run ends the same way: faults are healed, all nodes reach the same log index, and the final state is read.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class RunOptions:
     bug: str = ""
 
     def words(self) -> list[str]:
-        """Return the equivalent command-line options."""
+        """Return the command-line arguments that select these options."""
         words = ["--smoke"] if self.smoke else []
         words += ["--duration", f"{self.seconds:g}"] if self.seconds else []
         return [*words, "--bug", self.bug] if self.bug else words
@@ -87,7 +87,7 @@ async def run_scenario(
 
 
 def command(scenario: Scenario, seed: int, run_options: RunOptions) -> str:
-    """Return the command that reproduces a run."""
+    """Return the shell command that reproduces a chaos run."""
     words = scenario.words or ("run", scenario.id)
     return shlex.join([*COMMAND, *words, "--seed", str(seed), *run_options.words()])
 
@@ -95,7 +95,9 @@ def command(scenario: Scenario, seed: int, run_options: RunOptions) -> str:
 async def run_on_cluster(
     config: ClusterConfig, seconds: float, seed: int, to: Path, watcher: Watcher | None = None
 ) -> Run:
-    """Trade on a running cluster without injecting faults. Logs are collected from data directories on this machine."""
+    """Run test clients against an existing cluster without injecting faults, and record the results. The nodes' Raft
+    logs are read from their data directories on this machine.
+    """
     options = ["--config", str(config.path), "--seed", str(seed), "--duration", f"{seconds:g}"]
     run = Run(
         scenario="attached",

@@ -23,7 +23,9 @@ LOOPBACK: Final = "127.0.0.1"
 
 @dataclass(slots=True)
 class Direction:
-    """One direction of a proxy. `late_s` is the minimum and maximum delay observed since `change`."""
+    """The faults applied to one direction of a TCP proxy's traffic. `late_s` holds the shortest and longest delay
+    measured since they were last changed.
+    """
 
     delay_s: float = 0.0
     jitter_s: float = 0.0  # uniform around the delay; order is preserved
@@ -41,7 +43,7 @@ class Direction:
         return not self._open.is_set()
 
     def change(self, *, delay_s: float = 0.0, jitter_s: float = 0.0, piece_bytes: int = 0, held: bool = False) -> None:
-        """Set the faults for this direction. Call without arguments to clear them."""
+        """Set the faults for one direction of a TCP proxy's traffic. Call this without arguments to clear them."""
         self.delay_s, self.jitter_s, self.piece_bytes = delay_s, jitter_s, piece_bytes
         self.carried, self.late_s, self._changed = 0, None, trio.current_time()
         if held and not self.held:
@@ -55,7 +57,7 @@ class Direction:
             await self._open.wait()
 
     def note(self, came: float, now: float) -> None:
-        """Record the delay of a forwarded chunk that arrived at `came`."""
+        """Record how long the proxy delayed a chunk of data that arrived at the time `came`."""
         if came < self._changed:
             return
         late_s = now - came
@@ -65,7 +67,7 @@ class Direction:
 
 
 class TcpProxy:
-    """A proxy from a loopback port to `host:port`."""
+    """A fault-injecting TCP proxy that listens on a loopback port and forwards connections to `host:port`."""
 
     def __init__(self, host: str, port: int, rng: random.Random) -> None:
         self.there, self.back = Direction(), Direction()
@@ -94,7 +96,9 @@ class TcpProxy:
         return len(self._connections)
 
     def half_open(self) -> int:
-        """Reset only the server side of all connections, leaving clients connected but unanswered."""
+        """Make all proxied connections half-open: reset their server side, and leave the clients connected but without
+        responses.
+        """
         self._half_open |= self._connections.keys()
         return self.reset()
 

@@ -1,4 +1,6 @@
-"""Chart data from a history: node roles, faults, throughput and latency over time."""
+"""Computes the data for a chaos run's charts from its history file: node roles, faults, throughput and latency over
+time.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,7 @@ GATES: Final[dict[str, tuple[tuple[float | None, float | None], ...]]] = {
 
 @dataclass(slots=True)
 class RoleSpan:
-    """A period in which a node reported the same role and term."""
+    """A time span during which a node reported the same Raft role and term."""
 
     from_s: float
     to_s: float
@@ -41,9 +43,9 @@ class RoleSpan:
 
 @dataclass(slots=True)
 class FaultSpan:
-    """A fault from injection to healing.
+    """The time span of a fault, from its injection to its healing.
 
-    `leader` is true if it hit the leader of a healthy cluster. `silence_s` is then the longest time without an
+    `leader` is true if the fault hit the leader of a healthy cluster. `silence_s` is then the longest time without an
     acknowledgement before the next fault.
     """
 
@@ -66,10 +68,10 @@ class FaultSpan:
 
 @dataclass(slots=True)
 class Timeline:
-    """Chart data of one run. Times are seconds since its start.
+    """The data for one chaos run's charts. Times are seconds since the run began.
 
-    The slices start at `begin_s`, when the nodes were first seen. Latencies are per slice, or None if nothing was
-    acknowledged in it.
+    The time axis is divided into equal buckets from `begin_s`, when the nodes were first seen. A bucket's latencies are
+    None if nothing was acknowledged in it.
     """
 
     seconds: float = 0.0
@@ -87,7 +89,7 @@ class Timeline:
 
 
 def timeline(records: Iterable[AnyRecord]) -> Timeline:
-    """Build a timeline in one pass, using 24 bytes of memory per request."""
+    """Compute a chaos run's chart data in one pass over its history, using 24 bytes of memory per request."""
     made = Timeline()
     asked: dict[int, float] = {}  # open operations
     answered, latencies, counts = array("d"), array("d"), array("L")
@@ -182,7 +184,9 @@ def _slice(made: Timeline, answered: Sequence[float], latencies: Sequence[float]
 
 
 def _silences(made: Timeline, answered: Sequence[float]) -> None:
-    """Compute the longest gap between acknowledgements, overall and after each leader fault. `answered` is sorted."""
+    """Compute the longest time without an acknowledged request, both overall and after each leader fault. `answered`
+    holds the times of the acknowledgements, sorted.
+    """
     gaps = array("d", map(operator.sub, answered[1:], answered))
     made.silence_s = max(gaps, default=0.0)
     for span, following in zip_longest(made.blows, made.blows[1:]):

@@ -1,4 +1,4 @@
-"""Recorded client traffic on a cluster, from setup until the nodes converge."""
+"""Runs test clients against a cluster and records their requests, from setup until all nodes have caught up."""
 
 from __future__ import annotations
 
@@ -26,12 +26,16 @@ Watcher = Callable[[int, AnyRecord], None]
 
 
 class Stuck(Exception):
-    """The cluster failed to make progress with no fault active. This is a violation, not an invalid run."""
+    """The cluster made no progress although no fault was active. This makes the chaos run fail; it does not make it
+    invalid.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class Traffic:
-    """The clients and recorders of a run. Every added node must be registered with the log collector."""
+    """The test clients, history writer and Raft log collector of a chaos run. A node that is added during the run must
+    be registered with the collector.
+    """
 
     workload: Workload
     history: History
@@ -42,7 +46,9 @@ class Traffic:
 async def traffic(
     config: ClusterConfig, urls: Sequence[str], to: Path, seed: int, size: Size, watcher: Watcher
 ) -> AsyncIterator[Traffic]:
-    """Run the clients during the block, then wait for the nodes to converge and read the final state."""
+    """Run the test clients until the `with` block ends. Then wait for all nodes to catch up, and read the accounts'
+    final state.
+    """
     keeper = LogCollector({node.name: config.node_dir(node.name) for node in config.nodes}, to / directory.LOG)
     try:
         with History.create(to / directory.HISTORY) as history:

@@ -44,7 +44,9 @@ ORDERLY: Final = frozenset({"SIGTERM", "transfer"})
 
 
 class Figure(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A measured value. `gate` is the highest value that passes, and `aim` is the stricter target."""
+    """A metric of a chaos run. `gate` is its pass threshold (the highest acceptable value), and `aim` is a stricter
+    target.
+    """
 
     value: float
     unit: str = ""
@@ -134,8 +136,8 @@ def _replay(evidence: Evidence, checkers: list[Checker]) -> None:
 
 
 def _dispatch(checkers: list[Checker], what: str, *arguments: object) -> None:
-    """Call a method on every checker. A checker that raises reports a violation and is dropped, since a correct cluster
-    never produces such input.
+    """Call a method on every checker. If a checker raises an exception, report it as a violation and stop calling that
+    checker, because a correct cluster never produces input that a checker cannot process.
     """
     for one in tuple(checkers):
         try:
@@ -146,7 +148,7 @@ def _dispatch(checkers: list[Checker], what: str, *arguments: object) -> None:
 
 
 class _Validity:
-    """Tracker that confirms every injected fault was verified."""
+    """Checks that every injected fault was confirmed to have taken effect. Otherwise the chaos run is invalid."""
 
     def __init__(self) -> None:
         self._unverified: dict[tuple[str, str], int] = {}
@@ -191,7 +193,7 @@ def _figures(seen: Availability, seconds: float, *, orderly: bool) -> dict[str, 
 
 
 def _overload(offered: Offered, turn_wait_ms: float) -> dict[str, Figure]:
-    """Return the metrics of an overload run."""
+    """Return the throughput and latency metrics of the scenario that overloads the cluster with orders."""
     lost = 1 - offered.done / offered.seconds / offered.capacity if offered.capacity else 1.0
     refusal_p50_ms, refusal_p99_ms = offered.refusal_ms
     return {

@@ -1,4 +1,4 @@
-"""Polling of node status into the history, several times a second."""
+"""Polls each node's status several times a second, and records it in the chaos run's history."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ EVERY_S: Final = 0.2
 
 
 async def watch(config: ClusterConfig, history: History, *, every_s: float = EVERY_S) -> None:
-    """Record every node's status until cancelled. A stalled node delays only this task."""
+    """Poll every node's status and record it in the history, until cancelled. A stalled node delays only this task."""
     async with StatusPoller(config) as observer:
         while True:
             for sighting in (await observer.look()).results:

@@ -17,12 +17,12 @@ def number(name: str) -> int:
 
 
 def units(value: Any) -> int:
-    """Convert an API amount or price to units of 0.0001."""
+    """Convert an amount or price from the API to an integer number of money units (0.0001 each)."""
     return int(value * MONEY_SCALE)
 
 
 def money(amount: int) -> Decimal:
-    """Convert units of 0.0001 to an API amount."""
+    """Convert an integer number of money units (0.0001 each) to a decimal amount, as the API shows it."""
     return Decimal(amount) / MONEY_SCALE
 
 
@@ -31,7 +31,7 @@ def price(ticks: int, instrument: Instrument) -> Decimal:
 
 
 def average(cost_ticks: int, lots: int, instrument: Instrument) -> Decimal | None:
-    """Return the mean price, rounded half to even to 0.0001, or None for no lots."""
+    """Return the average fill price, rounded half to even to 0.0001, or None if no lots were filled."""
     return money(round(Fraction(cost_ticks * instrument.terms.tick_units, lots))) if lots else None
 
 

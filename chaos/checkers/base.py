@@ -1,7 +1,8 @@
-"""The base class of all checkers.
+"""The base class of the checkers, which verify the cluster's guarantees after a chaos run.
 
-A checker is a pure function of a run, fed two streams: every history `record`, then every `step` of the replicated log.
-It keeps only what it needs to compare, and cites the history lines that prove each violation.
+A checker's result depends only on the recorded run. It receives every history record through `record`, and then every
+entry of the Raft log through `step`. It keeps only what it needs to compare, and cites the history lines that prove
+each violation.
 """
 
 from __future__ import annotations
@@ -17,7 +18,9 @@ VIOLATIONS_MAX: Final = 100  # described per checker; the rest are only counted
 
 
 class Violation(msgspec.Struct, frozen=True):
-    """One violated guarantee. `lines` are history line numbers, from 1."""
+    """One violation of a guarantee, found by a checker. `lines` are the lines of the history file that prove it,
+    counted from 1.
+    """
 
     judge: str
     message: str
@@ -25,7 +28,7 @@ class Violation(msgspec.Struct, frozen=True):
 
 
 class Checker:
-    """Base checker. Subclasses override the hooks they need."""
+    """Base class of the checkers that verify a recorded chaos run. Subclasses override the methods that they need."""
 
     name: ClassVar[str]
 

@@ -237,7 +237,7 @@ class Book(Checker):
         order.filled = 0
 
     def _check_conditions(self, order: _Order) -> None:
-        """Check the fill-or-kill and minimum-volume conditions."""
+        """Check that an incoming order's fills satisfy its fill-or-kill or minimum-volume condition."""
         terms = order.terms
         if terms is None or not order.filled:
             return

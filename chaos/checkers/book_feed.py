@@ -1,5 +1,5 @@
-"""Order book feed checker: a snapshot plus deltas equals the book at each message's index, and every change is
-pushed.
+"""Checks the order book feed. Applying the deltas to the snapshot must give the exchange's book at each message's log
+index, and every change must be pushed.
 """
 
 from __future__ import annotations

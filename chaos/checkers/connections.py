@@ -1,4 +1,4 @@
-"""Client connection periods, from which checkers derive the pushes that a client must have received."""
+"""Tracks when each client was connected, so that checkers can tell which pushed messages it should have received."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ PUSH_TIMEOUT_S: Final = 5.0  # a push to a connected client counts as lost after
 
 
 class Connections:
-    """Connection tracker. Pass it every history record."""
+    """Tracks when each client was connected. Pass it every record of the run's history."""
 
     def __init__(self) -> None:
         self._begun: dict[str, array[int]] = {}  # client → lines at which it connected
@@ -27,7 +27,7 @@ class Connections:
                 self._last[record.client] = (self._last[record.client][0], record.at_s)
 
     def lasted(self, client: str, first: int, last: int) -> bool:
-        """Return True if the client did not reconnect between two history lines."""
+        """Return True if the client kept the same connection from line `first` to line `last` of the history file."""
         begun = self._begun.get(client, array("Q"))
         return bisect_left(begun, first) == bisect_left(begun, last)
 

@@ -1,4 +1,5 @@
-"""DIFF checker: each client's copy balances, and shows only states that its account really had.
+"""Checks the local copy of an account that each DIFF protocol client keeps. Its figures must add up, and it must show
+only states that the account really had.
 
 DIFF frames carry no log index, but they are ordered. Successive frames must match successive account states, across
 leader changes and reconnections.
@@ -22,7 +23,9 @@ Funds = dict[str, Any]
 
 
 class _Client:
-    """One DIFF client with one account."""
+    """What the checker tracks about one DIFF protocol client: its copy of its account, and the funds that it was
+    shown.
+    """
 
     def __init__(self, name: str) -> None:
         self.name = name

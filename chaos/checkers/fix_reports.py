@@ -66,7 +66,7 @@ class FixReports(Checker):
 
 
 def _reports(event: Event, step: Step) -> Iterator[tuple[str, Report]]:
-    """Yield the reports that an event must cause, each with its account."""
+    """Yield the FIX execution reports that an exchange event must cause, each with the id of the receiving account."""
     none = 0, Decimal(0)
     if isinstance(event, OrderAccepted):
         yield event.account_id, ("accepted", f"O{event.order_id:010d}", event.volume, *none)

@@ -1,7 +1,7 @@
-"""Isolation checker: one user who exhausts every limit (the greedy user) must not deny service to the others.
+"""Checks that one user who exhausts every limit (the greedy user) cannot deny service to the others.
 
-The greedy user is rejected only as the limits document. Other users are served as before, a new user can trade,
-administrators get responses, and the leader does not change.
+Every rejection that this user receives must match the documentation of the limits. Other users must be served as
+before, a new user must be able to trade, administrators must get responses, and the leader must not change.
 """
 
 from __future__ import annotations

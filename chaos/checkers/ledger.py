@@ -1,4 +1,4 @@
-"""Ledger checker: money is conserved and every reservation is justified, at every index (RULES.md, funds).
+"""Checks after every log entry that money is conserved and that reserved funds match the live orders (RULES.md, funds).
 
 * Balances and fees sum to net deposits, which the checker totals independently.
 * Every position is the sum of its trades, so longs equal shorts in every instrument.

@@ -1,5 +1,5 @@
-"""Linearizability checker that uses the log as a witness. Acknowledgements carry their index, so it runs in linear
-time.
+"""Checks linearizability by testing the order of the Raft log against what the clients observed. Each acknowledgement
+names its log index, so the check runs in linear time.
 
 * Agreement: all logs hold the same entry at each index.
 * Presence: an acknowledged request is at its index, a failed one nowhere, and one with an unknown outcome at most once.

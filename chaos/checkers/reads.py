@@ -33,7 +33,7 @@ _STATES: Final = ("Accepted", "PartiallyFilled", "Filled", "Cancelled", "Expired
 
 
 def difference(invoke: Invoke, done: Done, machine: Machine) -> str:
-    """Describe how a read response differs from the state, or return an empty string."""
+    """Describe how the response to a read request differs from the exchange's state, or return an empty string."""
     action, asked, shown = invoke.action, invoke.arguments, done.result
     if action in ("read_order", "read_by_client_id"):
         order = _order(action, asked, machine)
@@ -61,7 +61,9 @@ def _missing(action: str, asked: Shown, machine: Machine) -> int:
 
 
 def _order(action: str, asked: Shown, machine: Machine) -> Order | int:
-    """Return the requested order, or the expected error code."""
+    """Return the order that a read request asks for, or the error code that the API must return if it does not
+    exist.
+    """
     account = machine.accounts.get(asked["account_id"])
     if account is None:
         return (rejects.ORDER_NOT_FOUND if action == "read_order" else rejects.ACCOUNT_NOT_FOUND).code
@@ -167,6 +169,6 @@ def of_book(shown: Shown, instrument: Instrument, levels: int) -> str:
 
 
 def depth(instrument: Instrument, direction: int, levels: int) -> list[tuple[int, int]]:
-    """Return the best levels of one side as (price in units, lots)."""
+    """Return the best price levels on one side of an order book, as (price in units of 0.0001, lots)."""
     tick = instrument.terms.tick_units
     return [(ticks * tick, lots) for ticks, lots, _ in instrument.book.depth(direction, levels)]

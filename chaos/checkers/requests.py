@@ -133,13 +133,17 @@ def executed(results: Sequence[Event]) -> bool:
 
 
 def wrongly_refused(code: int, first: Event) -> str:
-    """Describe how a rejection differs from the logged result, or return an empty string."""
+    """Describe how the error code that a client received differs from the command's result in the log, or return an
+    empty string.
+    """
     expected = first.code if isinstance(first, CommandRejected | RequestRepeated) else 0
     return "" if code == expected else f"error {code}, and the exchange said {expected or 'that it was done'}"
 
 
 def difference(result: Any, events: Sequence[Event], machine: Machine) -> str:
-    """Describe how an acknowledged result differs from the command's events, or return an empty string."""
+    """Describe how the success response that a client received differs from the events that its command produced, or
+    return an empty string.
+    """
     first = events[0]
     if isinstance(first, CommandRejected):
         return f"the exchange refused it with {first.code}"

@@ -1,8 +1,9 @@
-"""Linearizability search that does not use the log, as a cross-check of the `linearizability` checker.
+"""Searches for a valid order of the clients' requests without using the Raft log, as a cross-check of the
+`linearizability` checker.
 
 It uses the algorithm of Wing and Gong ("Testing and verifying concurrent objects", 1993) with Lowe's memoisation
-("Testing for linearizability", 2017), as Porcupine does. It checks only shared accounts that never trade (called purses
-here), whose whole state is a balance. Linearizability is local, so each account is searched separately.
+("Testing for linearizability", 2017), as Porcupine does. It checks only shared accounts that never trade, whose whole
+state is a balance. Linearizability is local, so each account is searched separately.
 
 A request that failed without reaching the exchange had no effect. One with an unknown outcome may take effect at any
 time after it began, or never.
@@ -54,9 +55,10 @@ class Operation:
 
 
 def unexplained(operations: list[Operation], balance: int = 0) -> tuple[int, ...] | None:
-    """Return None if the operations are linearizable, otherwise the history lines where the search got stuck.
+    """Search for an order of an account's operations that explains all of their responses.
 
-    Raises SearchTooLong.
+    Return None if there is one, which means that they are linearizable. Otherwise return the history line numbers of
+    the operations at which the search got stuck. Raises SearchTooLong.
     """
     operations = sorted(operations, key=lambda one: one.invoked_s)
     sure = [one for one in operations if one.done_s != NEVER]
@@ -97,8 +99,10 @@ def unexplained(operations: list[Operation], balance: int = 0) -> tuple[int, ...
 
 
 def _advanced(first: int, ahead: int) -> tuple[int, int]:
-    """Normalize a search state. The state says that the first `first` operations are applied, plus the later ones set
-    in the bitmask `ahead`; any of those that directly follow move into `first`.
+    """Normalize a state of the linearizability search, so that equal states compare equal.
+
+    A state is a count (`first`) of leading operations that are all applied, and a bitmask (`ahead`) of the later ones
+    that are applied too. Applied operations at the start of the bitmask are moved into the count.
     """
     while ahead & 1:
         first, ahead = first + 1, ahead >> 1
@@ -106,7 +110,9 @@ def _advanced(first: int, ahead: int) -> tuple[int, int]:
 
 
 class _UnknownOutcomes:
-    """Operations with an unknown outcome. They have no end time, so each is applied only when another needs it."""
+    """The deposits and withdrawals whose clients never learned the outcome. They may take effect at any later time, so
+    the linearizability search applies one only if it is needed to explain another response.
+    """
 
     def __init__(self, operations: list[Operation]) -> None:
         self._begins = [one.invoked_s for one in operations]
@@ -145,7 +151,7 @@ class _UnknownOutcomes:
 
 
 class SearchTooLong(Exception):
-    """The search was inconclusive because too many requests overlap."""
+    """The linearizability search gave up without a result, because too many requests overlap in time."""
 
 
 class Search(Checker):

@@ -1,7 +1,8 @@
-"""Private stream checker: events match the log, without duplicates, and every gap is announced by `reset`.
+"""Checks each user's private event stream. Events must match the Raft log and arrive only once, and a `reset` message
+must announce every gap.
 
-`event_seq` is dense across reconnections and leader changes, and the log alone determines each event. An entry yields
-the user's trades first, then the affected orders, then the affected accounts.
+`event_seq` has no gaps across reconnections and leader changes, and the log alone determines each event. An entry
+yields the user's trades first, then the affected orders, then the affected accounts.
 """
 
 from __future__ import annotations
@@ -178,7 +179,7 @@ class Streams(Checker):
 
 
 def _unlike(message: Mapping[str, Any], subject: _Subject, step: Step) -> str:
-    """Describe how a private event differs from the expected one."""
+    """Describe how a pushed trade, order or account event differs from the expected one, or return an empty string."""
     if isinstance(subject, Order):
         due, wrong = "order_status", reads.of_order(message, subject)
     elif isinstance(subject, Account):

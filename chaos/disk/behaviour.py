@@ -1,4 +1,4 @@
-"""Control messages between the harness and a FUSE disk, one JSON object per line."""
+"""The messages with which the chaos harness controls a fault-injecting FUSE file system, one JSON object per line."""
 
 from __future__ import annotations
 

@@ -27,7 +27,7 @@ ALLOCATE: Final = 0  # the only supported fallocate mode
 
 
 class Disk(mfusepy.Operations):  # type: ignore[misc]
-    """A pass-through file system over one directory."""
+    """A FUSE file system that passes operations through to one real directory and injects disk faults."""
 
     use_ns = True
 
@@ -50,7 +50,7 @@ class Disk(mfusepy.Operations):  # type: ignore[misc]
             return seen
 
     def end(self) -> None:
-        """Apply any pending power loss after unmounting."""
+        """After the file system is unmounted, discard its unsynced data if a power loss was requested."""
         if self.behaviour.power_fails:
             torn = None if self.behaviour.torn is None else random.Random(self.behaviour.torn)  # noqa: S311 (a seed)
             lost = self._unsynced.lose(torn)

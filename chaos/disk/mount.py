@@ -1,4 +1,4 @@
-"""Control of one FUSE disk and its server process."""
+"""Mounts a fault-injecting FUSE file system, and controls the process that serves it."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ class MountedDisk:
         mountpoint.mkdir()
 
     def mount(self) -> None:
-        """Start the server and wait for the mount. Raises DiskError."""
+        """Start the FUSE server process and wait until the file system is mounted. Raises DiskError."""
         attic = Path(tempfile.mkdtemp(prefix="attic-", dir=self._behind))
         command = [sys.executable, "-P", "-m", "chaos.disk.filesystem"]
         command += [str(path) for path in (self._content, self.mountpoint, attic)]
@@ -103,7 +103,9 @@ class MountedDisk:
         return evidence
 
     def close(self) -> None:
-        """Stop the server and unmount, in any state, and move the files back to the mountpoint."""
+        """Stop the FUSE server and unmount its file system, whatever state they are in. Then move the files back to the
+        mountpoint.
+        """
         self._end()
         if self._content.exists():
             self.mountpoint.rmdir()

@@ -48,7 +48,7 @@ class _Name:
 
 @dataclass(frozen=True, slots=True)
 class Lost:
-    """Counts of the pages and names lost in a power loss."""
+    """The number of file pages and directory entries that a simulated power loss discarded."""
 
     pages: int
     names: int
@@ -70,7 +70,9 @@ class Unsynced:
     # Content.
 
     def changing(self, descriptor: int, start: int, end: int) -> None:
-        """Save the old content before bytes `start` to `end` of an open file are written."""
+        """Save the content of bytes `start` to `end` of an open file before they are overwritten, so that a simulated
+        power loss can restore it.
+        """
         file = self._file(descriptor)
         for page in range(start // PAGE, -(-end // PAGE)):
             if page not in file.before:
@@ -81,11 +83,11 @@ class Unsynced:
             self._write_back()
 
     def resizing(self, descriptor: int, size: int) -> None:
-        """Save the old content before an open file is resized."""
+        """Save an open file's content before it is resized, so that a simulated power loss can restore it."""
         self.changing(descriptor, size, max(size, os.fstat(descriptor).st_size))
 
     def synced(self, descriptor: int) -> None:
-        """Mark a file as synced, except for pages dropped by a failed sync."""
+        """Mark a file's changes as durable, except for the pages that an earlier failed sync dropped."""
         file = self._files.get(os.fstat(descriptor).st_ino)
         if file is None:
             return
@@ -134,7 +136,7 @@ class Unsynced:
         self._names.append(_Name(path.parent, lambda: self._keep(path), _nothing))
 
     def removing(self, path: Path) -> None:
-        """Save a file before it is unlinked."""
+        """Keep a file that is about to be deleted, so that a simulated power loss can restore it."""
         kept = self._attic / str(self._kept)
         self._kept += 1
         os.link(path, kept, follow_symlinks=False)
@@ -144,7 +146,9 @@ class Unsynced:
         self._names.append(_Name(path.parent, path.mkdir, _nothing))
 
     def renaming(self, old: Path, new: Path) -> None:
-        """Record a rename before it happens. `new` may exist; syncing its directory makes the rename durable."""
+        """Record that a file is about to be renamed, so that a simulated power loss can undo it. The target `new` may
+        already exist. Syncing its directory makes the rename durable.
+        """
         if new.exists() or new.is_symlink():
             self.removing(new)
         self._names.append(_Name(new.parent, lambda: new.rename(old), _nothing))
@@ -165,7 +169,7 @@ class Unsynced:
     # Power loss.
 
     def lose(self, torn: random.Random | None = None) -> Lost:
-        """Discard everything unsynced. The directory must no longer be in use.
+        """Simulate a power loss by undoing all unsynced changes. The directory must no longer be in use.
 
         With `torn`, about half of the unsynced sectors survive.
         """

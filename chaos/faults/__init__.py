@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class NotInjected(Exception):
-    """A fault could not be confirmed, so the run is invalid."""
+    """There is no evidence that an injected fault took effect, so the chaos run is invalid."""
 
 
 class Fault(Protocol):
@@ -35,7 +35,9 @@ class Fault(Protocol):
         """Inject the fault, without waiting for its effects."""
 
     async def verify(self, rig: Harness) -> str:
-        """Return one line of evidence that the fault happened. Raises NotInjected."""
+        """Confirm that the fault took effect, and return a line of text that describes the evidence. Raises
+        NotInjected.
+        """
 
     async def heal(self, rig: Harness) -> None:
-        """Undo the fault. The scenario waits for the cluster to recover."""
+        """Undo the fault, without waiting for the cluster to recover."""

@@ -1,4 +1,4 @@
-"""Wall clocks that jump (`chaos.clocks`)."""
+"""A fault that makes a node's wall clock jump (see `chaos.clocks`)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _RIGHT_S: Final = 30  # tolerance, which allows for a slow response
 
 @dataclass(slots=True)
 class ClockJump:
-    """An offset of `offset_s` seconds on a node's wall clock. Its monotonic clock is unaffected."""
+    """A fault that shifts a node's wall clock by `offset_s` seconds. Its monotonic clock is unaffected."""
 
     target: str
     offset_s: int
@@ -33,7 +33,7 @@ class ClockJump:
         set_clock(rig.clock_path(self.target), self.offset_s)
 
     async def verify(self, rig: Harness) -> str:
-        """Wait until the node's Date header shows the offset."""
+        """Wait until the Date header of the node's HTTP responses shows that its clock has jumped."""
         url = f"{rig.config.node(self.target).api_url}/api/cluster"
         off = 0.0
         async with httpx.AsyncClient(trust_env=False, timeout=NOTICED_TIMEOUT_S) as client:

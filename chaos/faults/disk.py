@@ -25,10 +25,11 @@ BUSY_DISK_S: Final = 0.4  # sync latency just before a power loss
 
 @dataclass(slots=True)
 class PowerLoss:
-    """Simultaneous power loss, which discards unsynced data and directory entries.
+    """A fault in which one or more nodes lose power at the same moment, and with it their unsynced data and directory
+    entries.
 
-    The disks are slowed first, so that there is something to lose. With the seed `torn`, about half of the unsynced
-    sectors survive. Healing starts the nodes in the given order.
+    The disks are slowed first, so that there is something to lose. If the random seed `torn` is given, about half of
+    the unsynced sectors survive. Healing starts the nodes in the given order.
     """
 
     nodes: Sequence[str]
@@ -92,7 +93,7 @@ class FailingSyncs:
         await trio.to_thread.run_sync(lambda: _disk(rig, self.target).change(sync_fails=True))
 
     async def verify(self, rig: Harness) -> str:
-        """Wait until the node has attempted a sync."""
+        """Confirm the fault by waiting until one of the node's fsync calls has failed."""
         evidence = await _wait_for(rig, self.target, "syncs_failed")
         return f"{evidence.syncs_failed} syncs of {self.target} failed"
 
@@ -113,7 +114,7 @@ class SlowSyncs:
         await trio.to_thread.run_sync(lambda: _disk(rig, self.target).change(sync_s=self.more_s))
 
     async def verify(self, rig: Harness) -> str:
-        """Wait until the node has attempted a sync."""
+        """Confirm the fault by waiting until one of the node's fsync calls has been delayed."""
         evidence = await _wait_for(rig, self.target, "syncs_slow")
         return f"{evidence.syncs_slow} syncs of {self.target} took {1000 * self.more_s:g} ms longer"
 
@@ -150,7 +151,7 @@ class FullDisk:
 
 @dataclass(slots=True)
 class BitFlip:
-    """One flipped bit in a file matching `pattern`, after the node is killed.
+    """A fault that kills a node and flips one bit in one of its files, chosen by the glob `pattern`.
 
     Healing restores the bit and starts the node. To see how the node reacts to the damage, start it before healing.
     """

@@ -1,4 +1,4 @@
-"""A crash at a named point in the processing of a command."""
+"""A fault that crashes a node at a named point (a failpoint) in the processing of a command."""
 
 from __future__ import annotations
 

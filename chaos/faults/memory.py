@@ -65,7 +65,7 @@ class OutOfMemory:
 
 
 def _kill_a_child(node: int) -> int | None:
-    """Kill the child whose OOM score exceeds the node's, if any, and return its pid."""
+    """Kill a child process of the node if its OOM score is higher than the node's own, and return its pid."""
     scores = {pid: _oom_score(pid) for pid in (node, *_children(node))}
     victim = max(scores, key=scores.__getitem__)
     if victim == node:

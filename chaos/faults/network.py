@@ -48,7 +48,9 @@ class Partition(_Dropping):
 
 @dataclass(slots=True)
 class OneWay(_Dropping):
-    """Loss of all packets from `source` to `to`. The reverse direction still delivers."""
+    """A fault that drops all packets from the node `source` to the node `to`. Packets in the other direction still
+    arrive.
+    """
 
     source: str
     to: str
@@ -64,7 +66,7 @@ class OneWay(_Dropping):
 
 @dataclass(slots=True)
 class Loss(_Dropping):
-    """Random loss of `share` of the packets between all nodes."""
+    """A fault that randomly drops the fraction `share` of the packets between all nodes."""
 
     share: float
     name: str = field(default="packet loss", init=False)

@@ -40,7 +40,7 @@ class Kill:
 
 @dataclass(slots=True)
 class Stop:
-    """A graceful stop with SIGTERM, as in a rolling restart."""
+    """A fault that stops a node gracefully with SIGTERM, as in a rolling restart."""
 
     target: str
     name: str = field(default="SIGTERM", init=False)

@@ -18,7 +18,7 @@ EVIDENCE_TIMEOUT_S: Final = 10.0  # time for every proxy between running nodes t
 
 @dataclass(slots=True)
 class Delay:
-    """A delay on all node and client connections, in both directions, preserving order."""
+    """A fault that delays the traffic in both directions on all node and client connections, without reordering it."""
 
     delay_s: float
     jitter_s: float = 0.0
@@ -136,6 +136,6 @@ class Reset:
 
 
 def _between_nodes(rig: Harness) -> list[TcpProxy]:
-    """Return the proxies between running nodes."""
+    """Return the TCP proxies that carry the traffic between running nodes."""
     running = {node.name for node in rig.config.nodes if rig.cluster.is_running(node.name)}
     return [wire for ends, wire in rig.wires.items() if set(ends) <= running]

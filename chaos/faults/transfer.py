@@ -15,13 +15,15 @@ ANSWER_S = 20.0
 
 @dataclass(slots=True)
 class Transfer:
-    """A transfer of leadership from `target` to its best follower."""
+    """A planned transfer of leadership from the node `target` to its most up-to-date follower, injected like a
+    fault.
+    """
 
     target: str
     name: str = field(default="transfer", init=False)
 
     async def inject(self, rig: Harness) -> None:
-        """Request the transfer. Raises NotInjected if the node rejects it."""
+        """Ask the leader to transfer leadership. Raises NotInjected if it rejects the request."""
         async with httpx.AsyncClient(
             base_url=rig.config.node(self.target).api_url, timeout=ANSWER_S, trust_env=False
         ) as http:
@@ -41,4 +43,4 @@ class Transfer:
         return f"{leader} leads now"
 
     async def heal(self, rig: Harness) -> None:
-        """Do nothing: there is nothing to undo."""
+        """Do nothing, because a leadership transfer does not need to be undone."""

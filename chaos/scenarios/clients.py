@@ -1,4 +1,6 @@
-"""Failover scenarios with many clients: retried requests and resumed private streams."""
+"""Failover scenarios with many clients, which test that they can retry requests and resume their private event
+streams.
+"""
 
 from __future__ import annotations
 

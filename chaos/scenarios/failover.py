@@ -19,9 +19,10 @@ LEADER_FAULTS: Final[Mapping[str, Callable[[str], Fault]]] = MappingProxyType(
 
 
 def repeated_failover(kind: str, times: int, *, traders: int = 4, load_s: float = 1.0) -> Scenario:
-    """Return a scenario that injects the fault `kind` from `LEADER_FAULTS` repeatedly.
+    """Return a scenario that repeatedly kills, pauses, stops or replaces the leader. `kind` is a key of
+    `LEADER_FAULTS`.
 
-    Clients trade for `load_s` before each fault and for half as long during it.
+    Clients trade for `load_s` seconds before each fault and for half as long during it.
     """
 
     async def strike(stage: ScenarioContext) -> None:

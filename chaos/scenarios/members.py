@@ -35,7 +35,9 @@ TRIES: Final = 5  # attempts per command while leaders fail
 
 
 async def operate(stage: ScenarioContext, *words: str, config: LocalCluster | None = None, tries: int = 1) -> None:
-    """Run `qaexchange …` as an administrator, up to `tries` times. Raises Stuck with its output."""
+    """Run a `qaexchange` command as an administrator, trying up to `tries` times. Raises Stuck with the command's
+    output if it keeps failing.
+    """
     cluster = config or stage.rig.cluster
     output = ""
     for _ in range(tries):
@@ -86,8 +88,8 @@ async def _token(stage: ScenarioContext) -> str:
 
 @asynccontextmanager
 async def another_node(stage: ScenarioContext) -> AsyncIterator[tuple[str, LocalCluster]]:
-    """Start a new node that is not yet a cluster member, with an unused name and its own copy of the configuration file
-    that lists it.
+    """Start a new node that is not yet a cluster member. It gets an unused name, and its own copy of the configuration
+    file with that name added.
     """
     path = stage.rig.config.path
     name = next(name for name in map("n{}".format, count(4)) if not path.with_name(f"{name}.toml").exists())
@@ -108,7 +110,7 @@ async def another_node(stage: ScenarioContext) -> AsyncIterator[tuple[str, Local
 
 @dataclass(slots=True)
 class LostDisk:
-    """A node that restarts with an empty disk. The scenario script must readmit it to the cluster."""
+    """A fault that restarts a node with an empty disk. The scenario must then add the node back to the cluster."""
 
     stage: ScenarioContext
     target: str
@@ -130,7 +132,7 @@ class LostDisk:
         return f"{self.target} has disk {now}, had {self._before}"
 
     async def heal(self, rig: Harness) -> None:
-        """Do nothing: the script readmits the node."""
+        """Do nothing, because the scenario itself adds the node back to the cluster."""
 
 
 async def change_members(stage: ScenarioContext) -> None:

@@ -1,4 +1,4 @@
-"""Scenarios of random faults chosen by the seed."""
+"""Scenarios that inject a random sequence of faults, chosen by the run's seed."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ async def storm(stage: ScenarioContext) -> None:
 
 
 async def _target(stage: ScenarioContext) -> str:
-    """Pick the leader half of the time, otherwise a random node."""
+    """Pick the node for the next fault: the leader half of the time, and otherwise a random node."""
     if stage.rng.random() < 0.5:
         return await stage.rig.leader()
     return stage.rng.choice([node.name for node in stage.rig.config.nodes])

@@ -31,10 +31,12 @@ FUNDS: Final = 1_000_000_000
 
 
 async def offer(stage: ScenarioContext, seconds: float, capacity_s: float) -> None:
-    """Measure capacity, offer four times that load, and kill the leader halfway through.
+    """Measure the cluster's maximum order rate, send orders at four times that rate, and kill the leader halfway
+    through.
 
-    Capacity is measured again afterwards, because a shared machine's speed can change by half within a minute. The two
-    measurements together should last as long as the flood, to include as many snapshots and merges.
+    The maximum is measured again afterwards, because a shared machine's speed can change by half within a minute. The
+    two measurements together should last as long as the overload, so that they include as many snapshots and history
+    merges.
     """
     urls = stage.rig.urls()
     token, account_id, order = await register_trader(urls)
@@ -101,7 +103,9 @@ def lowest_bid(account_id: str, instrument_id: str, price: Decimal) -> bytes:
 
 
 async def _capacity(urls: list[str], token: str, order: bytes, seconds: float) -> FloodResult:
-    """Measure closed-loop capacity. Raises NotInjected if the machine is too busy to complete enough orders."""
+    """Measure how many orders per second the cluster can process, with clients that wait for responses. Raises
+    NotInjected if the machine is too busy to complete enough orders.
+    """
     seen: FloodResult = await flood.in_subprocess(flood.press, urls, token, order, seconds)
     if len(seen.acknowledged) < ORDERS_MIN:
         output = f"; {seen.failed[0]}" if seen.failed else ""

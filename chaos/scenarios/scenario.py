@@ -1,4 +1,4 @@
-"""The `Scenario` definition, and a way to chain scenarios."""
+"""Defines `Scenario`, a script that injects faults into a cluster, and a function that combines several scenarios."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from chaos.workload import Size
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """A fault script and its requirements.
+    """A chaos test: a script that injects faults, and the cluster setup that it requires.
 
-    It is skipped without the capabilities in `needs`. `overrides` sets `cluster.toml` keys by table, and
-    `smoke_overrides` adds more for a smoke run. `words` are the `qaexchange chaos` arguments that run it, if not `run
-    ID`.
+    It is skipped if the machine lacks a feature listed in `needs`. `overrides` holds `cluster.toml` settings by table,
+    and `smoke_overrides` adds more for a short (smoke) run. `words` are the arguments of `qaexchange chaos` that run
+    it, if they differ from `run ID`.
     """
 
     id: str  # S05
@@ -37,8 +37,8 @@ class Scenario:
 
 
 def together(*scenarios: Scenario) -> Scenario:
-    """Combine scenarios to run one after another on one cluster, which saves start-up time. The cluster has the first
-    scenario's size and the capabilities that any of them needs.
+    """Combine scenarios so that they run one after another on one cluster, which saves start-up time. The result has
+    the first scenario's workload, and needs every machine feature that any of them needs.
     """
 
     async def script(stage: ScenarioContext) -> None:

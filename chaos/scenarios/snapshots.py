@@ -22,13 +22,13 @@ SHORT_LOGS: Final[Mapping[str, Any]] = {"raft": {"snapshot_entries": 60, "log_en
 
 @dataclass(slots=True)
 class KillWhileInstalling:
-    """SIGKILL of a restarted node while it receives the leader's snapshot."""
+    """A fault that kills a restarted node with SIGKILL while it is receiving the leader's snapshot."""
 
     target: str
     name: str = field(default="SIGKILL while a snapshot is installed", init=False)
 
     async def inject(self, rig: Harness) -> None:
-        """Wait for the transfer and kill the node. Raises NotInjected if no snapshot arrives."""
+        """Wait until the node starts to receive a snapshot, and kill it. Raises NotInjected if no snapshot arrives."""
         with trio.move_on_after(INSTALL_TIMEOUT_S):
             while not self._arriving(rig):  # noqa: ASYNC110 (another process)
                 await trio.sleep(0.0005)
@@ -37,7 +37,7 @@ class KillWhileInstalling:
         raise NotInjected(f"{self.target} was sent no snapshot within {INSTALL_TIMEOUT_S:g} s")
 
     async def verify(self, rig: Harness) -> str:
-        """Check that the incoming snapshot was not installed."""
+        """Confirm that the node was killed before it had installed the incoming snapshot."""
         if rig.cluster.exit_status(self.target) != -signal.SIGKILL:
             raise NotInjected(f"{self.target} was not killed while it was receiving a snapshot")
         arrived = self._arriving(rig)

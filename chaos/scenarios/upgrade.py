@@ -1,4 +1,6 @@
-"""The upgrade scenario: a rolling upgrade under load, followed by activation of the newest rules level."""
+"""A scenario that upgrades the nodes one by one under load, and then activates the newest version of the trading
+rules.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,9 @@ TRIES = 20  # settlement attempts: every instrument with positions must have tra
 
 
 async def upgrade(stage: ScenarioContext) -> None:
-    """Upgrade node by node, with settlement, leader crashes and snapshot transfers in every mix of the two releases."""
+    """Upgrade the nodes one by one. With each mix of old and new nodes, run a daily settlement, crash the leader and
+    force a snapshot transfer.
+    """
     earlier = versions()[0]
     nodes = stage.rng.sample([node.name for node in stage.rig.config.nodes], 3)
     for node in nodes:

@@ -55,10 +55,14 @@ class Applied:
 
 
 class Checks:
-    """The checks and observations of one run. Methods raise Violation when a guarantee is broken."""
+    """Checks the Raft safety guarantees during one simulated run. Its methods raise Violation when a guarantee is
+    broken.
+    """
 
     def __init__(self, right_ns: Callable[[], int] | None = None) -> None:
-        """Create the checks. `right_ns` returns the true time, and is given only if most clocks are correct."""
+        """Create the safety checks for a simulated run. `right_ns` returns the true time, for checking the timestamps
+        of log entries. Pass it only if most nodes' clocks are correct.
+        """
         self._right_ns = right_ns
         self.know_the_time = right_ns is not None
         self.applied: dict[int, Applied] = {}
@@ -80,7 +84,9 @@ class Checks:
     # Nodes.
 
     def observed(self, node: str, machine: SimulatedMachine, log: Callable[[str], None] | None) -> Observed:
-        """Wrap `machine` so that every applied entry is passed to `log` and then checked."""
+        """Wrap a node's state machine so that each entry that it applies is checked, and described to the trace
+        function `log`.
+        """
         return Observed(node, machine, self, log)
 
     def apply(self, node: str, index: int, seen: Applied, effects: Sequence[str]) -> None:
@@ -176,7 +182,9 @@ class Checks:
             )
 
     def read(self, node: str, index: int, floor: int) -> None:
-        """Check that a read served at `index` reflects `floor`, the highest index acknowledged when it began."""
+        """Check that a read is not stale. The log `index` at which it was served must be at least `floor`, the highest
+        index that had been acknowledged when the read began.
+        """
         self.reads += 1
         if index < floor:
             raise Violation(
@@ -188,7 +196,9 @@ class Checks:
     # Final checks.
 
     def final(self, processes: Sequence[Process], quorum: int) -> None:
-        """Check the converged cluster. `processes` are the members with undamaged disks."""
+        """Check that all nodes have the same state and log at the end of a simulation. `processes` are the members
+        whose disks are undamaged.
+        """
         nodes = [process.node for process in processes if process.node is not None]
         if len({(node.core.raft.raftLastApplied, node.machine.digest()) for node in nodes}) != 1:
             raise Violation(
@@ -243,7 +253,7 @@ def _is(held: LogEntry, seen: Applied) -> bool:
 
 
 class Observed:
-    """A state machine wrapper that reports each applied entry to the checks."""
+    """A wrapper around a simulated node's state machine that passes each applied log entry to the safety checks."""
 
     def __init__(self, node: str, machine: SimulatedMachine, checks: Checks, log: Callable[[str], None] | None) -> None:
         self._node = node

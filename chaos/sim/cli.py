@@ -1,4 +1,6 @@
-"""The implementation of `qaexchange chaos sim`: run seeds, trace one, or search for the planted bugs."""
+"""Implements `qaexchange chaos sim`, which simulates a range of random seeds, traces a single seed, or verifies that
+deliberately injected bugs are detected.
+"""
 
 from __future__ import annotations
 

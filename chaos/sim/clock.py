@@ -35,7 +35,9 @@ class Clock:
 
 @contextmanager
 def virtual_time() -> Iterator[None]:
-    """Set up the environment for simulated nodes: a clock set by `use`, and a disk that tracks durability."""
+    """Prepare this process for running simulated nodes: install a virtual clock (see `use`), and a virtual disk that
+    tracks which data is durable.
+    """
     with (
         mock.patch.object(pysyncobj.syncobj, "monotonicTime", pysyncobj.syncobj.monotonicTime),
         mock.patch.multiple(snapshot_sender, CHUNK_BYTES=CHUNK_BYTES, WINDOW_BYTES=4 * CHUNK_BYTES),

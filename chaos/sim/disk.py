@@ -58,7 +58,9 @@ class Marks:
 
 
 class Disk:
-    """A replacement for `os` in `storage.files`. All nodes share one instance, each under its own root."""
+    """A virtual disk that tracks which writes are durable, and replaces the `os` module in `storage.files`. All
+    simulated nodes share one instance, each with its own root directory.
+    """
 
     def __init__(self) -> None:
         self._inodes: dict[int, _Inode] = {}
@@ -172,11 +174,15 @@ class Disk:
     # Faults.
 
     def light_fuse(self, root: Path, operations: int) -> None:
-        """Raise PowerLost after `operations` more writes and syncs under `root`."""
+        """Schedule a simulated power loss: raise PowerLost after `operations` more writes and syncs in the directory
+        `root`.
+        """
         self._fuses[root] = operations
 
     def forget(self, root: Path) -> None:
-        """Forget the state under `root`, as when its disk is replaced."""
+        """Discard what the virtual disk has recorded about the files in the directory `root`, as if the node's disk
+        were replaced.
+        """
         self.put_out_fuse(root)
         self._names = {path: names for path, names in self._names.items() if root not in path.parents}
 
@@ -245,7 +251,9 @@ class Disk:
                 os.link(directory / _SHADOW / str(before), directory / name)
 
     def flip_bit(self, directory: Path, rng: random.Random) -> str | None:
-        """Flip one synced bit of a file in `directory` and describe it. Return None if nothing is synced."""
+        """Flip one bit in the synced data of a file in `directory`, and return a description of the damage. Return None
+        if no data has been synced.
+        """
         choice = [
             (directory / name, self._inodes[number].synced)
             for name, number in (_listing(directory) if directory.is_dir() else {}).items()
@@ -306,7 +314,7 @@ def _zero(path: Path, start: int, end: int) -> None:
 
 @contextmanager
 def recording() -> Iterator[Disk]:
-    """Route the writes of `storage` through a virtual disk inside the block."""
+    """Make the `storage` package write through a virtual disk until the `with` block ends."""
     disk = Disk()
     with mock.patch.object(files, "os", disk), mock.patch.object(snapshot_store, "os", disk):
         yield disk

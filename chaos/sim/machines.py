@@ -22,11 +22,13 @@ Effect = Literal["done", "refused", "repeated"]
 
 
 class Outdated(Fatal):
-    """An entry or snapshot needs a rules level that this release does not know."""
+    """A log entry or snapshot needs a newer version of the trading rules than the simulated node's release supports."""
 
 
 class SimulatedMachine(StateMachine, Protocol):
-    """A state machine whose results the checks can classify."""
+    """The interface of a simulated node's state machine. It also tells the safety checks whether a command was
+    executed, rejected or a duplicate.
+    """
 
     def effect(self, result: Any) -> Effect:
         """Classify a result of `apply` as executed, rejected or a duplicate."""
@@ -64,7 +66,7 @@ class Chain:
         return self._digest
 
     async def snapshot(self, fd: int) -> None:
-        """Write the whole snapshot synchronously, so that no entry is applied meanwhile."""
+        """Write a snapshot of the state without awaiting, so that no log entry is applied in the meantime."""
         state = {
             "commands": [command.hex() for command in self.commands],
             "indexes": self.indexes,
@@ -92,11 +94,11 @@ LADDER: Final = (*(rules._replace(close_takes=LEVELS[0].close_takes) for rules i
 
 
 class Exchange:
-    """The real exchange, with periodic invariant checks."""
+    """The real exchange as a simulated node's state machine. It checks its invariants periodically."""
 
     def __init__(self, levels: Sequence[Rules] = LADDER) -> None:
-        """Create the exchange. `levels` are the rules levels that this simulated release supports; it starts one below
-        the newest.
+        """Create an exchange that supports the versions of the trading rules in `levels`. It starts on the
+        second-newest version, so that a run can upgrade it.
         """
         self.machine = Machine(levels)
         self.machine.rules = LADDER[-2]
@@ -114,7 +116,7 @@ class Exchange:
         return self.machine.digest()
 
     async def snapshot(self, fd: int) -> None:
-        """Write the whole snapshot synchronously, so that no entry is applied meanwhile."""
+        """Write a snapshot of the state without awaiting, so that no log entry is applied in the meantime."""
         for chunk in self.machine.snapshot():
             _write(fd, chunk)
 

@@ -1,6 +1,7 @@
-"""Planted bugs. Each removes one safeguard from the product, and some seed must expose it.
+"""Bugs that are injected on purpose to test the simulator. Each removes one safeguard from the real code, and the
+simulation must detect it with some random seed.
 
-A mutation is a context manager that patches the real code. Finding it proves both that the checks work and that the
+A mutation is a context manager that patches the code. Detecting it proves both that the checks work and that the
 safeguard is needed.
 """
 
@@ -390,7 +391,7 @@ MUTATIONS: tuple[Mutation, ...] = (
 
 
 def named(name: str) -> Mutation:
-    """Return the mutation with this name. Raises KeyError."""
+    """Return the injectable bug with this name. Raises KeyError."""
     return {mutation.name: mutation for mutation in MUTATIONS}[name]
 
 

@@ -1,4 +1,4 @@
-"""The seeded fault schedule of a simulated run, including its network and disk conditions."""
+"""Chooses the faults of a simulated run, and its network and disk conditions, from the run's random seed."""
 
 from __future__ import annotations
 
@@ -166,7 +166,7 @@ class Nemesis:
         return [process for process in self._processes if process.node is not None]
 
     def _pick_target(self) -> Process | None:
-        """Pick a running process, preferring a leader."""
+        """Pick a running node as the target of the next fault, preferring a leader."""
         running = self._running()
         leaders = [process for process in running if process.node is not None and process.node.core.raft.is_leader]
         if leaders and self._rng.random() < 0.5:
@@ -270,10 +270,10 @@ class Nemesis:
         return True
 
     def _jump(self) -> bool:
-        """Make a wall clock jump.
+        """Make a simulated node's wall clock jump.
 
-        If the checks rely on a majority of correct clocks, only the node that led at the first jump is affected.
-        Otherwise any node is.
+        In runs whose checks assume that most clocks are correct, every jump hits the same node: the one that was the
+        leader at the first jump. In other runs, any node may be hit.
         """
         if not self._checks.know_the_time:
             wrong_ns = self._rng.choice((0, HOUR_NS, -HOUR_NS, self._rng.randint(-UNSTEADY_NS, UNSTEADY_NS)))
@@ -334,7 +334,7 @@ class Nemesis:
         return True
 
     def _transfer(self) -> bool:
-        """Transfer leadership, which changes the leader as a fault would."""
+        """Ask the leader to transfer leadership. This counts as a fault, because it changes the leader."""
         process, target = self._pick_target(), self._rng.choice(self._processes)
         if process is None or process is target:
             return False
@@ -379,6 +379,6 @@ class Nemesis:
 
 
 def _kept(process: Process) -> list[Path]:
-    """Return the snapshots that this process could start from, oldest first."""
+    """Return the snapshots from which a simulated node could restart, oldest first."""
     kept = sorted((process.root / "snapshots").glob("*.snapshot"))
     return [path for path in kept if int(path.name.split("-")[0]) >= process.installed_to]

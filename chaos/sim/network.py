@@ -1,8 +1,9 @@
-"""The virtual network: one ordered stream per direction, connected, reset and replaced as in `consensus.links`.
+"""The simulator's virtual network. Each pair of nodes has one ordered stream of frames (a link) per direction, which is
+connected, reset and replaced as in `consensus.links`.
 
 As in TCP, frames never go missing mid-stream. A link can be delayed, reset with loss of frames in flight, or overtaken
-by a new link. A cut in one or both directions holds frames until it heals or the sender times out. With `duplicate`, a
-link also repeats recent frames, which TCP never does.
+by a new link. A partition in one or both directions holds frames back until it heals or the sender times out. With
+`duplicate`, a link also repeats recent frames, which TCP never does.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ _REPEATED_FRAMES = 6
 
 @dataclass(slots=True)
 class Conditions:
-    """Network conditions, as seconds and probabilities."""
+    """The delays (in seconds) and fault probabilities of the simulated network."""
 
     delay_s: float = 0.0003
     jitter_s: float = 0.0001  # mean of an added exponential delay
@@ -38,7 +39,7 @@ class Conditions:
 
 @dataclass(slots=True)
 class Link:
-    """The stream from one node to another."""
+    """A simulated one-way connection from one node to another."""
 
     source: str
     target: str
@@ -53,7 +54,7 @@ class Link:
 
 
 class Network:
-    """All links of the cluster."""
+    """The simulated network, which holds all connections between the nodes."""
 
     def __init__(self, timeline: Timeline, rng: random.Random) -> None:
         self._timeline = timeline
@@ -83,7 +84,9 @@ class Network:
             self._expect(link)
 
     def reset(self, source: str, target: str) -> None:
-        """Break a connection. Some frames in flight arrive, and both ends are notified."""
+        """Reset the connection between two simulated nodes. Some of the frames in flight still arrive, and both ends
+        are notified.
+        """
         link = self._links[source, target]
         for _ in range(self._rng.randint(0, len(link.queue))):
             self.injected["frame lost in a reset"] += 1
@@ -103,7 +106,9 @@ class Network:
     # Processes.
 
     def started(self, name: str) -> None:
-        """Connect a started process, and reset the links to its previous incarnation."""
+        """Connect a simulated node that has just started, and reset the connections that its peers still have from
+        before its restart.
+        """
         for link in self._links.values():
             if link.target == name and link.source_up:
                 self._timeline.after(self._delay(), partial(self._refused, link, link.number))
@@ -111,7 +116,9 @@ class Network:
                 self._dial_soon(link, 0.0)
 
     def stopped(self, name: str, silent: bool) -> None:
-        """Close a stopped process's links. With `silent` (a power loss), its peers are not notified."""
+        """Close the connections of a simulated node that has stopped. With `silent`, as after a power loss, its peers
+        are not notified.
+        """
         for link in self._links.values():
             if link.source == name:
                 link.source_up = False
@@ -126,7 +133,7 @@ class Network:
                 self._watch(link)
 
     def members_changed(self, name: str) -> None:
-        """Close a process's links to peers that were removed or replaced."""
+        """Close a simulated node's connections to peers that were removed from the cluster or replaced."""
         node = self._processes[name].node
         peers = {} if node is None else node.core.transport.peers
         for link in self._links.values():
@@ -144,7 +151,7 @@ class Network:
                     self._watch(link)
 
     def collect(self, process: Process) -> None:
-        """Move a process's outgoing frames onto its links."""
+        """Take the frames that a simulated node has queued for its peers, and send them over the virtual network."""
         node = process.node
         if node is None:
             return
@@ -247,13 +254,15 @@ class Network:
             self._watch(link)
 
     def _expect(self, link: Link) -> None:
-        """Schedule the arrival of the next frame."""
+        """Schedule the delivery of the next frame on a simulated connection."""
         if link.queue and link.target_up and not link.expected:
             link.expected = True
             self._timeline.at(max(link.queue[0][0], self._timeline.now), partial(self._arrive, link, link.number))
 
     def _repeat(self, link: Link, probability: float) -> None:
-        """Queue duplicates of some delivered frames, in order, behind those in flight."""
+        """Send some already delivered frames again on a simulated connection, in their original order and after the
+        frames in flight.
+        """
         if link.recent and self._rng.random() < probability:
             first = self._rng.randrange(len(link.recent))
             arrives = max(self._timeline.now + self._delay(), link.queue[-1][0] if link.queue else 0.0)

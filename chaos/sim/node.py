@@ -1,4 +1,6 @@
-"""A simulated node: the consensus core and its journal on the virtual disk, driven as in `consensus.replica`."""
+"""A simulated node: the real Raft core and log on a virtual disk, called in the same order as `consensus.replica` calls
+them.
+"""
 
 from __future__ import annotations
 
@@ -62,7 +64,7 @@ class SimNode:
         self.core.step()
 
     def start_sync(self) -> bool:
-        """Start a sync if one is needed. Return True if it was started."""
+        """Start to sync the Raft log to the virtual disk if that is needed. Return True if a sync was started."""
         if self._sync is not None or (job := self.core.begin_sync()) is None:
             return False
         self._sync = (job, self._disk.marks(self.config.data_dir))
@@ -104,7 +106,7 @@ class SimNode:
             return None
 
     def start_job(self) -> bool:
-        """Start the next disk job of a snapshot transfer. Return True if one was started."""
+        """Start the next disk read or write for a snapshot transfer. Return True if one was started."""
         if self._job is not None or (job := self.core.disk_jobs.begin()) is None:
             return False
         self._job = job
@@ -146,7 +148,7 @@ class SimNode:
         return frames
 
     def crash(self) -> None:
-        """Simulate a kill: data already passed to the kernel survives."""
+        """Simulate killing the node's process. Data that it has already passed to the kernel survives."""
         self.journal.abandon()
         if self._draft is not None and self._draft.fd >= 0:
             self._disk.close(self._draft.fd)
@@ -158,7 +160,7 @@ class SimNode:
 
 
 def at_once(coroutine: Coroutine[Any, Any, None]) -> None:
-    """Run a coroutine that never suspends."""
+    """Run a coroutine to completion without an event loop. Raises RuntimeError if it suspends."""
     try:
         coroutine.send(None)
     except StopIteration:

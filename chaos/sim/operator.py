@@ -1,7 +1,7 @@
-"""A simulated operator who adds, removes and replaces members during faults.
+"""A simulated operator who adds, removes and replaces cluster members while faults are injected.
 
-It pursues one plan at a time and retries until the change is committed, even after the faults end. It destroys a disk
-only when all voters are running and no other change is pending, which is all that three nodes can survive.
+The operator makes one change at a time and retries until it is committed, even after the faults end. A disk is wiped
+only when all voters are running and no other change is pending, because three nodes cannot survive more.
 """
 
 from __future__ import annotations
@@ -43,7 +43,9 @@ class Operator:
         rng: random.Random,
         trace: Trace | None,
     ) -> None:
-        """Create the operator. `first` names the initial members; the other processes are spares."""
+        """Create a simulated operator. `first` names the cluster's initial members; the other nodes are spares that can
+        be added later.
+        """
         self._processes = processes
         self._timeline = timeline
         self._rng = rng
@@ -59,7 +61,7 @@ class Operator:
         return self._plan is None
 
     def add(self) -> bool:
-        """Add a spare machine with an empty disk."""
+        """Start to add a spare node with an empty disk to the cluster. Return False if that is not possible now."""
         spares = [process for process in self._processes if process.spare]
         if not self.idle or not spares:
             return False
@@ -71,7 +73,9 @@ class Operator:
         return True
 
     def remove(self) -> bool:
-        """Remove a random member, possibly the leader."""
+        """Start to remove a random member, possibly the leader, from the cluster. Return False if that is not possible
+        now.
+        """
         if not self.idle or len(self.voters) <= _VOTERS_MIN:
             return False
         self._begin("remove", self._named(self._rng.choice(sorted(self.members))))

@@ -43,7 +43,7 @@ CrashPoint = Literal["before the sync", "before sending", "after the sync"]
 
 
 class Process:
-    """One machine, which runs at most one node."""
+    """One simulated machine. It runs at most one node, which can be started, paused, killed or powered off."""
 
     def __init__(
         self,
@@ -56,7 +56,9 @@ class Process:
         trace: Trace | None,
         segment_bytes: int,
     ) -> None:
-        """Create a stopped process. A small `segment_bytes` lets short runs rotate and delete log segments."""
+        """Create a simulated machine whose node is not started yet. A small `segment_bytes` lets even short runs rotate
+        and delete log segments.
+        """
         self.name = config.node
         self.node: SimNode | None = None
         self.run = 0  # incremented at each start and stop, to invalidate older events
@@ -341,7 +343,7 @@ class Process:
     # External events.
 
     def post(self, happening: Callable[[], None]) -> None:
-        """Run an event now, or queue it while the process is paused."""
+        """Run a callback on the simulated node now, or queue it if the node is paused."""
         if self.paused:
             self._backlog.append(happening)
         elif self.node is not None:

@@ -1,7 +1,8 @@
-"""Simulated upgrades and downgrades between releases with different rules levels, during faults.
+"""Simulates upgrades and downgrades during faults, between releases that support different versions of the trading
+rules (rules levels).
 
-The rules level may be raised too early. A node that does not know it must stop before that entry, and continue from
-there on the newer release. A node may also be downgraded at any time.
+The cluster may switch to a new level before all nodes support it. A node that does not must stop before that log entry,
+and continue from there once it is upgraded. A node may also be downgraded at any time.
 """
 
 from __future__ import annotations
@@ -31,8 +32,8 @@ older: Final = partial(Exchange, LADDER[:-1])
 
 
 class IndexFutures(Orders):
-    """A workload whose results differ between rules levels: two accounts hold lots from yesterday, and the levels
-    differ in which lots a close takes and at what fee.
+    """A simulated workload whose results depend on the version of the trading rules. Two accounts hold index futures
+    from yesterday, and the versions differ in which lots a closing order closes first, and in its fee.
     """
 
     def prologue(self) -> list[bytes]:
@@ -61,7 +62,9 @@ class IndexFutures(Orders):
 
 
 class Upgrade:
-    """An operator who upgrades nodes and raises the rules level in random order."""
+    """A simulated operator who upgrades nodes and activates the newest version of the trading rules, in random
+    order.
+    """
 
     def __init__(
         self,
@@ -72,7 +75,9 @@ class Upgrade:
         seconds: float,
         trace: Trace | None,
     ) -> None:
-        """Prepare an upgrade that takes place within `seconds`. `client` submits the level change."""
+        """Prepare a simulated upgrade that takes place within `seconds`. `client` submits the command that activates
+        the new trading rules.
+        """
         self._processes = processes
         self._client = client
         self._timeline = timeline
@@ -94,7 +99,7 @@ class Upgrade:
         self._timeline.after(self._rng.uniform(0.0, self._seconds), event)
 
     def _replace(self, process: Process) -> None:
-        """Restart a node on the other release."""
+        """Switch a simulated node from the old release to the new one, or the reverse, and restart it."""
         process.program = Exchange if process.program is older else older
         self._log("another program", process)
         if process.node is not None:

@@ -9,7 +9,9 @@ from chaos.sim.clock import Clock
 
 
 class Timeline:
-    """Events ordered by time, then by the order in which they were scheduled."""
+    """The simulator's event queue. Events run in order of time, and simultaneous ones in the order in which they were
+    scheduled.
+    """
 
     def __init__(self, clock: Clock) -> None:
         self.clock = clock
@@ -28,7 +30,7 @@ class Timeline:
         heappush(self._events, (when, self._made, event))
 
     def run_until(self, end: float) -> None:
-        """Run all events due up to the clock time `end`."""
+        """Run all simulated events that are scheduled up to the virtual time `end`."""
         events, clock = self._events, self.clock
         while events and events[0][0] <= end:
             when, _, event = heappop(events)

@@ -1,4 +1,4 @@
-"""Trace output of a simulated run: one line per node and event, and the evidence for a violation."""
+"""Formats the trace of a simulated run, with one line per event, and the nodes' states when a guarantee is violated."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def where(node: SimNode | None) -> str:
 
 
 def describe(frame: bytes) -> str:
-    """Describe a frame in Raft terms."""
+    """Describe a frame sent between nodes as a Raft message, such as an append or a vote request, for the trace."""
     term, sequence, message = wire.decode(frame)
     return f"{_said(message)} (term {term}{f', request {sequence}' if sequence else ''})"
 
@@ -71,7 +71,9 @@ def _span(entries: Sequence[tuple[bytes, int, int]]) -> str:
 
 
 def evidence(processes: Iterable[Process], index: int | None) -> list[str]:
-    """Return one line per node with its state and its log around `index`."""
+    """Describe each node's state and its log entries around `index`, one line per node, to help diagnose a
+    violation.
+    """
     lines = []
     for process in processes:
         node = process.node

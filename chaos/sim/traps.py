@@ -58,7 +58,7 @@ class Traps:
             self.release()
 
     def release(self) -> None:
-        """Cancel the active scripted fault sequence and restore all cut links."""
+        """Cancel the active scripted fault sequence and heal all network partitions."""
         self._set += 1
         self._network.tap = None
         self._network.heal()

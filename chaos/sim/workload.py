@@ -1,5 +1,5 @@
-"""Simulated clients. Each has one submission or read in flight, retried with the same ids until its outcome is
-known.
+"""The simulator's clients. Each has one write or read in flight at a time, and retries it with the same ids until it
+knows the outcome.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ AUDIT_S = 0.02
 
 
 class Requests(Protocol):
-    """A source of client requests."""
+    """The interface of the generators that produce commands for simulated clients."""
 
     repeatable: bool  # True if the state machine deduplicates requests
 
@@ -34,7 +34,9 @@ class Requests(Protocol):
         ...
 
     def draw(self, client: int, number: int, rng: random.Random) -> bytes:
-        """Generate the commands of a simulated client's request with the given sequence `number`."""
+        """Generate a random, encoded command for a simulated client. `number` is its sequence number within that
+        client.
+        """
         ...
 
 
@@ -53,7 +55,9 @@ class Texts:
 
 
 class Orders:
-    """Requests for the exchange: crossing orders, cancels, deposits and withdrawals, each with a request id."""
+    """Generates random commands for a simulated exchange: orders that often match, cancels, deposits and withdrawals,
+    each with an idempotency key.
+    """
 
     repeatable = True
 
@@ -92,13 +96,13 @@ class Orders:
 
 @dataclass(slots=True)
 class _Attempt:
-    """One attempt at a submission or read, on one node."""
+    """One attempt by a simulated client to send a write or a read to one node."""
 
     over: bool = False
 
 
 class Client:
-    """A client that follows leader hints and tries another node after a timeout."""
+    """A simulated client that follows redirects to the leader, and tries another node after a timeout."""
 
     def __init__(
         self,
@@ -132,15 +136,17 @@ class Client:
         self._next()
 
     def enter(self, command: bytes) -> None:
-        """Queue a command to be retried until it succeeds."""
+        """Queue a command for this simulated client to submit, and to retry until it succeeds."""
         self._queue.append(command)
 
     def hush(self, for_s: float) -> None:
-        """Start no new operations for `for_s` seconds."""
+        """Pause this simulated client: it sends no new requests for `for_s` seconds."""
         self._hushed_until = self._timeline.now + for_s
 
     def burst(self, process: Process, count: int) -> None:
-        """Send `count` extra commands to `process` without retries. Their results are checked as usual."""
+        """Send `count` extra commands at once to the simulated node `process`, without retries. Their acknowledgements
+        are checked like any others.
+        """
         batch = [self._requests.draw(self._number, self._drawn + n, self._rng) for n in range(count)]
         self._drawn += count
         process.post(partial(self._propose, process, _Attempt(over=True), batch))
@@ -273,8 +279,8 @@ class Client:
 
 
 class Auditor:
-    """A simulated client that keeps reading from every node that believes it is the leader. Having two such nodes is a
-    violation only if the deposed one serves a read.
+    """A simulated client that looks for stale reads, by continually reading from every node that believes it is the
+    leader. A deposed leader may still believe so, but it must not serve a read.
     """
 
     def __init__(self, processes: Sequence[Process], timeline: Timeline, checks: Checks) -> None:

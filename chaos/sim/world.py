@@ -71,7 +71,7 @@ class Verdict:
 
     @property
     def valid(self) -> bool:
-        """Return True if any fault fired. A run without one proves nothing."""
+        """Return True if at least one fault was injected. A simulation without faults proves nothing."""
         return any(name != HEAL for name in self.faults)
 
 
@@ -85,7 +85,9 @@ class Settings:
 
 
 def simulate(seed: int, settings: Settings, trace: Callable[[str], None] | None = None) -> Verdict:
-    """Run one seed and return its verdict. `trace` receives each trace line (`tracing`)."""
+    """Simulate a cluster with one random seed and return the result. `trace` receives a line for each event (see
+    `tracing`).
+    """
     shared = Path("/dev/shm")  # noqa: S108 - memory, where there is some: the files live for seconds
     root = Path(tempfile.mkdtemp(prefix="qaexchange-sim-", dir=shared if shared.is_dir() else None))
     world = World(root, seed, settings, trace)
@@ -130,7 +132,7 @@ def _member(name: str) -> Member:
 
 
 class World:
-    """The cluster of one run, with its clients, operator and faults."""
+    """The simulated cluster of one run, with its clients, its operator and its faults."""
 
     def __init__(self, root: Path, seed: int, settings: Settings, trace: Callable[[str], None] | None) -> None:
         self._seed = seed
@@ -220,7 +222,9 @@ class World:
         self.auditor = Auditor(self.processes, self.timeline, self.judges)
 
     def _rng(self, name: str) -> random.Random:
-        """Return a separate random stream per component, so that changing one does not shift the others."""
+        """Return a separate random generator for one component of the simulation, so that changing that component does
+        not affect the others' random numbers.
+        """
         return random.Random(f"{self._seed}/{name}")
 
     def _right_ns(self) -> int:
@@ -237,7 +241,7 @@ class World:
         return text.replace(f"{self._root}/", "")
 
     def run(self) -> None:
-        """Run all phases. Raises Violation."""
+        """Run the simulation: setup, faults, healing, convergence and final checks. Raises Violation."""
         for process in self.processes:
             if not process.spare:
                 process.start()

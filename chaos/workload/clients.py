@@ -1,4 +1,4 @@
-"""The clients of one run: their setup, and the loop that executes each one's plan.
+"""The test clients of a chaos run: their setup, and the loop in which each sends its planned requests.
 
 async with Workload(urls, history, seed=7) as workload:      # creates users, accounts and funds
     async with trio.open_nursery() as nursery:
@@ -51,11 +51,12 @@ _SAVING: Final[tuple[DriverKind, ...]] = ("plain http", "our rest", "plain http"
 
 @dataclass(frozen=True)
 class Size:
-    """The size of a workload.
+    """The number of test clients in a chaos run, and how much they send.
 
-    `operations` is the number of requests per trader; 0 runs until cancelled. `batch` is the number of orders per
-    `submit_many`; above 1, traders send only batches, through the Python client's socket. `pause_s` separates a
-    client's requests. `savers` share one account that never trades.
+    `operations` is the number of requests per trader, or 0 to run until cancelled. `batch` is the number of orders per
+    `submit_many`; above 1, traders send only batches, through the Python client's WebSocket. `pause_s` is the pause
+    between a client's requests. `savers` is the number of clients that deposit to and withdraw from one shared account
+    that never trades.
     """
 
     traders: int = 5
@@ -66,7 +67,9 @@ class Size:
 
     @classmethod
     def of(cls, commands: int) -> Self:
-        """Return a size that sends about `commands` commands, batched if there are many."""
+        """Return workload settings under which the clients send about `commands` commands in total, in batches if there
+        are many.
+        """
         if commands <= 20_000:
             return cls(operations=-(-commands // cls.traders), pause_s=0.0)
         return cls(operations=-(-commands // (100 * cls.traders)), batch=100, pause_s=0.0)
@@ -74,7 +77,7 @@ class Size:
 
 @dataclass
 class _Client:
-    """One client with its account, driver and known orders."""
+    """One test client, with its account, its connection to the API and the ids of its orders."""
 
     name: str
     account_id: str
@@ -95,7 +98,9 @@ class _Login:
 
 
 class Workload:
-    """Traders that use only the public API and record every request and response."""
+    """The test clients of a chaos run. They trade only through the public API, and record every request and
+    response.
+    """
 
     def __init__(
         self,
@@ -108,7 +113,9 @@ class Workload:
         trust: ssl.SSLContext | None = None,
         fix: Sequence[tuple[str, int]] = (),
     ) -> None:
-        """Create the workload. `trust` is the TLS context for HTTPS nodes. `fix` addresses add a FIX trader."""
+        """Create the test clients. `trust` is the TLS context for nodes that serve HTTPS. If `fix` lists the nodes' FIX
+        addresses, one more client trades over FIX.
+        """
         self._fix = fix
         self._urls = list(urls)
         self._history = history
@@ -159,15 +166,18 @@ class Workload:
         self._finishing = True
 
     async def acknowledged_after(self, at_s: float) -> None:
-        """Wait until a request that began after history time `at_s` is acknowledged. The caller sets the timeout."""
+        """Wait until the cluster acknowledges a request that was sent more than `at_s` seconds into the run. The caller
+        must set a timeout.
+        """
         while self._newest_s <= at_s:
             await self._progress.wait()
 
     @asynccontextmanager
     async def losing_tokens(self) -> AsyncIterator[None]:
-        """Wrap an operation that may invalidate all tokens, such as removing the node that signed them.
+        """Wrap an operation that may invalidate all access tokens, such as removing the node that signed them.
 
-        The Python client logs in again by itself; the other drivers get a new token afterwards. Raises ClientError.
+        The Python client logs in again by itself; the other test clients are given a new token afterwards. Raises
+        ClientError.
         """
         for login in self._logins.values():
             for own in login.ours:
@@ -400,7 +410,7 @@ def _field(result: Any, name: str) -> Any:
 
 
 async def _trades(asking: TrioClient, account_id: str) -> list[Any]:
-    """Return the account's trades that the cluster holds: the newest thousand."""
+    """Fetch an account's trades from the cluster, which keeps the newest thousand."""
     trades: list[Any] = []
     for page in range(1, 1_000):
         found = await asking.trades(account_id, page=page, page_size=PAGE_SIZE)

@@ -1,4 +1,6 @@
-"""A DIFF client's copy of the business data, checked for accounting consistency after every frame."""
+"""A DIFF protocol client's local copy of its account data. After every frame, it checks that the funds and positions
+add up.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A driver for `/ws/diff` that uses only trio-websocket.
+"""A test client for the DIFF protocol (`/ws/diff`) that uses only trio-websocket.
 
 DIFF has no responses. An order's result appears in the client's copy under its client id, and errors arrive as
 notifications. After a lost connection, the driver looks for the order in the next snapshot. If it is missing, it may
@@ -72,7 +72,7 @@ class DiffSocket(ReconnectingSocket):
     # ------------------------------------------------------------ the connection
 
     def use_token(self, token: str) -> None:
-        """Use this token from the next connection on."""
+        """Set the access token with which future connections log in."""
         self._token = token
 
     async def _enter(self, connection: trio_websocket.WebSocketConnection) -> str | None:
@@ -217,7 +217,9 @@ class DiffSocket(ReconnectingSocket):
 
 
 def _done(order: Mapping[str, Any]) -> Result:
-    """Return a success without a log index, which DIFF does not report."""
+    """Return the result record of a successful DIFF request. It has no log index, because the DIFF protocol does not
+    report one.
+    """
     return {"outcome": "ok", "result": {"order_id": order["exchange_order_id"], "placeless": True}}
 
 

@@ -1,4 +1,5 @@
-"""The driver interface: every transport takes the same requests and returns results in the same form.
+"""The interface (`Driver`) through which test clients use REST, WebSocket, DIFF or FIX. Each implementation takes the
+same requests and returns results in the same form.
 
 `python_client` uses the project's client. `plain_http` and `plain_socket` add little more than leader discovery to
 httpx and trio-websocket, so they expose problems that the Python client would hide.
@@ -33,7 +34,7 @@ class Driver(Protocol):
         ...
 
     async def reconnect(self) -> None:
-        """Reconnect and resume the private stream."""
+        """Reconnect to the cluster, and resume the user's stream of order, trade and account events."""
         ...
 
 
@@ -70,7 +71,9 @@ def brief(result: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def batch_result(parts: list[Result]) -> Result:
-    """Combine per-order results. The outcome is unknown if any order's is, otherwise ok."""
+    """Combine the results of a batch's orders into one. Its outcome is "unknown" if that of any order is unknown, and
+    "ok" otherwise.
+    """
     unknown = any(part["outcome"] == "unknown" for part in parts)
     before = ""
     for part in parts:  # orders in one entry share a state hash, so record it once

@@ -26,7 +26,7 @@ _HEAD: Final = re.compile(rb"8=FIX\.4\.4\x019=([0-9]+)\x01")
 
 
 class ProtocolError(Exception):
-    """The exchange broke the rules of FIX."""
+    """The exchange violated the FIX session protocol."""
 
 
 def now() -> str:
@@ -54,7 +54,9 @@ def take_messages(buffer: bytearray) -> list[Received]:
 
 
 class Initiator:
-    """One FIX session. Start `run` in a task. `deliver` gets each application message once, in order."""
+    """The client side of one FIX session. Start `run` in a task. The `deliver` callback receives each application
+    message once, in order.
+    """
 
     def __init__(
         self,
@@ -91,7 +93,7 @@ class Initiator:
             self._write((35, kind), *self._ids, (34, number), (52, time), *body)
 
     def disconnect(self) -> None:
-        """Drop the connection without a Logout. `run` makes a new one."""
+        """Drop the FIX connection without sending a Logout. The session's `run` task then reconnects."""
         self.logged_on = False
         self._connection.cancel()
 
@@ -100,7 +102,7 @@ class Initiator:
         self._writable.set()
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Stay connected until cancelled. Raises ProtocolError."""
+        """Keep the FIX session connected until cancelled. Raises ProtocolError."""
         task_status.started()
         while True:
             for host, port in tuple(self.addresses):

@@ -1,4 +1,4 @@
-"""REST drivers that use only httpx."""
+"""Test clients for the REST API that use only httpx, not the project's own Python client."""
 
 from __future__ import annotations
 
@@ -131,7 +131,9 @@ class PlainHttp:
         return {"outcome": "ok", **committed(receipt), "result": data}
 
     def _next(self, url: str) -> str:
-        """Return the next node's URL. Trying each in turn finds a leader advertised under another address."""
+        """Return the URL of the next node to try. Trying all nodes in turn finds the leader even if it advertises a
+        different address.
+        """
         return self._urls[(self._urls.index(url) + 1) % len(self._urls)]
 
     async def _elsewhere(self, url: str) -> None:
@@ -140,8 +142,8 @@ class PlainHttp:
 
 
 class OneNode:
-    """A read-only driver that sends each request once to one node and waits, to catch stale reads from a deposed
-    leader.
+    """A read-only test client that sends each request to one fixed node, without retries, to detect stale reads from a
+    deposed leader.
     """
 
     def __init__(self, url: str, token: str, timeout_s: float) -> None:

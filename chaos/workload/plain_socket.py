@@ -1,4 +1,6 @@
-"""A driver for `/ws` that uses only trio-websocket: requests, the resumable private stream and market data."""
+"""A test client for the `/ws` WebSocket API that uses only trio-websocket. It sends requests, and receives account
+events and market data.
+"""
 
 from __future__ import annotations
 
@@ -73,7 +75,7 @@ class PlainSocket(ReconnectingSocket):
     # ------------------------------------------------------------ the connection
 
     def use_token(self, token: str) -> None:
-        """Use this token from the next connection on."""
+        """Set the access token with which future connections log in."""
         self._token = token
 
     async def _enter(self, connection: trio_websocket.WebSocketConnection) -> str | None:
@@ -157,7 +159,7 @@ class PlainSocket(ReconnectingSocket):
             await trio.sleep(max(pause_s, PAUSE_S))
 
     async def _exchange(self, messages: list[dict[str, Any]], deadline: float) -> _Reply:
-        """Send one frame, and wait for its answer until the deadline or the end of the connection."""
+        """Send one WebSocket frame, and wait for its response until the deadline passes or the connection closes."""
         reply = _Reply()
         with trio.CancelScope(deadline=deadline) as reply.scope:
             await self._connected.wait()
@@ -178,7 +180,7 @@ class PlainSocket(ReconnectingSocket):
 
 
 class _Reply:
-    """The response to one frame."""
+    """Holds the server's response to one WebSocket request."""
 
     def __init__(self) -> None:
         self.there = trio.Event()

@@ -1,7 +1,7 @@
-"""Seeded request generation: the same seed gives the same requests.
+"""Generates the test clients' random requests. The same seed gives the same requests.
 
-An intent never depends on a response. It refers to an order by the client's own sequence number, and the client looks
-up the exchange's order id when it sends the request.
+A planned request never depends on a response. It refers to an order by the client's own sequence number, and the client
+looks up the exchange's order id when it sends the request.
 """
 
 from __future__ import annotations
@@ -67,7 +67,9 @@ class Listed(NamedTuple):
 
 
 class Intent(NamedTuple):
-    """A planned request. `terms` are its arguments except the account; `of` is the number of the order it refers to."""
+    """A request that a test client plans to send. `terms` holds its arguments, except the account. `of` is the client's
+    own sequence number for the order that it concerns.
+    """
 
     action: str
     terms: Mapping[str, Any] = {}
@@ -76,7 +78,9 @@ class Intent(NamedTuple):
 
 
 def draw(seed: str, market: Sequence[Listed], weights: Mapping[str, int], batch: int = 5) -> Iterator[Intent]:
-    """Yield one client's requests endlessly. `batch` is the number of orders per `submit_many`."""
+    """Yield an endless sequence of random requests for one test client. `batch` is the number of orders in each batch
+    request.
+    """
     rng = random.Random(seed)  # noqa: S311 (a seeded workload)
     actions, odds = list(weights), list(weights.values())
     own: list[tuple[int, Listed, str]] = []  # orders that may still be live

@@ -1,4 +1,4 @@
-"""Drivers that use the project's Python client, over REST and WebSocket."""
+"""Test clients that use the project's Python client library, over REST and WebSocket."""
 
 from __future__ import annotations
 
@@ -49,7 +49,9 @@ class ClientRest:
 
 
 class ClientSocket:
-    """A trading socket driver. Start `run` in a task. With `events`, it records private events in the history."""
+    """A test client that trades through the Python client's WebSocket. Start `run` in a task. With `events`, it records
+    the account events that it receives in the history.
+    """
 
     def __init__(self, client: TrioClient, history: History, name: str, *, events: bool = True) -> None:
         self._client = client
@@ -63,9 +65,10 @@ class ClientSocket:
         self.heard = 0  # log index of that event
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Keep a socket open until cancelled, and resume it after `reconnect`.
+        """Keep a WebSocket open until cancelled. After `reconnect` is called, open a new one and resume its event
+        stream.
 
-        The task counts as started after the first connection. The client restores lost connections transparently.
+        The task counts as started after the first connection. The Python client restores lost connections by itself.
         """
         started = False
         while True:
@@ -215,9 +218,9 @@ def _committed(receipt: Receipt | None) -> Result:
 def _failed(action: str, error: ClientError) -> Result:
     """Convert an error from the Python client to a request outcome: failed or unknown.
 
-    If an earlier attempt got no response, a rejection by the exchange is final only for an idempotent request;
-    otherwise the earlier attempt may have succeeded and caused the rejection. A service error says nothing about the
-    earlier attempt.
+    If an earlier attempt got no response, it may have succeeded and caused the retry's rejection. A rejection by the
+    exchange is then final only if the request has an idempotency key. An error from the API or the cluster says nothing
+    about the earlier attempt.
     """
     final = isinstance(error, Rejected | NotFound) and action not in ("cancel", "modify")
     lost = error.after_unknown and not final

@@ -17,7 +17,9 @@ PONG_WITHIN_S: Final = 1.5  # after this, the node counts as paused or unreachab
 
 
 class ReconnectingSocket:
-    """Base class for WebSocket drivers. Start `run` in a task; subclasses implement the protocol."""
+    """Base class of the test clients that use a WebSocket and reconnect to the leader. Start `run` in a task;
+    subclasses implement the protocol.
+    """
 
     def __init__(self, urls: Sequence[str], path: str, trust: ssl.SSLContext | None) -> None:
         self._urls = list(urls)
@@ -63,11 +65,13 @@ class ReconnectingSocket:
         self._scope.cancel()
 
     async def _enter(self, connection: trio_websocket.WebSocketConnection) -> str | None:
-        """Authenticate. Return None on success, otherwise the leader's URL, or "" if it is unknown."""
+        """Log in on a new connection. Return None on success. Otherwise return the URL of the leader to try instead, or
+        "" if the leader is unknown.
+        """
         raise NotImplementedError
 
     async def _read(self, connection: trio_websocket.WebSocketConnection) -> str:
-        """Process messages until the leader changes, and return its URL."""
+        """Process incoming messages until the leader changes, and return the new leader's URL."""
         raise NotImplementedError
 
     def _left(self) -> None:

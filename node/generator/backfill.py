@@ -1,4 +1,4 @@
-"""Decides which contracts get a generated history, and builds the commands that import it."""
+"""Decides which contracts get a simulated price history, and builds the commands that import its bars."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ CONTRACTS_MAX: Final = 60  # a history has about 5,000 bars, so only this many c
 
 
 class Backfill(NamedTuple):
-    """Everything needed to generate one contract's history without reading the state."""
+    """The inputs for generating one contract's simulated price history, copied out of the exchange's state."""
 
     contract: Contract
     days: list[history.TradingDay]

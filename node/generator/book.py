@@ -31,10 +31,10 @@ def usual_open_interest(profile: Profile) -> int:
 
 
 class GeneratedBook:
-    """The order book of one contract."""
+    """The simulated order book of one contract."""
 
     def __init__(self, rng: random.Random, price: float, open_interest: int) -> None:
-        """Start with quotes around `price`, which is in ticks."""
+        """Create a simulated order book whose best bid and ask enclose `price`, which is in ticks."""
         self._rng = rng
         self._floor = math.floor(price)  # the hidden price is between this tick and the next
         self._gap = (0, 0)  # empty ticks below and above those two
@@ -122,7 +122,9 @@ class GeneratedBook:
         return trades
 
     def _change_open_interest(self, volume: int, profile: Profile) -> None:
-        """Let some trades open or close positions, in a way that keeps open interest near its usual size."""
+        """Update the simulated open interest after `volume` lots have traded. It changes randomly, but stays near its
+        usual size.
+        """
         rng, usual = self._rng, usual_open_interest(profile)
         self._opening = 0.998 * self._opening + 0.01 * rng.gauss()
         share = self._opening + 0.3 * rng.gauss() + (usual - self._open_interest) / max(1, usual)

@@ -36,7 +36,9 @@ def simulate(profile: Profile, price_ticks: float, minutes: int, seed: int) -> I
 
 
 def fit(real: Statistics) -> Profile:
-    """Return the generator parameters whose simulated market comes closest to the statistics of a recording."""
+    """Return the simulation parameters with which the simulated market best matches the statistics of recorded market
+    data.
+    """
     profile = Profile(volatility=real.volatility / real.price, spread=real.spread, depth=real.depth, volume=real.volume)
     for number in range(ROUNDS):
         seen = measure(simulate(_allowed(profile), real.price, MINUTES, seed=number))
@@ -63,7 +65,7 @@ def typical_statistics(profile: Profile, price_ticks: float, days: int = 3, minu
 
 
 def _allowed(profile: Profile) -> Profile:
-    """Clamp each generator parameter to the range that the exchange accepts."""
+    """Clamp each market simulation parameter to the range that the exchange accepts."""
     ranges = zip(PROFILE_RANGES, astuple(profile), strict=True)
     return Profile(**{name: min(max(value, least / SCALE), most / SCALE) for (name, least, most), value in ranges})
 

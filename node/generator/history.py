@@ -34,9 +34,10 @@ TradingDay = tuple[int, list[Session]]  # YYYYMMDD, and its sessions in order
 
 
 def past_days(calendar: Calendar | None, open_day: int, now_ns: int, count: int) -> list[TradingDay]:
-    """Return the `count` trading days before `open_day`, newest first.
+    """Return the `count` trading days before `open_day` with their sessions, newest first.
 
-    Without a calendar, each day lasts 24 hours and the newest ends at `now_ns`, so the history joins the live bars.
+    Without a trading calendar, each day lasts 24 hours and the newest ends at `now_ns`, so that the generated bars
+    continue into the live ones without a gap.
     """
     days: list[TradingDay] = []
     number, end_ns = day_number(open_day), now_ns - now_ns % (60 * SECOND_NS)

@@ -1,6 +1,8 @@
-"""The generated market of a whole exchange: reads the state, and returns the commands that play the next half second.
+"""Simulates the market for all contracts: reads the exchange's state, and returns the commands with the next half
+second of quotes and trades.
 
-Its own state is only in memory. A new leader starts a new `GeneratedMarket`, which continues from the last prices.
+The simulation's own state is only in memory. A new leader starts a new `GeneratedMarket`, which continues from the last
+prices.
 """
 
 from __future__ import annotations
@@ -33,7 +35,9 @@ BASIS_DEVIATION: Final = 1.0  # its size, in standard deviations of a minute
 
 
 class GeneratedMarket:
-    """The price paths and books of all products. The same seed and state give the same commands."""
+    """Simulates the prices and order books of all products. The same random seed and exchange state give the same
+    commands.
+    """
 
     def __init__(self, seed: int) -> None:
         self.seed = seed
@@ -43,7 +47,7 @@ class GeneratedMarket:
 
     def step(self, state: State, time_ns: int) -> list[PlaySnapshot]:
         """Advance the simulated market by half a second, and return snapshots of the contracts in continuous trading.
-        If there are more than `SNAPSHOTS_MAX` contracts, they take turns.
+        If there are more than `SNAPSHOTS_MAX` contracts, each call covers only some of them, in rotation.
         """
         elapsed_ns = min(max(0, time_ns - self._time_ns), LATE_STEPS_MAX * STEP_NS) if self._steps else STEP_NS
         self._steps, self._time_ns = self._steps + 1, time_ns
@@ -72,7 +76,9 @@ class GeneratedMarket:
 
 
 def has_quotes(instrument: Instrument) -> bool:
-    """Return True if the market account has orders in an instrument's book."""
+    """Return True if an instrument's order book holds orders from the simulated or recorded market, as opposed to
+    users' orders.
+    """
     played = instrument.played
     return played is not None and bool(played.bids.queues or played.asks.queues)
 
@@ -108,7 +114,7 @@ class _Product:
     def advance(
         self, instruments: Sequence[Instrument], profile: Profile, scenario: Scenario | None, elapsed_ns: int
     ) -> None:
-        """Move the product's price by half a second."""
+        """Advance a product's simulated price by one half-second step."""
         path, started = self._path, bool(self._months)
         self._months = {
             instrument.instrument_id: self._month(instrument, instruments[0], of_month(profile, rank))

@@ -21,7 +21,9 @@ ACTIVITY_MAX: Final = 60.0
 
 
 class Noise:
-    """Gaussian noise with a mean of 0 that forgets its value over about `memory` steps (an AR(1) process)."""
+    """Autocorrelated Gaussian noise (an AR(1) process) with a mean of 0. The correlation decays over about `memory`
+    steps.
+    """
 
     def __init__(self, rng: random.Random, memory: float, deviation: float) -> None:
         self._rng = rng
@@ -36,7 +38,7 @@ class Noise:
 
 
 class PricePath:
-    """The price movement and trading activity that all months of a product share."""
+    """The simulated price movement and trading activity that all contract months of a product share."""
 
     def __init__(self, rng: random.Random, *, busy: bool = False) -> None:
         """Start a simulated price path. With `busy`, it starts with high trading activity, like a real market at the

@@ -1,4 +1,4 @@
-"""The parameters of the generated market for one product."""
+"""The parameters that control how the simulated market trades one product."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ TIGHT_TICKS: Final = 3.5  # a price that moves less than this per minute has a s
 
 
 class Profile(msgspec.Struct, frozen=True, kw_only=True):
-    """The generator's parameters for a product's most active contract: volatility, spread, depth, volume and
-    clustering.
+    """The market simulator's parameters for a product's most active contract: volatility, spread, depth, volume and
+    volatility clustering.
     """
 
     volatility: float  # standard deviation of one-minute returns, as a fraction of the price
@@ -36,8 +36,8 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def typical(price_ticks: int, tick_value: float, day_minutes: int = DAY_MINUTES) -> Profile:
-    """Return a plausible profile for a contract, given its price in ticks, the value of a tick per lot in yuan, and the
-    minutes that it trades in a day.
+    """Return plausible simulation parameters for a contract, given its price in ticks, the value of a tick per lot in
+    yuan, and its trading minutes per day.
 
     Small contracts trade more lots. If the tick is large compared to the price's moves, the spread is one tick and the
     queues are long; if it is small, the spread is wide and the queues are short.
@@ -54,13 +54,15 @@ def typical(price_ticks: int, tick_value: float, day_minutes: int = DAY_MINUTES)
 
 
 def by_expiry(instruments: Sequence[Instrument]) -> list[Instrument]:
-    """Sort a product's contracts by expiry, nearest first. The generator makes the nearest one the most active."""
+    """Sort a product's contracts by expiry, nearest first. The simulated market trades the nearest one most
+    actively.
+    """
     return sorted(instruments, key=lambda instrument: instrument.terms.expiry_day or math.inf)
 
 
 def of_product(state: State, product: str, nearest: Instrument) -> Profile:
-    """Return the generator parameters that an administrator set for a product, or else typical ones for its nearest
-    contract.
+    """Return the market simulation parameters that an administrator set for a product, or else typical ones for its
+    nearest contract.
     """
     values = state.generator.profiles.get(product)
     if values is None:
@@ -72,8 +74,8 @@ def of_product(state: State, product: str, nearest: Instrument) -> Profile:
 
 
 def of_month(profile: Profile, rank: int) -> Profile:
-    """Adjust a product's generator parameters for one contract month. `rank` is 0 for the nearest expiry; later months
-    get less volume and depth, and a wider spread.
+    """Adjust a product's market simulation parameters for one contract month. `rank` is 0 for the nearest expiry; later
+    months get less volume and depth, and a wider spread.
     """
     if not rank:
         return profile

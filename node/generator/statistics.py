@@ -1,4 +1,4 @@
-"""Statistics that describe a day of snapshots, for comparing a generated market with a recorded one."""
+"""Statistics of a day of market snapshots, for comparing the simulated market with recorded data."""
 
 from __future__ import annotations
 
@@ -27,11 +27,13 @@ COMPARED: Final = (  # the field, title and format of the statistics that report
 
 
 class TooShort(ValueError):
-    """There are too few snapshots to measure anything."""
+    """The market data covers too little time to compute its statistics."""
 
 
 class Statistics(msgspec.Struct, frozen=True, kw_only=True):
-    """Statistics of a real or generated market. Returns are computed from the mid price."""
+    """Statistics of a real or simulated market, such as its spread, depth and volatility. Returns are computed from the
+    mid price.
+    """
 
     minutes: int
     price: float  # mean, in ticks

@@ -45,7 +45,9 @@ PASSED_OVER: Final[dict[str, frozenset[int]]] = {
 
 @dataclass(frozen=True, slots=True)
 class Day:
-    """An opened LOBSTER recording: its first row, the number of rows to replay, and a single-use iterator of steps."""
+    """One trading day of LOBSTER order book data, opened for replay. It holds the first row, the number of rows to
+    replay, and an iterator of replay steps that can be used only once.
+    """
 
     first_row: int
     rows: int
@@ -53,7 +55,8 @@ class Day:
 
 
 def open_day(directory: Path, rows_max: int | None = None) -> Day:
-    """Open a day, limited to `rows_max` events if given. Messages are read now, and books as steps are consumed.
+    """Open one day of LOBSTER data for replay, limited to `rows_max` events if that is given. The message file is read
+    at once, and the order book file while the steps are iterated.
 
     Raises LobsterError, either here or when iteration reaches the invalid row.
     """
@@ -65,7 +68,9 @@ def open_day(directory: Path, rows_max: int | None = None) -> Day:
 
 
 def read_day(directory: Path, rows_max: int | None = None) -> Iterator[Step]:
-    """Yield the replay steps of the recorded trading day in `directory`, limited to `rows_max` events if given."""
+    """Yield the orders, cancels and checks that replay the day of LOBSTER data in `directory`, limited to `rows_max`
+    events if that is given.
+    """
     yield from open_day(directory, rows_max).steps
 
 
@@ -97,7 +102,9 @@ class _Resting:
 
 
 class _Converter:
-    """A converter from recorded rows to replay steps. It reconstructs the order book, with orders in time priority."""
+    """Converts rows of LOBSTER data to the orders, cancels and checks of a replay. It reconstructs the order book, with
+    orders in time priority.
+    """
 
     def __init__(self, name: str, messages: list[Message], passed_over: frozenset[int]) -> None:
         self._name = name
@@ -119,8 +126,8 @@ class _Converter:
         self._newest_ids = self._trace_ids()
 
     def _trace_ids(self) -> list[int]:
-        """Return, for each row, an upper bound on the order ids that NASDAQ had assigned by then: the next new order's
-        id.
+        """Return, for each recorded event, an upper bound on the order ids that NASDAQ had assigned by then. The bound
+        is the id of the next new order.
         """
         ids = []
         upcoming = max((m.order_id for m in self._messages), default=0)
@@ -269,7 +276,9 @@ class _Converter:
             yield Place(first, rest.order, m.order_id, direction, m.price_ticks, traded + m.size, False, tuple(fills))
 
     def _requeue(self, row: int) -> Iterator[Step]:
-        """Move the orders ahead of an executed order behind it, because NASDAQ executed it out of time priority."""
+        """Reorder a price level's queue when NASDAQ executed an order out of time priority: move the orders that were
+        ahead of it to behind it.
+        """
         maker = self._resting(row)
         level: dict[int, _Resting] = self._levels[maker.direction][maker.price_ticks]
         ahead = []
@@ -307,7 +316,9 @@ class _Converter:
     # Gaps in the recording
 
     def _reveal(self, row: int, before: Book, now: Book) -> Iterator[Step]:
-        """Yield the steps that make the replayed book match the price levels that this row brings into the top ten."""
+        """Yield the replay steps for the price levels that a recorded event brings into the ten visible levels, so that
+        the replayed book matches them.
+        """
         for direction, old, new in ((SELL, before.asks, now.asks), (BUY, before.bids, now.bids)):
             if old is new:
                 continue

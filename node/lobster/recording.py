@@ -36,7 +36,7 @@ class Message(NamedTuple):
 
 
 class Book(NamedTuple):
-    """The visible levels of both sides, best first."""
+    """The ten visible price levels on each side of a recorded order book, best first."""
 
     asks: tuple[Level, ...]
     bids: tuple[Level, ...]
@@ -44,7 +44,7 @@ class Book(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Files:
-    """The two files of one day, `.csv` or `.csv.xz`."""
+    """The paths of one day's LOBSTER message file and order book file, each `.csv` or `.csv.xz`."""
 
     messages: Path
     books: Path
@@ -55,7 +55,9 @@ class Files:
 
 
 def find_files(directory: Path) -> Files:
-    """Find the message and order book files. Raises LobsterError unless there is exactly one pair, for one day."""
+    """Find the LOBSTER message file and order book file in a directory. Raises LobsterError unless there is exactly one
+    of each, for the same day.
+    """
     if not directory.is_dir():
         raise LobsterError(f"{directory} is not a folder")
     found = sorted(path for path in directory.iterdir() if path.name.endswith((".csv", ".csv.xz")))
@@ -107,7 +109,7 @@ def _time_ns(path: Path, row: int, text: str) -> int:
 
 
 def read_messages(path: Path) -> list[Message]:
-    """Read all messages of the day. Raises LobsterError."""
+    """Read all order events from a LOBSTER message file. Raises LobsterError."""
 
     def flaw(column: int, value: object, what: str) -> LobsterError:
         return LobsterError(f"{path.name} row {row} column {column}: {value!r} {what}")
@@ -139,7 +141,7 @@ def read_messages(path: Path) -> list[Message]:
 
 
 def read_books(path: Path) -> Iterator[Book]:
-    """Yield the ten levels after each message. Raises LobsterError."""
+    """Yield the rows of a LOBSTER order book file: the ten best price levels after each event. Raises LobsterError."""
     width = 4 * LEVELS
     asks = bids = _Side([], [], ())
     for row, line in enumerate(_lines(path)):
@@ -157,7 +159,9 @@ def read_books(path: Path) -> Iterator[Book]:
 
 
 class _Side(NamedTuple):
-    """The raw columns of one side of the book, and the parsed levels."""
+    """The bids or the asks in one row of a LOBSTER order book file, both as raw text columns and as parsed price
+    levels.
+    """
 
     prices: list[str]
     sizes: list[str]
@@ -165,7 +169,9 @@ class _Side(NamedTuple):
 
 
 def _side(path: Path, row: int, columns: list[str], side: int, before: _Side) -> _Side:
-    """Parse one side of a row. Reuses `before`, the previous row's side, if it is unchanged, as it usually is."""
+    """Parse the bids or the asks in one row of a LOBSTER order book file. If they are unchanged, as they usually are,
+    return the previous row's result, `before`.
+    """
     first = 0 if side == SELL else 2
     written = columns[first::4], columns[first + 1 :: 4]
     if written == before[:2]:

@@ -1,4 +1,6 @@
-"""The actions and checks of a replay, independent of the matching engine and the file format."""
+"""The steps that replay a recorded trading day: orders, cancels, reductions and order book checks. They do not depend
+on the matching engine or the file format.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +12,9 @@ SELL: Final = -1
 
 
 class LobsterError(ValueError):
-    """The recording is missing, malformed or inconsistent. Names the file, row and column (from 0), and the value."""
+    """The LOBSTER data is missing, malformed or inconsistent. The message names the file, the row and column (counted
+    from 0), and the value.
+    """
 
 
 class Level(NamedTuple):
@@ -28,7 +32,7 @@ class Fill(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A limit order to place. `fills` lists, in order, all trades that it must make on entry.
+    """A replay step that places a limit order. `fills` lists, in order, all trades that it must make on entry.
 
     If `immediate` is set, it is an IOC order that fills completely. Otherwise its remainder must rest in the book.
     """
@@ -45,7 +49,7 @@ class Place:
 
 @dataclass(frozen=True, slots=True)
 class Reduce:
-    """A volume reduction of a resting order, which keeps its time priority."""
+    """A replay step that reduces a resting order's volume. The order keeps its time priority."""
 
     row: int
     order: int
@@ -62,7 +66,7 @@ class Cancel:
 
 @dataclass(frozen=True, slots=True)
 class CheckBook:
-    """The exact levels that the book must now have, best first."""
+    """A replay step that checks the order book: it must have exactly these price levels, best first."""
 
     row: int
     asks: tuple[Level, ...]

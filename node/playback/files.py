@@ -1,7 +1,8 @@
-"""The files of a packed recording: one manifest, and the parts that it names.
+"""The file format in which nodes store recorded market data for playback: one manifest, and the data files that it
+lists.
 
 Each file is compressed MessagePack, and is named by its SHA-256. Only the leader reads them: the commands in the log
-carry the snapshots themselves, so replaying the log needs no recording.
+carry the market snapshots themselves, so replaying the log needs no recording.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ Moment = tuple[int, list[PlaySnapshot]]  # a time, and the snapshots of all cont
 
 
 class BadFile(ValueError):
-    """A file is missing, damaged, or not part of a recording."""
+    """A file of a market data recording is missing, damaged, or in the wrong format."""
 
 
 class DayPrices(msgspec.Struct, frozen=True, array_like=True):
@@ -54,14 +55,16 @@ class PlannedDay(msgspec.Struct, frozen=True):
 
 
 class Part(msgspec.Struct, frozen=True, array_like=True):
-    """A reference to one file of a recording, which holds the market snapshots of a span of time."""
+    """A reference to one data file of a market recording. The file holds the market snapshots up to the time
+    `last_ns`.
+    """
 
     digest: Digest
     last_ns: int
 
 
 class Manifest(msgspec.Struct, frozen=True):
-    """The table of contents of a recording."""
+    """The table of contents of a market data recording: its instruments, trading days and data files."""
 
     format: Annotated[int, msgspec.Meta(ge=FORMAT, le=FORMAT)]
     name: str

@@ -1,7 +1,7 @@
-"""Makes a new exchange start on the dates of a recording.
+"""Sets a new exchange's clock to the dates of the recorded market data that it will play.
 
-The exchange's clock must be set before its first trading day opens, and so before anybody can log in. `qaexchange up
---play` therefore leaves its request in the data directory, where the first leader finds it.
+The clock must be set before the first trading day opens, and so before anybody can log in. `qaexchange up --play`
+therefore saves its request in the data directory, where the first leader finds it.
 """
 
 from __future__ import annotations
@@ -48,12 +48,16 @@ def request(config: ClusterConfig, packed: Store, digest: str, *, speed: int, pa
 
 
 def is_requested(config: ClusterConfig) -> bool:
-    """Return True if the exchange in this data directory runs on a recording's dates."""
+    """Return True if the exchange in this data directory was started with `up --play`, so that its clock follows
+    recorded market data.
+    """
     return (config.data_dir / FILE).exists()
 
 
 def commands(config: ClusterConfig, name: str) -> list[Command]:
-    """Return the commands that set up a new exchange for the requested recording."""
+    """Return the commands that list the instruments and start the playback on a new exchange, for the recording given
+    to `up --play`.
+    """
     start = msgspec.json.decode((config.data_dir / FILE).read_bytes(), type=StartPlayback)
     return [start, *schedule.listings(Machine(), _manifest(store_of(config, name), start.recording))]
 

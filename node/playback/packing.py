@@ -1,4 +1,6 @@
-"""Packs the days of a recording into the files that nodes play. It holds one trading day in memory at a time."""
+"""Converts recorded market data to the compressed files from which nodes play it back. It holds one trading day in
+memory at a time.
+"""
 
 from __future__ import annotations
 
@@ -28,14 +30,16 @@ HISTORY_BYTES_PER_FILE: Final = 200_000
 
 
 class Target(NamedTuple):
-    """The instrument on which a recorded contract is played, and the price offset (in ticks) added to its prices."""
+    """The instrument under which a recorded contract is played back, and the offset in ticks that is added to its
+    prices.
+    """
 
     instrument_id: str
     shift: int = 0
 
 
 class Packer:
-    """Packs a recording into files for playback, and passes each file's content to `save`."""
+    """Converts recorded market data to compressed files for playback, and passes each file's content to `save`."""
 
     def __init__(self, save: Callable[[bytes], object], configured: Configured = ()) -> None:
         self._save = save
@@ -52,9 +56,11 @@ class Packer:
         targets: Mapping[str, Target] | None = None,
         progress: Callable[[int], None] = lambda _: None,
     ) -> None:
-        """Pack the market snapshots of `days`, which must be sorted by trading day. Raises OperatorError.
+        """Write the market snapshots of `days`, which must be sorted by trading day, to playback files. Raises
+        OperatorError.
 
-        `targets` is keyed by the recorded instrument id. `progress` gets the number of days that have been read.
+        `targets` maps a recorded instrument id to the instrument under which it is played. `progress` is called with
+        the number of days read so far.
         """
         done = 0
         contracts = {day.contract.instrument_id for day in days}
@@ -127,7 +133,9 @@ class Packer:
                 first, count = place, 0
 
     def add_history(self, imports: Iterable[Command]) -> None:
-        """Add commands that import earlier bars or ticks. They are proposed before the first snapshot."""
+        """Add to the recording the commands that import earlier bars or ticks. The leader submits them before it plays
+        the first market snapshot.
+        """
         batch: list[bytes] = []
         size = 0
         for command in imports:
@@ -160,8 +168,8 @@ class Packer:
 
 
 def commands_of(snapshots: Sequence[Snapshot], depth: int, target: Target) -> list[PlaySnapshot]:
-    """Convert one contract's snapshots of a day to PlaySnapshot commands. Price levels deeper than the recording shows
-    get the day's median volume at the best bid and ask.
+    """Convert one contract's market snapshots for a day to PlaySnapshot commands. Price levels beyond the recorded
+    depth are filled with the day's median volume at the best bid and ask.
     """
     sizes = [side[0][1] for row in snapshots for side in (row.bids, row.asks) if side]
     filler, shift = median_low(sizes) if sizes else 0, target.shift

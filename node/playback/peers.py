@@ -1,4 +1,4 @@
-"""Copies recording files between nodes, so that whichever node leads can play them."""
+"""Copies the files of recorded market data between nodes, so that any node can play them when it becomes the leader."""
 
 from __future__ import annotations
 
@@ -35,7 +35,9 @@ class _Response(msgspec.Struct):
 
 
 class SharedFiles:
-    """This node's recording files. Missing files are fetched from the other nodes, and new files are copied to them."""
+    """This node's files of recorded market data. Missing files are fetched from the other nodes, and new files are
+    copied to them.
+    """
 
     def __init__(
         self, store: Store, others: Callable[[], Sequence[Member]], token: Callable[[], str], trust: ssl.SSLContext
@@ -47,11 +49,15 @@ class SharedFiles:
         self._failed_at: dict[str, float] = {}
 
     async def load(self, digest: str, kind: type[T]) -> T:
-        """Return a file's decoded content. Raises BadFile."""
+        """Read and decode one file of a market recording, fetching it from another node if necessary. Raises
+        BadFile.
+        """
         return files.decode(await self.read(digest), kind)
 
     async def read(self, digest: str) -> bytes:
-        """Return a file, and fetch it first if this node lacks it. Raises BadFile if no reachable node has it."""
+        """Return the bytes of one file of a market recording, fetching it from another node if necessary. Raises
+        BadFile if no reachable node has it.
+        """
         data = await trio.to_thread.run_sync(self.store.read, digest)
         if data is not None:
             return data
@@ -67,7 +73,9 @@ class SharedFiles:
         raise BadFile(f"no reachable node has the file {digest} of the recording")
 
     async def write(self, data: bytes) -> str:
-        """Store a file here and on every reachable member, and return its name. Raises BadFile."""
+        """Store one file of a market recording on this node and on every reachable member. Return its name, which is
+        its SHA-256. Raises BadFile.
+        """
         digest = await trio.to_thread.run_sync(self.store.write, data)
         async with trio.open_nursery() as nursery:
             for member in self._others():

@@ -1,8 +1,8 @@
-"""The task that plays a recording. Every node keeps a copy of its files, and the leader proposes its market snapshots
-in time order.
+"""The task that plays recorded market data on the exchange. Every node keeps a copy of the files, and the leader
+proposes their market snapshots in time order.
 
-The task keeps no progress of its own: before each proposal it reads the playback position from the state. A PlayMoment
-command that is proposed twice, for example after an unknown outcome, is refused the second time.
+The task does not track its own progress: before each proposal it reads the playback position from the replicated state.
+If a PlayMoment command is proposed twice, for example after an unknown outcome, the second one is rejected.
 """
 
 from __future__ import annotations
@@ -46,11 +46,13 @@ TRANSIENT: Final = (rejects.SNAPSHOT_OUT_OF_ORDER.code, rejects.SETTLEMENT_IN_PR
 
 
 class Stuck(Exception):
-    """The exchange rejected a command that the playback needs."""
+    """The playback of recorded market data cannot continue, because the exchange rejected one of its commands."""
 
 
 class Pacer:
-    """Maps the time of a recording to this node's monotonic clock, and measures the speed that is reached."""
+    """Times the playback of recorded market data: maps recorded time to this node's monotonic clock, and measures the
+    actual playback speed.
+    """
 
     def __init__(self) -> None:
         self._speed = 0
@@ -59,11 +61,15 @@ class Pacer:
         self._samples: deque[tuple[float, int]] = deque()  # (seconds, `_played_ns`)
 
     def reset(self) -> None:
-        """Restart the playback's timing at the next command, for example after closed hours were skipped."""
+        """Make the next recorded market snapshot the new starting point for timing the playback, for example after
+        skipping hours in which the market is closed.
+        """
         self._anchor = None
 
     def wait_s(self, moment: PlayMoment, speed: int) -> float:
-        """Return the seconds to wait before proposing a PlayMoment command, at the given playback speed."""
+        """Return the seconds to wait before the next recorded market snapshots (`moment`) are due, at the given
+        playback speed.
+        """
         if speed != self._speed:
             self._speed = speed
             self.forget()
@@ -91,8 +97,8 @@ class Pacer:
         self._samples.clear()
 
     def reached(self, speed: int) -> float | None:
-        """Return the actual recent playback speed as a multiple of real time, or None if too little was played at the
-        setting `speed`.
+        """Return the playback speed measured over the last few seconds, as a multiple of real time. Return None if too
+        little has been played since the requested speed was set to `speed`.
         """
         if speed != self._speed or len(self._samples) < 2 or self._samples[-1][0] <= self._samples[0][0]:
             return None
@@ -101,7 +107,9 @@ class Pacer:
 
 
 class Player:
-    """The player task, and the API's access to recordings (`api.ports.PlayerPort`)."""
+    """The task that plays recorded market data on the leader. The API also uses it to upload and start recordings
+    (`api.ports.PlayerPort`).
+    """
 
     def __init__(self, replica: Proposer, machine: Machine, shared: SharedFiles, data_dir: Path) -> None:
         self._replica = replica
@@ -122,7 +130,9 @@ class Player:
         return self._pacer.reached(self._speed())
 
     def _speed(self) -> int:
-        """Return the playback speed, or 0 (unlimited) while stepping forward by a fixed amount of time."""
+        """Return the playback speed. It is 0 (as fast as possible) while a user advances the playback by a fixed amount
+        of time.
+        """
         playback = self._machine.playback
         return 0 if playback.until_ns else playback.speed
 
@@ -148,7 +158,9 @@ class Player:
         await self._applied.wait()
 
     def entry_applied(self, _: bool = True) -> None:
-        """Wake the tasks that wait for the playback to change. Call this after each log entry."""
+        """Wake the tasks that wait for a change in the playback of market data. Call this after each log entry is
+        applied.
+        """
         was_active, self._active = self._active, self._machine.playback.active
         if was_active or self._active:
             self._applied.set()
@@ -282,7 +294,9 @@ class Player:
         self._pacer.played(due[-1].time_ns - first.after_ns)
 
     async def _sleep(self, seconds: float) -> None:
-        """Sleep, but wake early if the playback's speed or position, or the trading session, changes."""
+        """Sleep for `seconds`, but wake early if the playback's speed or position changes, or the trading session
+        does.
+        """
         playback = self._machine.playback
         with trio.move_on_after(seconds):
             seen = self._inputs()
@@ -295,7 +309,9 @@ class Player:
         return *pace, machine.trading_day, sessions.due_ns(machine)
 
     async def _propose(self, commands: Sequence[Command]) -> None:
-        """Submit commands and wait for their results. Raises ConsensusError, or Stuck if one was rejected for good."""
+        """Submit commands to the Raft log and wait for their results. Raises ConsensusError, or Stuck if the exchange
+        rejects one with an error that is not temporary.
+        """
         if not commands:
             return
         receipts = await self._replica.submit([encode_command(command) for command in commands])

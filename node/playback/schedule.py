@@ -1,4 +1,4 @@
-"""Derives a playback's next commands from the recording and the replicated state.
+"""Decides which commands come next when recorded market data is played, from the recording and the replicated state.
 
 Nothing here depends on which node leads, so a new leader continues from the state. The playback advances by one
 PlayMoment command for each recorded snapshot time, each session change and the end of each manual step. Between distant
@@ -40,7 +40,9 @@ OPEN_PHASES: Final = (*AUCTION_PHASES, Phase.CONTINUOUS)
 
 
 def listings(machine: Machine, manifest: Manifest) -> list[Command]:
-    """Return the commands that list the recording's instruments and their calendars, if the exchange lacks them."""
+    """Return the commands that create a market recording's instruments and trading calendars, if the exchange does not
+    have them yet.
+    """
     missing = [terms for terms in manifest.instruments if terms.instrument_id not in machine.instruments]
     if not missing:
         return []
@@ -50,13 +52,13 @@ def listings(machine: Machine, manifest: Manifest) -> list[Command]:
 
 
 def is_open(machine: Machine) -> bool:
-    """Return True if at least one instrument of the playback takes orders."""
+    """Return True if at least one of the instruments being played back currently accepts orders."""
     return any(machine.instruments[name].phase in OPEN_PHASES for name in machine.playback.instruments)
 
 
 def _is_played(machine: Machine, next_ns: int) -> bool:
-    """Return True if the time until the next snapshot should be played rather than skipped: an instrument is in
-    continuous trading, or in an auction whose result was recorded.
+    """Return True if the playback should let the time until the next market snapshot pass, instead of skipping it. It
+    should if an instrument is in continuous trading, or in an auction whose result was recorded.
     """
     position_ns = machine.playback.position_ns
     for name in machine.playback.instruments:
@@ -72,9 +74,10 @@ def _is_played(machine: Machine, next_ns: int) -> bool:
 
 
 def next_commands(machine: Machine, manifest: Manifest, part: Sequence[Moment]) -> Iterator[Command]:
-    """Yield the commands that may go into the next log entry, in order. The caller may propose only the first few.
+    """Yield the next commands of a market data playback, in order, as many as fit in one log entry. The caller may
+    propose only the first few.
 
-    `part` has the next snapshots after the playback's position, and is empty after the last one.
+    `part` holds the market snapshots that follow the playback's position, and is empty after the last one.
     """
     playback = machine.playback
     position_ns = playback.position_ns
@@ -110,8 +113,8 @@ def _planned_day(manifest: Manifest, trading_day: int) -> PlannedDay | None:
 
 
 def _skip(machine: Machine, time_ns: int, ahead: Sequence[Moment] = ()) -> PlayMoment:
-    """Return the command that skips closed hours, up to `time_ns` or to the first snapshot in `ahead`, whichever is
-    earlier.
+    """Return the command that makes the playback skip hours in which the market is closed. It jumps to `time_ns` or to
+    the first market snapshot in `ahead`, whichever is earlier.
     """
     playback = machine.playback
     time_ns, snapshots = ahead[0] if ahead and ahead[0][0] <= time_ns else (time_ns, [])
@@ -119,8 +122,8 @@ def _skip(machine: Machine, time_ns: int, ahead: Sequence[Moment] = ()) -> PlayM
 
 
 def _moments(machine: Machine, part: Sequence[Moment], place: int, change_ns: int) -> Iterator[PlayMoment]:
-    """Yield the next PlayMoment commands that fall within one 3-second bar, so that they can share a log entry. A
-    session change gets a log entry of its own.
+    """Yield the commands that play the next recorded market snapshots, as far as the end of the current 3-second K-line
+    bar, so that they can share a log entry. A change of trading session gets its own log entry.
     """
     playback = machine.playback
     after_ns = playback.position_ns
@@ -141,10 +144,10 @@ def _moments(machine: Machine, part: Sequence[Moment], place: int, change_ns: in
 
 
 def _settlement(machine: Machine, manifest: Manifest, day: PlannedDay) -> list[Command]:
-    """Return the commands that settle the open day, whose sessions are over.
+    """Return the commands that settle the current trading day of a playback, after its last session has ended.
 
-    A settlement opens the first day whose sessions are still to come. To leave out the days that the recording lacks,
-    the clock first moves to the start of its next day.
+    A settlement opens the next day whose sessions are still in the future. To skip the days that the recording lacks,
+    the clock is first moved to the start of the next recorded day.
     """
     following = _planned_day(manifest, machine.trading_day + 1)
     if (
@@ -184,9 +187,11 @@ def _day_terms(machine: Machine, day: PlannedDay) -> list[Command]:
 
 
 def limit_rates(instrument: Instrument, prices: DayPrices) -> tuple[int, int]:
-    """Return the (down, up) rates that give an instrument exactly the recorded price limits.
+    """Return the (down, up) price limit rates that give an instrument exactly the daily price limits in the recorded
+    data.
 
-    Without recorded limits it keeps its rates. In both cases the limits widen to include every price of the day.
+    If the data has no limits, the instrument keeps its rates. In both cases the limits are widened to include every
+    price of the day.
     """
     reference, terms = instrument.pre_settlement_ticks, instrument.terms
     lower_out, upper_out = instrument.rules.limits_round_out(instrument.exchange)
@@ -199,7 +204,7 @@ def limit_rates(instrument: Instrument, prices: DayPrices) -> tuple[int, int]:
 
 
 def _rate(ticks: int, reference: int, rounds_out: bool) -> int:
-    """Return the limit rate that puts a price limit exactly `ticks` from the reference price. `rounds_out` says whether
-    the exchange rounds that limit away from the reference price.
+    """Return the rate (a fraction of the reference price) that puts a daily price limit exactly `ticks` away from that
+    price. `rounds_out` says whether the exchange rounds the limit away from the reference price.
     """
     return max(1, ticks * RATE_SCALE // reference if rounds_out else -(-ticks * RATE_SCALE // reference))

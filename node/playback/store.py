@@ -1,4 +1,4 @@
-"""A node's directory of recording files. Its methods block."""
+"""Stores the files of recorded market data in a directory on one node. All methods block."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ UNUSED_KEPT_S: Final = 3_600  # a younger file may belong to a recording that is
 
 
 class Store:
-    """A directory of recording files, each named by the SHA-256 of its content."""
+    """A directory with the files of recorded market data, each named by the SHA-256 of its content."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -58,7 +58,7 @@ class Store:
         self._bytes += len(data)
 
     def prune(self, used: Collection[str]) -> None:
-        """Delete the old files that are not in `used`."""
+        """Delete the recording files that are not listed in `used`, unless they were written recently."""
         with self._lock, suppress(OSError):
             self._bytes = None
             for path in self.directory.iterdir():

@@ -74,8 +74,8 @@ class BarDay:
     """The bars of one contract and trading day, in time order."""
 
     def __init__(self, source: DayRows, stampings: dict[int, Stamping]) -> None:
-        """Build a day's bars from its rows. `stampings` gives each file's bar length and timestamp convention, by file
-        index. Raises RecordingError.
+        """Build one trading day's K-line bars from the rows of market data files. `stampings` gives, for each file, the
+        length of its bars and whether its timestamps mark their start or end. Raises RecordingError.
         """
         self._source = source
         self._hours = source.hours

@@ -1,4 +1,4 @@
-"""Converts between bars and snapshots."""
+"""Converts K-line bars to synthetic market snapshots, and market snapshots to bars."""
 
 from __future__ import annotations
 
@@ -39,8 +39,8 @@ def snapshots_of(bars: Sequence[Bar], period: int, trading: Sequence[tuple[int, 
 
 
 def _path(bar: Bar) -> list[int]:
-    """Return an invented sequence of trade prices for a bar, from its open to its close. It has no more prices than the
-    bar has lots.
+    """Invent a sequence of trade prices for a K-line bar, from its open to its close. There is at most one price per
+    lot of the bar's volume.
     """
     extremes = (bar.high, bar.low) if bar.close < bar.open else (bar.low, bar.high)
     corners = [bar.open, *(price for price in extremes if price not in (bar.open, bar.close))]
@@ -79,7 +79,9 @@ def _times(bar: Bar, period: int, trading: Sequence[tuple[int, int]], count: int
 
 
 def bars_of(snapshots: Sequence[Snapshot], period: int, trading_day: int) -> list[Bar]:
-    """Return the bars of one trading day's snapshots. An auction's trades belong to the first bar after it."""
+    """Aggregate one trading day's market snapshots into K-line bars. An auction's trades go into the first bar after
+    the auction.
+    """
     parts = []
     for place, snapshot in enumerate(snapshots):
         time_ns = snapshots[place + 1].time_ns if snapshot.auction and place + 1 < len(snapshots) else snapshot.time_ns

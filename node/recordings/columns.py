@@ -1,4 +1,4 @@
-"""Finds out what the columns of a file hold, from their titles or from the `--columns` option."""
+"""Works out which field each column of a market data file holds, from the column titles or the `--columns` option."""
 
 from __future__ import annotations
 
@@ -118,19 +118,25 @@ def plain(title: str) -> str:
 
 
 def is_header(cells: Sequence[str], option: str) -> bool:
-    """Return True if a line holds column titles: at least three known ones, or one that `--columns` names."""
+    """Return True if a line of a market data file is its header: it has at least three known column titles, or one that
+    the `--columns` option names.
+    """
     titles = {plain(prefixed["title"] if (prefixed := _PREFIXED.fullmatch(cell)) else cell) for cell in cells}
     named = {plain(item.partition("=")[0]) for item in option.split(",") if "=" in item}
     return len(titles & _FIELD_OF.keys()) >= 3 or bool(titles & named)
 
 
 def listed_fields(option: str) -> list[str]:
-    """Return the fields that `--columns` lists by position, or an empty list if it has TITLE=FIELD pairs."""
+    """Parse the `--columns` option as a list of field names in column order. Return an empty list if the option has the
+    form TITLE=FIELD instead.
+    """
     return [] if not option or "=" in option else [_field(name) for name in option.split(",")]
 
 
 def _field(name: str) -> str:
-    """Return the field that a name in `--columns` means, or "" for a column to skip."""
+    """Convert a name given in the `--columns` option to a market data field, or to "" if the column is to be
+    skipped.
+    """
     if not plain(name):
         return ""
     if plain(name) not in _FIELD_OF:
@@ -140,7 +146,8 @@ def _field(name: str) -> str:
 
 
 def recognize(titles: Sequence[str], option: str, wanted: str, file: str, line: int) -> Columns:
-    """Assign fields to the columns of a header. `option` is `--columns`, and `wanted` is `--instrument`.
+    """Work out which market data field each column holds, from the file's header. `option` is the value of `--columns`,
+    and `wanted` that of `--instrument`.
 
     Raises RecordingError if a necessary column is missing or the titles are ambiguous.
     """
@@ -172,8 +179,8 @@ def recognize(titles: Sequence[str], option: str, wanted: str, file: str, line: 
 
 
 def _without_prefix(titles: Sequence[str], wanted: str, file: str, line: int) -> tuple[str, list[str]]:
-    """Split titles such as SHFE.cu1805.close into the contract and the normalized titles. Columns of other contracts
-    get an empty title.
+    """Split column titles such as SHFE.cu1805.close into the contract and the normalized titles. Columns of other
+    contracts get an empty title.
     """
     matches = [_PREFIXED.fullmatch(title) for title in titles]
     named = list(dict.fromkeys(match["instrument"] for match in matches if match))
@@ -188,7 +195,9 @@ def _without_prefix(titles: Sequence[str], wanted: str, file: str, line: int) ->
 
 
 def _checked(columns: Columns, file: str, line: int) -> Columns:
-    """Check that the columns are enough for ticks or bars, and drop those that this kind of data does not use."""
+    """Check that a file has all the columns required for ticks or for bars, and drop the columns that its kind of data
+    does not use.
+    """
     places = columns.places
 
     def require(found: bool, what: str, field: str) -> None:

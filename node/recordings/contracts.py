@@ -1,4 +1,6 @@
-"""Identifies contracts by the symbols that data vendors use, and looks up their terms and past sessions."""
+"""Identifies contracts by the symbols that data vendors use, and looks up their tick sizes, multipliers and past
+trading sessions.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +43,7 @@ _LONGER_NIGHTS: Final = {"DCE.23": ((2015_05_08, 95_400), (2019_03_29, 84_600)),
 
 
 class Symbol(NamedTuple):
-    """The contract that a symbol in a file stands for."""
+    """The futures contract that a data vendor's symbol refers to."""
 
     instrument_id: str  # EXCHANGE.product for a continuous series
     product: Product | None  # None if the product table does not have it
@@ -52,7 +54,7 @@ class Symbol(NamedTuple):
 
 
 class Hours(NamedTuple):
-    """The times (ns) of a trading day at which a contract's market data can be valid."""
+    """The time ranges (in ns) within a trading day in which a contract can have valid market data."""
 
     trading: list[tuple[int, int]]  # continuous trading, as (start, end)
     auctions: list[tuple[int, int]]  # from the matching of an auction to the start of trading
@@ -64,7 +66,8 @@ def _products() -> dict[str, Product]:
 
 
 def identify(text: str, exchange: str = "") -> Symbol | None:
-    """Return the contract of a symbol, or None if its product is not in the product table.
+    """Return the contract that a data vendor's symbol refers to, or None if its product is not in the built-in product
+    table.
 
     >>> symbols = "RB2409", "rb2401.SHFE", "MA1805.XZCE", "KQ.m@CZCE.CF", "CFFEX.IF.HOT"
     >>> [identify(one).instrument_id for one in symbols]

@@ -1,4 +1,6 @@
-"""The rows of one contract on one trading day, with what is needed to interpret them."""
+"""Holds the rows that market data files contain for one contract and trading day, with the settings needed to interpret
+them.
+"""
 
 from __future__ import annotations
 

@@ -8,7 +8,9 @@ QUOTED_MAX = 40  # characters of a cell that an error shows
 
 
 class RecordingError(OperatorError):
-    """A file cannot be read as ticks or bars. The message names the place, the problem and the remedy."""
+    """A market data file cannot be read as ticks or bars. The message gives the location, the problem and the
+    remedy.
+    """
 
     def __init__(self, problem: str, file: str = "", line: int = 0, column: str = "") -> None:
         """Build the message from the problem and its location. `line` counts from 1, and is the row number in a Parquet

@@ -44,7 +44,7 @@ _BYTE_ORDER_MARKS: Final = {
 
 
 class Source(NamedTuple):
-    """A file, or a member of a zip file."""
+    """A market data file on disk or inside a zip file."""
 
     path: Path
     member: str
@@ -56,7 +56,7 @@ class Source(NamedTuple):
 
     @property
     def stem(self) -> str:
-        """The file's name without its directory and without the suffixes of its format."""
+        """The file's name without its directory and without suffixes such as .csv and .gz."""
         name = Path(self.member or self.path).name
         while (suffix := Path(name).suffix).lower() in (*SUFFIXES, *COMPRESSED_SUFFIXES):
             name = name.removesuffix(suffix)
@@ -72,7 +72,9 @@ class Opened(NamedTuple):
 
 
 def find(paths: Iterable[Path | str]) -> list[Source]:
-    """Return the given files, and the data files in the given directories and zip files. Raises RecordingError."""
+    """List the market data files at the given paths, searching inside directories and zip files. Raises
+    RecordingError.
+    """
     found: dict[tuple[Path, str], Source] = {}
     for path in map(Path, paths):
         try:

@@ -36,10 +36,11 @@ def bar_commands(
 def tick_commands(
     contract: Contract, trading_day: int, snapshots: Iterable[Snapshot], *, simulated: bool = False
 ) -> Iterator[ImportTicks]:
-    """Yield the commands that import the snapshots of one trading day. They must be applied in order.
+    """Yield the commands that import one trading day's market snapshots into the exchange's history. They must be
+    applied in order.
 
-    A command ends where a 3-second bar ends, because each bar is built from a single command. If more snapshots fall
-    into one such bar than a command can hold, the exchange skips the excess.
+    Commands are split only between 3-second K-line bars, because each bar is built from a single command. If one bar
+    has more snapshots than a command can hold, the exchange skips the excess.
     """
     batch: list[ImportedTick] = []
     whole = 0  # the number of ticks in `batch` whose 3-second bars are complete

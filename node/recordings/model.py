@@ -1,4 +1,4 @@
-"""The types that every source of market data yields: recorded files, bars and the generator.
+"""The market data types shared by all sources: tick files, bar files and the simulated market.
 
 Prices are whole ticks, sizes are lots, and times are nanoseconds since 1970. Volume and open interest count one side of
 each trade. A price of 0 means that the price is not known.
@@ -22,7 +22,7 @@ Trade = tuple[int, int, int]  # price, lots, the taker's direction (BUY or SELL)
 
 
 class Contract(msgspec.Struct, frozen=True):
-    """An instrument, with the terms that convert its ticks to money."""
+    """An instrument, with the tick size and multiplier that convert its prices to money."""
 
     instrument_id: str  # such as SHFE.ru1901
     product: str  # such as ru
@@ -87,7 +87,7 @@ class Day(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def period_name(seconds: int) -> str:
-    """Return the usual name of a bar's length.
+    """Format the length of a K-line bar as a short name, such as 1m for 60 seconds.
 
     >>> period_name(3), period_name(300), period_name(86_400)
     ('3s', '5m', '1d')

@@ -1,4 +1,4 @@
-"""Converts columns of text to numbers."""
+"""Converts the text columns of a market data file to numbers."""
 
 from __future__ import annotations
 
@@ -25,7 +25,9 @@ def cleaned(text: pl.Expr) -> pl.Expr:
 
 
 class Numbers:
-    """Parses the numbers of one file. Its first chunk shows whether the decimal mark is a point or a comma."""
+    """Parses the numbers in one market data file. It detects from the first rows whether the decimal mark is a point or
+    a comma.
+    """
 
     def __init__(self, table: Table, first: pl.DataFrame, fields: Sequence[str], options: ReadOptions) -> None:
         """Take the decimal mark from the options, or detect it in the file's first rows. Raises RecordingError if it is

@@ -11,7 +11,9 @@ Stamp = Literal["begin", "end"]
 
 @dataclass(frozen=True, kw_only=True)
 class ReadOptions:
-    """Options for reading ticks and bars. Each has a command line option of the same name."""
+    """Options for reading files of ticks and bars. Each field corresponds to the command-line option of the same
+    name.
+    """
 
     instrument: str = ""  # the contract to read, or the contract of a file that names none
     day: int = 0  # the trading day (YYYYMMDD) to read, or the trading day of a file without dates

@@ -39,7 +39,8 @@ Key = tuple[int, str]  # trading day, instrument id
 def open_recording(
     paths: Iterable[Path | str], options: ReadOptions | None = None, progress: Progress | None = None
 ) -> Recording:
-    """Read files, directories and zip files of ticks or bars. Blocks. Close the result, or use it in a `with`.
+    """Read ticks or bars from files, directories and zip files. Blocks. Close the returned Recording, or use it in a
+    `with` statement.
 
     Raises RecordingError if a file cannot be used, or if an option is needed to interpret it.
     """
@@ -53,7 +54,9 @@ def open_recording(
 
 
 class Recording:
-    """The market data in some files. Rows of the same contract and trading day are merged, whichever file has them."""
+    """The market data read from a set of files. Rows of the same contract and trading day are merged, even if they come
+    from different files.
+    """
 
     def __init__(self, options: ReadOptions) -> None:
         self.days: list[Day] = []  # sorted by trading day and instrument id
@@ -99,7 +102,7 @@ class Recording:
         return bar_paths.merged(BarDay(source, self._stampings).bars, period, day.trading_day)
 
     def load(self, sources: list[files.Source], progress: Progress) -> None:
-        """Read the files and summarize each day. Raises RecordingError."""
+        """Read the market data files and summarize each contract's trading days. Raises RecordingError."""
         total, done = sum(source.size for source in sources), 0
         for source in sources:
             try:
@@ -161,9 +164,10 @@ class Recording:
             self.report.note("not in the product table; read it with --instrument, --tick and --multiplier", text[:40])
 
     def _examine(self, index: int, chunk: pl.DataFrame) -> None:
-        """Check that a chunk's prices are multiples of the tick size. Raises RecordingError.
+        """Check that the prices in a batch of market data rows are multiples of the tick size. Raises RecordingError.
 
-        Also note odd-numbered volumes, which prove that the file does not count each trade twice.
+        Also record whether any volume is odd, which proves that the file does not count each trade twice (once for the
+        buyer and once for the seller).
         """
         prices = [field for field in TRADED_PRICES if field in chunk.columns]
         volumes = [field for field in VOLUMES if field in chunk.columns]

@@ -1,4 +1,4 @@
-"""The report on a recording: its contents, and the rows that the reader skipped or changed."""
+"""The report on reading market data files: what they contain, and which rows were skipped or corrected."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class FileSummary(msgspec.Struct):
 
 
 class LeftOut(msgspec.Struct):
-    """The number of rows that were skipped for one reason, with the file and line of the first."""
+    """The number of market data rows that were skipped for one reason, with the file and line of the first such row."""
 
     reason: str
     rows: int

@@ -1,4 +1,4 @@
-"""Converts the chunks of one file to typed rows, each with its contract, time and trading day."""
+"""Converts the text of one market data file to typed rows, each with its contract, time and trading day."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class RowReader:
         self.count = 0  # rows so far, including those that were left out
 
     def chunks(self) -> Iterator[pl.DataFrame]:
-        """Yield the rows of the wanted contracts and days. Raises RecordingError."""
+        """Yield a market data file's rows for the requested contracts and days, in batches. Raises RecordingError."""
         fields = [field for field in self._table.columns.places if field not in TEXT_FIELDS]
         for chunk in self._table.chunks():
             self.count += chunk.height
@@ -79,7 +79,9 @@ class RowReader:
         return rows.filter(wanted) if others.height else rows
 
     def _with_contracts(self, chunk: pl.DataFrame) -> pl.DataFrame:
-        """Add the column `contract`, and drop the rows of contracts that are unknown or were not requested."""
+        """Add a `contract` column to a batch of market data rows, and drop the rows of contracts that are unknown or
+        were not requested.
+        """
         if "instrument" in chunk.columns:
             spellings = chunk.select(pl.col("instrument").unique()).with_columns(bare=cleaned(pl.col("instrument")))
             texts = chunk["instrument"].replace(spellings["instrument"], spellings["bare"])
@@ -121,7 +123,9 @@ class RowReader:
         return symbol
 
     def _typed(self, chunk: pl.DataFrame, numbers: Numbers, fields: list[str]) -> pl.DataFrame:
-        """Convert the columns of numbers to money units and lots. Raises RecordingError."""
+        """Convert a batch's price columns to money units (0.0001 each) and its size columns to lots. Raises
+        RecordingError.
+        """
         floats = chunk.with_columns(numbers.parse(chunk, field) for field in fields)
         floats = floats.with_columns(pl.when(pl.col(field).abs() < HUGE).then(field) for field in fields)
         converted: list[pl.Expr] = []

@@ -1,4 +1,4 @@
-"""Keeps the rows of a recording in a temporary file, so that only one day of one contract has to fit in memory."""
+"""Keeps parsed market data rows in a temporary file, so that only one day of one contract has to fit in memory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Reads a CSV or Parquet file in chunks, as frames with one column per field and the line numbers."""
+"""Reads a CSV or Parquet file of market data in batches. Each batch is a data frame with one column per field, plus the
+line numbers.
+"""
 
 from __future__ import annotations
 
@@ -33,12 +35,12 @@ _NO_CONTENT: Final = r"""^[\s,;|"'\x1a\x00-]*$|^\s*#"""
 
 
 class ParquetTable:
-    """The rows of a Parquet file."""
+    """Reads the rows of a Parquet file of market data."""
 
     separator = ""
 
     def __init__(self, name: str, file: Opened, options: ReadOptions) -> None:
-        """Read the column names. Raises RecordingError."""
+        """Open a Parquet file and read its column names. Raises RecordingError."""
         self.name = name
         try:
             self._file = pq.ParquetFile(file.data)
@@ -69,7 +71,7 @@ class ParquetTable:
 
 
 class TextTable:
-    """The rows of a text file whose cells are separated by commas, semicolons, tabs or `|`."""
+    """Reads the rows of a text file whose cells are separated by commas, semicolons, tabs or `|`."""
 
     def __init__(self, name: str, file: Opened, options: ReadOptions, report: Report) -> None:
         """Read the start of the file to find its columns and its separator. Raises RecordingError."""
@@ -93,7 +95,9 @@ class TextTable:
         return line
 
     def _find_columns(self, options: ReadOptions) -> tuple[Columns, int]:
-        """Return the columns, and the number of lines before the first row."""
+        """Identify the columns of a CSV file. Return them with the number of header lines that precede the first data
+        row.
+        """
         listed = column_titles.listed_fields(options.columns)
         titled = ""
         for number, line in enumerate(self._head[:TITLE_LINES_MAX], 1):
@@ -150,7 +154,7 @@ class TextTable:
         return text.str.replace_all('"[^"]*"', "").str.count_matches(self.separator, literal=True) + 1
 
     def _without_footer(self, lines: pl.DataFrame, complete: bool) -> pl.DataFrame:
-        """Drop notes and totals below the rows, and a last row that the recorder did not finish writing."""
+        """Drop the notes and totals at the end of a CSV file, and the last row if it was only partly written."""
         places = self.columns.places
         time = next(places[field] for field in ("date", "time", "trading_day") if field in places)
         for _ in range(min(FOOTER_LINES_MAX, lines.height - 1)):

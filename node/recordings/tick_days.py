@@ -1,4 +1,4 @@
-"""Builds the snapshots of one contract and trading day from rows of ticks."""
+"""Builds one contract's market snapshots for a trading day from the rows of tick data files."""
 
 from __future__ import annotations
 
@@ -41,8 +41,8 @@ class TickDay:
         self._rows = self._consistent(rows) if rows.height else rows
 
     def _normalized(self, rows: pl.DataFrame) -> pl.DataFrame:
-        """Sort the rows, add any missing columns, and convert per-row volume, turnover and open interest to running
-        totals.
+        """Sort the rows of tick data, add any missing columns, and convert per-row volume, turnover and open interest
+        to running totals.
         """
         source = self._source
         field = next((field for field in VOLUMES if field in rows.columns), None)
@@ -95,7 +95,9 @@ class TickDay:
         return self._source.keep(rows, _time.is_not_null(), OUTSIDE)
 
     def _consistent(self, rows: pl.DataFrame) -> pl.DataFrame:
-        """Drop rows that contradict the others, convert the units, and make the times unique."""
+        """Drop the rows of tick data that contradict the others, convert their units, and make their timestamps
+        unique.
+        """
         source, contract = self._source, self._source.day.contract
         rows = rows.sort(_time, _volume, maintain_order=True)
         rising = rows.select(forward=_volume >= _volume.cum_max(), backward=_volume <= _volume.cum_min(reverse=True))
@@ -209,7 +211,7 @@ class TickDay:
         return books or [[] for _ in range(self._rows.height)]
 
     def snapshots(self) -> list[Snapshot]:
-        """Return the day's snapshots, each with the trades since the one before."""
+        """Return the trading day's market snapshots, each with the trades since the previous snapshot."""
         rows, depth, earlier = self._rows, self._depth(), self._earlier_volume()
         exact = self._has_exact_turnover()
         first = rows.row(0, named=True)
@@ -249,7 +251,7 @@ class TickDay:
 
 
 def _set_extremes(snapshots: list[Snapshot]) -> None:
-    """Set the day's high and low in each snapshot to those of the trades so far."""
+    """Set each market snapshot's daily high and low to the highest and lowest trade price up to that snapshot."""
     high = low = 0
     for snapshot in snapshots:
         for price, _, _ in snapshot.trades:

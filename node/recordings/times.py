@@ -40,9 +40,9 @@ def _previous_weekday(day: pl.Expr) -> pl.Expr:
 
 
 def trading_day(time_ns: pl.Expr, has_sessions: pl.Expr) -> pl.Expr:
-    """Return the trading day of each time, as days since 1970. An evening belongs to the next weekday.
+    """Return the trading day of each timestamp, as days since 1970. A night session belongs to the next weekday.
 
-    Holidays need not be known, because there is no night session before one.
+    Holidays can be ignored, because there is no night session before a holiday.
     """
     day = (time_ns + SHANGHAI_NS + pl.when(has_sessions).then(DAY_NS - EVENING_NS).otherwise(0)) // DAY_NS
     weekday = (day + 3) % 7
@@ -64,8 +64,8 @@ class Times:
         self._offset_ns, self._zone = _zone(options.zone)
 
     def parse(self, chunk: pl.DataFrame) -> pl.Series:
-        """Return each row's time in nanoseconds since 1970. `chunk` must have the column `contract`. Raises
-        RecordingError.
+        """Parse the timestamps in a batch of market data rows as nanoseconds since 1970. The batch must have a
+        `contract` column. Raises RecordingError.
         """
         rows = chunk.with_columns(stamp=cleaned(pl.col(self._field)))
         self._check(rows, pl.col("stamp").is_null(), self._field, "the time is missing")
@@ -84,7 +84,7 @@ class Times:
             raise RecordingError(shown, self._table.name, found[LINE][0], self._table.columns.label(field))
 
     def _since_epoch(self, rows: pl.DataFrame) -> pl.Series:
-        """Parse seconds, milliseconds, microseconds or nanoseconds since 1970."""
+        """Parse Unix timestamps that are given in seconds, milliseconds, microseconds or nanoseconds."""
         stamp = pl.col("stamp")
         self._check(rows, stamp.str.contains(r"^1(\.\d{1,6})?E"), self._field, "a spreadsheet has rounded the time")
         number = stamp.cast(pl.Float64)
@@ -115,7 +115,9 @@ class Times:
         return written.str.replace(r":?\.$", "")
 
     def _with_clock(self, rows: pl.DataFrame) -> pl.DataFrame:
-        """Add the columns `clock` (ns since midnight), `offset` (from UTC, if stated) and `date_text`."""
+        """Parse each row's time of day, and add the columns `clock` (ns since midnight), `offset` (from UTC, if stated)
+        and `date_text` (the unparsed date).
+        """
         rows = rows.with_columns(parts=pl.col("stamp").str.extract_groups(_STAMP))
 
         def text(name: str) -> pl.Expr:

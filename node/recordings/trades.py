@@ -1,4 +1,4 @@
-"""Infers the trades between two snapshots. A snapshot tells how many lots traded, but not at which prices."""
+"""Infers the trades between two market snapshots, which report how many lots traded but not at which prices."""
 
 from __future__ import annotations
 
@@ -10,11 +10,12 @@ from node.recordings.model import BUY, SELL, Level, Snapshot, Trade
 def infer(
     before: Snapshot, now: Snapshot, lots: int, turnover: int | None, touched: Sequence[int], first: int = 0
 ) -> list[Trade]:
-    """Infer the trades between two snapshots. They total `lots` lots, and the last one is at the last price of `now`.
+    """Infer the trades between two market snapshots. They total `lots` lots, and end at the last price of the later
+    snapshot, `now`.
 
     One lot trades at the day's opening price `first`, if that is given, and one at each price in `touched`: the day's
     new high and low. The rest trades at the two neighbouring prices that make the sum of price × lots equal to
-    `turnover`, or at the last price if that is None or impossible.
+    `turnover`. If `turnover` is None or cannot be reached, the rest trades at the last price.
     """
     sizes = {now.last: 1}
     for price in touched:

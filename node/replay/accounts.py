@@ -24,7 +24,9 @@ ACCOUNTS_MAX: Final = 20_000
 
 @dataclass(frozen=True, slots=True)
 class ReplayUser:
-    """A replay user and its accounts. Account numbers start at 0 and are unique across all users."""
+    """A user who is created to place orders of a replayed trading day, with that user's accounts. Account numbers start
+    at 0 and are unique across all users.
+    """
 
     number: int
     name: str  # kind and number, such as "maker1"
@@ -34,7 +36,7 @@ class ReplayUser:
 
 @dataclass(frozen=True, slots=True)
 class UserAccount:
-    """A user number and an account number."""
+    """The owner assigned to a replayed order: a user number and an account number."""
 
     player: int
     account: int
@@ -45,10 +47,10 @@ class NoAccountError(ValueError):
 
 
 class AccountAllocator:
-    """Round-robin assignment of recorded orders to accounts.
+    """Assigns recorded orders to accounts, round-robin.
 
-    Makers (resting orders) get 50% of the accounts, takers (IOC orders) 30%, and posters (orders that trade and then
-    rest) the remainder. Raises ValueError unless the number of accounts is between `ACCOUNTS_MIN` and `ACCOUNTS_MAX`.
+    Half of the accounts place the orders that only rest, 30% place the IOC orders, and the others place the orders that
+    trade and then rest. Raises ValueError unless the number of accounts is between `ACCOUNTS_MIN` and `ACCOUNTS_MAX`.
     """
 
     def __init__(self, accounts: int) -> None:

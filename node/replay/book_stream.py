@@ -1,4 +1,4 @@
-"""An order book subscription that reports every published book.
+"""A WebSocket subscription that reports every order book update that the exchange publishes, without merging any.
 
 `TradingSocket` merges messages that arrive together into one update, but the checker needs each of them. This module
 opens its own connection from the client's components. `BookMirror` verifies sequence numbers and checksums.
@@ -27,9 +27,9 @@ PAUSE_S: Final = 0.2
 
 
 class BookStream:
-    """Subscription to one instrument's books, with automatic reconnection.
+    """A subscription to one instrument's order book, with automatic reconnection.
 
-    Calls `took(log_index, (asks, bids))` for every snapshot and delta. `breaks` counts sequence gaps and checksum
+    It calls `took(log_index, (asks, bids))` for every snapshot and delta. `breaks` counts sequence gaps and checksum
     errors, each of which triggers a new snapshot. `reconnects` counts the connections after the first.
     """
 
@@ -47,7 +47,7 @@ class BookStream:
         self.reconnects = -1
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Run until cancelled. Call `task_status.started()` when the first order book snapshot arrives."""
+        """Receive order book updates until cancelled. The task counts as started when the first snapshot arrives."""
         started = False
 
         def first() -> None:
@@ -76,7 +76,7 @@ class BookStream:
             await link.aclose()
 
     async def _read(self, link: Link, first: Callable[[], None]) -> None:
-        """Read from one connection until the leader changes. Raises LinkLost."""
+        """Read order book updates from one connection until the leader changes. Raises LinkLost."""
         decoder = MessageDecoder(events=False)
         mirror = BookMirror(self._instrument_id, DEPTH)
         link.send(message("auth", None, token=self._client.session.token))
@@ -116,7 +116,7 @@ class BookStream:
         link.send(message("subscribe", 0, channels=["orderbook"], instruments=[self._instrument_id], depth=DEPTH))
 
     def levels(self, side: Sequence[PriceLevel]) -> tuple[Level, ...]:
-        """Convert the client's price levels to ticks."""
+        """Convert order book levels from the Python client's decimal prices to prices in ticks."""
         return tuple(Level(int(level.price / self._tick), level.volume) for level in side)
 
 
@@ -128,6 +128,6 @@ async def _write(link: Link, scope: trio.CancelScope) -> None:
 
 
 async def _receive(link: Link) -> list[bytes]:
-    """Receive the next frames. Times out after the node has missed two heartbeats."""
+    """Receive the next WebSocket frames. Time out if the node stays silent for two heartbeat intervals."""
     with trio.fail_after(12.0):
         return await link.receive()

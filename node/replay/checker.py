@@ -1,4 +1,5 @@
-"""Comparison of the exchange's responses with the recording, independent of the machine and the network.
+"""Compares the exchange's responses with a recorded trading day. This module uses neither the state machine nor the
+network.
 
 The checker rebuilds the book from the responses (resting orders, fills and cancels) in log order. It compares every
 execution with the recorded resting order, and every book with the recorded levels.
@@ -32,7 +33,9 @@ class Hit(NamedTuple):
 
 @dataclass(slots=True)
 class Tally:
-    """Counts of comparisons and matches, with descriptions of the first differences."""
+    """Counts how many executions and order books a replay compared with the recording and how many matched, and
+    describes the first differences.
+    """
 
     orders: int = 0
     cancels: int = 0
@@ -143,21 +146,21 @@ class ReplayChecker:
             )
 
     def reduced(self, step: Reduce, left: int) -> None:
-        """Check a volume reduction that left `left` lots in the book."""
+        """Check that reducing an order's volume left the same number of lots (`left`) as in the recording."""
         self.tally.reductions += 1
         self._lower(step.row, step.order, self.book.left(self._ids.get(step.order)) - left)
         if left != step.left:
             self.tally.differ(f"row {step.row}: {left} lots rest after the reduction; recorded {step.left}")
 
     def cancelled(self, step: Cancel, left: int) -> None:
-        """Check the cancellation of an order with `left` lots remaining."""
+        """Check that a cancelled order had the same number of unfilled lots (`left`) as in the recording."""
         self.tally.cancels += 1
         self._lower(step.row, step.order, left)
         if left != step.left:
             self.tally.differ(f"row {step.row}: {left} lots were cancelled; recorded {step.left}")
 
     def refused(self, step: Place | Reduce | Cancel, reason: str) -> None:
-        """Record a difference: the exchange rejected a recorded step."""
+        """Report as a difference that the exchange rejected an order, cancel or reduction from the recording."""
         if isinstance(step, Place):
             self.tally.orders += 1
             self.tally.fills += len(step.fills)
@@ -165,11 +168,11 @@ class ReplayChecker:
         self.tally.differ(f"row {step.row}: {type(step).__name__.lower()} of order {step.order} refused: {reason}")
 
     def check(self, step: CheckBook) -> None:
-        """Compare the rebuilt book with the recorded one."""
+        """Compare the order book rebuilt from the exchange's responses with the recorded order book."""
         self.check_levels(step, self.book.levels(SELL), self.book.levels(BUY))
 
     def check_levels(self, step: CheckBook, asks: tuple[Level, ...], bids: tuple[Level, ...]) -> None:
-        """Compare the given levels with the recorded book."""
+        """Compare the given bid and ask price levels with the recorded order book."""
         self.tally.books += 1
         for side, shown, recorded in (("asks", asks, step.asks), ("bids", bids, step.bids)):
             if shown != recorded:
@@ -185,7 +188,7 @@ class ReplayChecker:
 
 
 def _describe(items: Sequence[tuple[Any, ...]]) -> str:
-    """Format levels as "price x volume" and hits as "volume @ price of order"."""
+    """Format price levels as "price x volume", and trades as "volume @ price of order"."""
     if not items:
         return "nothing"
     return ", ".join(

@@ -126,9 +126,9 @@ async def _cluster(start: bool, config: Path | None) -> AsyncIterator[tuple[list
 
 
 async def _check_market(urls: list[str], trust: ssl.SSLContext, fresh: bool) -> None:
-    """Raise ReplayError unless the instrument is listed and its book is empty.
+    """Check that the instrument for the replay is listed and its order book is empty. Raises ReplayError.
 
-    The routes require a login, so this registers a throwaway user.
+    The API requires a login for this, so a throwaway user is registered.
     """
     deadline = trio.current_time() + CLUSTER_TIMEOUT_S
     async with TrioClient(urls, timeout_s=CLUSTER_TIMEOUT_S, ssl_context=trust) as client:

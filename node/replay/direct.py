@@ -24,12 +24,14 @@ UNUSABLE_HASH: Final = "!"  # matches no password
 
 
 def account_id(number: int) -> str:
-    """Return the id that a new machine assigns to account `number`, counted from 0."""
+    """Return the id that a new exchange gives to its account with index `number`, counted from 0."""
     return f"ACC_{number + 1:08d}"
 
 
 def setup_commands(allocator: AccountAllocator) -> Iterator[Command]:
-    """Yield the commands that list the instrument, register the users and fund their accounts on a new machine."""
+    """Yield the commands that prepare a new exchange for a replay: list the instrument, register the users and fund
+    their accounts.
+    """
     yield listing()
     for player in allocator.players:
         yield RegisterUser(player.name, UNUSABLE_HASH)

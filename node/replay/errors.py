@@ -1,4 +1,6 @@
-"""The error for a replay that could not run, as opposed to one that found differences."""
+"""The error raised when a recorded trading day cannot be replayed at all. Differences from the recording are not
+errors.
+"""
 
 from __future__ import annotations
 
@@ -6,4 +8,4 @@ from node.errors import OperatorError
 
 
 class ReplayError(OperatorError):
-    """The replay could not run. The message gives the cause and the remedy."""
+    """A recorded trading day could not be replayed. The message gives the cause and the remedy."""

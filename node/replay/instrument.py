@@ -1,7 +1,7 @@
-"""The instrument that a replay trades, in `cluster.toml` syntax.
+"""Defines, in `cluster.toml` syntax, the instrument on which a recorded NASDAQ day is replayed.
 
-Every replayed order opens a position: a buy opens long and a sell opens short. The terms allow this: no position limit,
-price limits that the day never reaches, a tick of one cent and a lot of one share.
+Every replayed order opens a position: a buy opens long and a sell opens short. The contract terms allow this: no
+position limit, price limits that the day never reaches, a tick of one cent and a lot of one share.
 """
 
 from __future__ import annotations
@@ -35,13 +35,13 @@ close_today_rate = 0.00001
 
 
 def table() -> dict[str, Any]:
-    """Return the `[[instruments]]` table."""
+    """Return the `[[instruments]]` configuration table of the instrument on which recorded orders are replayed."""
     found: dict[str, Any] = tomllib.loads(TOML, parse_float=Decimal)["instruments"][0]
     return found
 
 
 def listing() -> ListInstrument:
-    """Return the command that lists the instrument."""
+    """Return the command that lists the instrument on which recorded orders are replayed."""
     return msgspec.convert(table(), InstrumentConfig, dec_hook=_exact).command()
 
 

@@ -1,4 +1,6 @@
-"""Comparison of the books that the exchange publishes with the rebuilt book at the same log index."""
+"""Compares each order book that the exchange publishes with the book rebuilt from its order responses, at the same log
+index.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ PUBLISHED_WAITING_MAX: Final = 50_000
 
 
 class PublishedBookChecker:
-    """Rebuilt books by log index, and the published books that await comparison.
+    """Compares the order books that the exchange publishes with those rebuilt from its order responses, by log index.
 
     A rebuilt book is valid until the next index that changes it. A response may have no index, such as a cancel whose
     outcome was recovered after a reconnect. Until the next known index, the books before and after that response are
@@ -48,7 +50,9 @@ class PublishedBookChecker:
                 self._first += 1
 
     def published(self, log_index: int, book: Sides) -> None:
-        """Record a book that the exchange published at `log_index`."""
+        """Queue an order book that the exchange published at `log_index`, for comparison with the book rebuilt from
+        order responses.
+        """
         self._tally.published += 1
         if len(self._waiting) >= PUBLISHED_WAITING_MAX:
             self._tally.differ(f"log index {log_index}: too many published books are waiting for responses")
@@ -57,7 +61,9 @@ class PublishedBookChecker:
         self._compare(upto=self._indexes[-1])
 
     def finish(self) -> None:
-        """Compare all remaining published books, once the last response has arrived."""
+        """Compare the published order books that are still queued. Call this after the last order response has
+        arrived.
+        """
         self._compare(upto=None)
 
     def _compare(self, upto: int | None) -> None:

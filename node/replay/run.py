@@ -90,7 +90,7 @@ def frames(steps: Iterator[Step], allocator: AccountAllocator, batch: int) -> It
 
 @dataclass(slots=True)
 class Outcome:
-    """Results and measurements of a replay. Times are in seconds."""
+    """The results and measurements from replaying a recorded trading day. Times are in seconds."""
 
     tally: Tally
     rows: int = 0
@@ -119,7 +119,7 @@ class Outcome:
 
     @property
     def zero(self) -> bool:
-        """Return True if at least one book was compared and there were no differences."""
+        """Return True if the replay compared at least one order book and found no differences from the recording."""
         tally = self.tally
         return tally.different == 0 and self.book_breaks == 0 and tally.books == tally.books_equal > 0
 
@@ -144,8 +144,8 @@ class Outcome:
 
 
 class Replay:
-    """Replays a recorded day over users' open connections. It calls `progress(row)` as the recording's rows are
-    checked.
+    """Replays a recorded trading day through users' open WebSockets. It calls `progress(row)` as the recording's rows
+    are checked.
     """
 
     def __init__(
@@ -162,7 +162,9 @@ class Replay:
         self.outcome = Outcome(self._checker.tally, accounts=allocator.accounts, users=len(allocator.players))
 
     async def run(self, steps: Iterator[Step]) -> Outcome:
-        """Send and check all steps. Raises LobsterError, or ReplayError if a command's outcome stays unknown."""
+        """Send all recorded orders and cancels, and check the responses. Raises LobsterError, or ReplayError if a
+        command's outcome stays unknown.
+        """
         sessions = self._sessions
         watch = BookStream(sessions.sessions[0].client, INSTRUMENT_ID, TICK, self._published.published)
         async with trio.open_nursery() as nursery:
@@ -292,7 +294,9 @@ class Replay:
         return self._checker.book.levels(SELL), self._checker.book.levels(BUY)
 
     async def _last_book(self, watch: BookStream) -> None:
-        """Fetch the final book, and wait for the stream to catch up."""
+        """Fetch the order book at the end of the replay, and wait for the order book subscription to catch up with
+        it.
+        """
         with trio.move_on_after(LAST_BOOK_TIMEOUT_S):
             while True:
                 book = await self._sessions.sessions[0].client.orderbook(INSTRUMENT_ID, depth=10)

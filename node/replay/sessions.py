@@ -1,4 +1,4 @@
-"""Client sessions of the replay users on a real cluster, and tracking of the maker order in each trade."""
+"""Logs in the users who replay a recorded day on a real cluster, and tracks which resting order each trade filled."""
 
 from __future__ import annotations
 
@@ -34,7 +34,9 @@ TRADES_PAGE: Final = 200
 
 @dataclass(slots=True)
 class UserSession:
-    """One user with an open socket. `accounts` holds its account ids, in the order of `player.accounts`."""
+    """One of a replay's users, with an open WebSocket. `accounts` holds the user's account ids, in the order of
+    `player.accounts`.
+    """
 
     player: ReplayUser
     client: TrioClient
@@ -60,7 +62,9 @@ class MakerIndex:
         return self._orders.get(trade_id)
 
     async def wait(self, trade_id: str, timeout_s: float) -> str | None:
-        """Wait for the resting order of a trade. Return None on timeout."""
+        """Wait for the event that tells which resting order a trade filled, and return that order. Return None on
+        timeout.
+        """
         with trio.move_on_after(timeout_s):
             while trade_id not in self._orders:
                 await self._lot.park()
@@ -68,7 +72,7 @@ class MakerIndex:
 
 
 class SessionGroup:
-    """The sessions of all users of one replay."""
+    """The logged-in sessions of all users who place the orders of a replayed trading day."""
 
     def __init__(self, actors: Sequence[UserSession]) -> None:
         self.sessions = actors
@@ -76,7 +80,7 @@ class SessionGroup:
         self._account_ids = [account for session in actors for account in session.accounts]
 
     def account(self, number: int) -> str:
-        """Return the exchange's id for account `number`."""
+        """Return the exchange's account id for the replay's account with index `number`."""
         return self._account_ids[number]
 
     @property
@@ -92,7 +96,7 @@ class SessionGroup:
                 await self._ask(session)  # the stream has a gap, so query the missed trades
 
     async def maker(self, trade_id: str) -> str | None:
-        """Return the resting order of a trade, or None if neither events nor queries report it."""
+        """Return the resting order that a trade filled, or None if neither pushed events nor queries reveal it."""
         known = self.makers.known(trade_id) or await self.makers.wait(trade_id, MAKER_TIMEOUT_S)
         if known is None:
             for session in self.sessions:

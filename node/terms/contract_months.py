@@ -49,8 +49,8 @@ class Month(NamedTuple):
 
 
 class Cycle(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The rule for a product's contract months: `listed` months trade at a time, and the first `serial` are
-    consecutive.
+    """The rule for which contract months of a product are listed. `listed` is how many trade at a time. The nearest
+    `serial` of them are consecutive calendar months, and the rest come from `months`.
     """
 
     months: Months
@@ -65,9 +65,9 @@ def is_trading_day(day: date, closed: Closed) -> bool:
 def traded(
     cycle: Cycle, rule: LastDayRule, today: date, closed: frozenset[date], nearest: int | None = None
 ) -> Iterator[Month]:
-    """Yield the contract months that trade on a day, nearest first.
+    """Yield the contract months that are listed on a day, nearest expiry first.
 
-    Yield `nearest` months if that is given, and otherwise as many as the product's cycle lists.
+    `nearest` is the number of months to yield; by default, it is the number that the product normally lists.
     """
     wanted = nearest or cycle.listed
     count = 0

@@ -27,7 +27,9 @@ class ContractsConfig(TermsConfig, frozen=True, kw_only=True):
 
     @property
     def calendar(self) -> str:
-        """The session calendar's id, or "" for round-the-clock trading. Raises TermError if it is unknown."""
+        """The id of the product's trading calendar, or "" for round-the-clock trading. Raises TermError if the
+        configured calendar is unknown.
+        """
         return calendar_of(self.exchange, self.product, self.sessions)
 
     @property
@@ -75,7 +77,7 @@ class ContractsConfig(TermsConfig, frozen=True, kw_only=True):
         return last_trading_day(self.rule, month.year, month.month, closed)
 
     def instrument(self, month: Month) -> InstrumentConfig:
-        """Return the instrument definition for one month."""
+        """Return the instrument definition for one contract month of this product."""
         code = month.code(self.exchange, self.product)
         terms = {name: getattr(self, name) for name in TermsConfig.__struct_fields__}
         if self.name is not None:

@@ -14,7 +14,9 @@ EXACT: Final = Context(prec=200)  # enough for an exact product of three 40-digi
 
 
 class TermError(ValueError):
-    """An instrument term is invalid. The error has its key, its value and the problem."""
+    """A setting in an instrument's definition, such as its tick size or margin, is invalid. The error holds the key,
+    the value and the problem.
+    """
 
     def __init__(self, key: str, value: object, problem: str) -> None:
         super().__init__(f"{key} = {value:f}: {problem}" if isinstance(value, Exact) else f"{key} = {value}: {problem}")
@@ -28,7 +30,9 @@ class Exact(Decimal):
 
     @classmethod
     def of(cls, value: object) -> Exact:
-        """Convert a TOML number. Raises ValueError unless it is an int or a finite Decimal of bounded size."""
+        """Convert a number from a TOML file to an exact decimal. Raises ValueError unless it is an int or a finite
+        Decimal with at most twenty digits before and after the point.
+        """
         if isinstance(value, bool) or not isinstance(value, int | Decimal):
             raise ValueError(f"expected a number, got {type(value).__name__}")  # noqa: TRY004 (msgspec adds the path)
         number = Decimal(value)

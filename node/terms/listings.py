@@ -49,7 +49,7 @@ def state_day(day: date) -> int:
 
 
 def date_of(day: int) -> date:
-    """Convert a valid YYYYMMDD to a date."""
+    """Convert a valid integer of the form YYYYMMDD to a date."""
     return date(day // 10_000, day // 100 % 100, day % 100)
 
 
@@ -78,12 +78,12 @@ def calendar_of(exchange: str, product: str, sessions: str) -> str:
 
 
 class TermsConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The terms that `[[instruments]]` and `[[contracts]]` share.
+    """The contract settings that the `[[instruments]]` and `[[contracts]]` tables of `cluster.toml` have in common.
 
-    Rates are fractions of turnover and amounts are money per lot; a charge is the sum of both. For a product in the
-    product table, the name, multiplier, tick, class, margin rule, margins and fees are optional. Giving either the rate
-    or the amount of a charge replaces both of the table's values. For other products, margins are required (0 is
-    allowed) and fees default to 0.
+    A margin or fee is the sum of a rate (a fraction of turnover) and an amount (money per lot). For a product in the
+    built-in product table, the name, multiplier, tick, class, margin rule, margins and fees are optional. Setting
+    either the rate or the amount of a margin or fee replaces both of the table's values. For other products, margins
+    are required (0 is allowed) and fees default to 0.
     """
 
     product: Annotated[str, msgspec.Meta(pattern=PRODUCT_PATTERN)]
@@ -117,7 +117,7 @@ class TermsConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class InstrumentConfig(TermsConfig, frozen=True, kw_only=True):
-    """One `[[instruments]]` table."""
+    """One `[[instruments]]` table of `cluster.toml`, which defines an instrument to list."""
 
     instrument_id: Annotated[str, msgspec.Meta(pattern=INSTRUMENT_ID_PATTERN)]
     listing_day: date | None = None
@@ -130,16 +130,18 @@ class InstrumentConfig(TermsConfig, frozen=True, kw_only=True):
 
     @property
     def known_product(self) -> Product | None:
-        """The product's entry in the product table, or None."""
+        """The entry for this instrument's product in the built-in product table, or None."""
         return shipped().products.get(f"{self.exchange}.{self.product}")
 
     @property
     def calendar(self) -> str:
-        """The session calendar's id, or "" for round-the-clock trading. Raises TermError if it is unknown."""
+        """The id of the instrument's trading calendar, or "" for round-the-clock trading. Raises TermError if the
+        configured calendar is unknown.
+        """
         return calendar_of(self.exchange, self.product, self.sessions)
 
     def command(self) -> ListInstrument:
-        """Return the command that lists this instrument. Raises TermError for the first invalid term."""
+        """Return the command that lists this instrument. Raises TermError for the first invalid setting."""
         price_tick, volume_multiple = self._contract()
         tick_units = money_units("price_tick", price_tick)
         if tick_units < 1:
@@ -213,7 +215,9 @@ class InstrumentConfig(TermsConfig, frozen=True, kw_only=True):
         return terms
 
     def band(self) -> SetPriceBand | None:
-        """Return the command that sets the price band after listing, or None. Raises TermError for an invalid rate."""
+        """Return the command that sets this instrument's price band after it is listed, or None if no band is
+        configured. Raises TermError for an invalid rate.
+        """
         if not self.price_band_rate:
             return None
         return SetPriceBand(self.instrument_id, rate_units("price_band_rate", self.price_band_rate))
@@ -232,10 +236,10 @@ class InstrumentConfig(TermsConfig, frozen=True, kw_only=True):
         return value
 
     def _contract(self) -> tuple[Exact, int]:
-        """Return the price tick and the contract multiplier.
+        """Return the instrument's tick size and contract multiplier.
 
-        If the reference price fits only the tick that the product had before the exchange changed it, return the former
-        values.
+        If the product's tick size has changed, and the reference price is a multiple of only the old one, return the
+        old tick size and multiplier.
         """
         price_tick: Exact = self._term("price_tick")
         product = self.known_product
@@ -252,14 +256,18 @@ class InstrumentConfig(TermsConfig, frozen=True, kw_only=True):
         return unknown_product(self.exchange, self.product)
 
     def _name(self) -> str:
-        """Return the name, by default the product's name plus the month of the code, such as 沪铜2701."""
+        """Return the instrument's display name. The default is the product's name followed by the contract month, such
+        as 沪铜2701.
+        """
         if self.name is not None:
             return self.name
         code = self.instrument_id.partition(".")[2]
         return f"{self._term('name')}{code.removeprefix(self.product)}"
 
     def _limit(self, key: str) -> int:
-        """Return the rate of one price limit, or 0 for none."""
+        """Return the upper or lower daily price limit as a rate relative to the reference price, in units of 1e-9. 0
+        means no limit.
+        """
         if self.limit_rate is not None and not 0 < self.limit_rate < 1:
             raise TermError("limit_rate", self.limit_rate, "must be above 0 and below 1 (0.1 is 10 %)")
         rate: Exact | None = getattr(self, key)

@@ -37,7 +37,8 @@ class FormerContract(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Product(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A product of one exchange. Rates are fractions of turnover and amounts are money per lot; both apply.
+    """The specification of one exchange's futures product. Each margin and fee is the sum of a rate (a fraction of
+    turnover) and an amount (money per lot).
 
     A margin without a reliable source is omitted, and must be set when an instrument is listed.
     """
@@ -82,7 +83,9 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @dataclass(frozen=True, slots=True)
 class ProductTable:
-    """Products by EXCHANGE.product, calendars (without holidays) by id, month cycles by name, and the holidays."""
+    """The built-in table of futures products, keyed by EXCHANGE.product. It also holds their trading calendars (by id,
+    without holidays), their rules for contract months (by name), and the holidays.
+    """
 
     products: Mapping[str, Product]
     calendars: Mapping[str, SetCalendar]
@@ -95,12 +98,12 @@ class ProductTable:
 
 @functools.cache
 def shipped() -> ProductTable:
-    """Return the product table that ships with this release."""
+    """Return the built-in table of futures products, read from `products.toml`."""
     return parse(files("node.terms").joinpath("products.toml").read_text(encoding="utf-8"))
 
 
 def parse(text: str) -> ProductTable:
-    """Parse a product table. Raises ValueError if it is invalid."""
+    """Parse a table of futures products in the format of `products.toml`. Raises ValueError if it is invalid."""
     raw = tomllib.loads(text, parse_float=Decimal)
     file = msgspec.convert(raw, _File, dec_hook=_exact)
     patterns = {name: [_phase(*row) for row in pattern] for name, pattern in file.patterns.items()}
