@@ -57,7 +57,7 @@ async def while_connected(work: Callable[[], Awaitable[T]]) -> T:
 
 
 async def _cancel_when_left(descriptor: int, work: trio.CancelScope) -> None:
-    """Cancel `work` when the client disconnects. A separate epoll detects this without reading from the socket."""
+    """Cancel `work` when the client disconnects. A separate epoll object detects this without reading the socket."""
     try:
         watch = select.epoll()
     except OSError:

@@ -33,7 +33,7 @@ from node.market.tape import Tape
 from storage.release import RELEASE
 
 
-async def _no_others() -> Sequence[MemberRules]:
+async def _no_other_members() -> Sequence[MemberRules]:
     return ()
 
 
@@ -41,7 +41,8 @@ async def _no_others() -> Sequence[MemberRules]:
 class ApiContext:
     """The parts of a node that its API server uses.
 
-    `hub` must receive every entry that `machine` applies, from the start of the log (`Hub.observe`).
+    `hub`, which distributes events to clients, must be given every log entry that the state machine applies, from the
+    start of the log (`Hub.observe`).
     """
 
     node: str
@@ -70,7 +71,7 @@ class ApiContext:
     release: str = RELEASE
     demo: bool = False  # demo mode: bots trade, and any user may fund an account
     # asks the other members for their rules level
-    ask_members: Callable[[], Awaitable[Sequence[MemberRules]]] = _no_others
+    ask_members: Callable[[], Awaitable[Sequence[MemberRules]]] = _no_other_members
     holiday_warning: Callable[[], str] = field(default=str)  # names calendars that are running out of holidays
     settlement_overdue_s: Callable[[], int] = field(default=int)
     settlement_warning: Callable[[], str] = field(default=str)  # empty unless the settlement is overdue

@@ -30,7 +30,7 @@ Retry = Literal["same_id", "no", "after_ms"]
 
 
 class ErrorCode(NamedTuple):
-    """One entry of the error catalogue."""
+    """The definition of one API error: its code, name, HTTP status and default messages."""
 
     code: int
     name: str
@@ -215,7 +215,10 @@ _FIELD_PROBLEMS: Final = (
 
 
 class Malformed(ApiError):
-    """A request that cannot be parsed. If no Chinese text (`zh`) is given, one is built from the field in `message`."""
+    """The error for a request that cannot be parsed.
+
+    If no Chinese text (`zh`) is given, one is built from the field name that the English `message` mentions.
+    """
 
     def __init__(self, message: str, *, zh: str = "") -> None:
         named = (text.format(found[1]) for pattern, text in _FIELD_PROBLEMS if (found := pattern.search(message)))
@@ -233,7 +236,7 @@ class Forbidden(ApiError):
 
 
 class NotServed(ApiError):
-    """An unknown route, method or record (404, 405), or a request that is too large (413)."""
+    """The error for an unknown route, method or record (404, 405), or for a request that is too large (413)."""
 
 
 class Unavailable(ApiError):
@@ -244,14 +247,17 @@ class Unavailable(ApiError):
 
 
 class Internal(ApiError):
-    """A handler failed. Retrying with the same idempotency key is safe, because only logged commands take effect."""
+    """The error for an unexpected failure in a request handler.
+
+    Retrying with the same idempotency key is safe, because only commands in the Raft log take effect.
+    """
 
     def __init__(self) -> None:
         super().__init__(INTERNAL_ERROR, outcome="unknown", retry="same_id")
 
 
 def not_leader(leader: dict[str, str] | None, term: int, retry_after_ms: int) -> Unavailable:
-    """Return the 421 error. `leader` is the leader's {id, url}, or None if no leader is known."""
+    """Return the "not the leader" error (HTTP 421). `leader` is the leader's {id, url}, or None if it is unknown."""
     message = f"the leader is {leader['id']} at {leader['url']}" if leader else "no leader is known yet"
     return Unavailable(
         NOT_LEADER,
@@ -271,14 +277,14 @@ def removed(why: str, members: dict[str, str]) -> Unavailable:
     return Unavailable(
         REMOVED,
         f"{why}; cluster members: {there}",
-        retry="after_ms",  # at another node; with "no", a client would give up on a request that the cluster can serve
+        retry="after_ms",  # retry on another node; "no" would make clients give up although the cluster works
         retry_after_ms=LEADER_RETRY_MS,
         details={"members": [{"id": name, "url": url} for name, url in members.items()]},
     )
 
 
 def bootstrapping() -> Unavailable:
-    """Return the error that a new cluster gives until its leader has finished bootstrapping."""
+    """Return the error that a new cluster sends until its leader has created the instruments and the administrator."""
     return Unavailable(SERVICE_UNAVAILABLE, BOOTSTRAPPING, retry="after_ms", retry_after_ms=LEADER_RETRY_MS)
 
 
@@ -329,7 +335,7 @@ def from_consensus(error: consensus_errors.ConsensusError, leader: dict[str, str
 BOOTSTRAPPING: Final = "the cluster is still creating its instruments and its administrator"
 DISK_RETRY_MS: Final = 5_000
 SETTLEMENT_RETRY_MS: Final = 500  # ten thousand accounts settle in about a second
-WORK_RETRY_MS: Final = 20  # the next log entry would do, but this lets other users go first
+WORK_RETRY_MS: Final = 20  # waiting for the next log entry would be enough, but this lets other users go first
 LEADER_RETRY_MS: Final = 100  # an election takes about this long
 QUORUM_RETRY_MS: Final = 500
 RETRY_MS_OF_REJECT: Final = {

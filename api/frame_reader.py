@@ -19,7 +19,10 @@ _LONG: Final = 126  # a 2-byte length follows; 127 means an 8-byte length
 
 
 class FrameReader:
-    """The frame parser of one open connection. For each read, call `whole`, then `receive` for the remainder."""
+    """The WebSocket frame parser of one connection.
+
+    After each socket read, call `whole` to get the complete single-frame messages, and then `receive` to get the rest.
+    """
 
     def __init__(self, protocol: Protocol, opcode: Opcode, message_bytes_max: int, *, masked: bool) -> None:
         """Create a reader for messages of type `opcode` (text or binary). `masked` is true if a client sends them."""
@@ -36,7 +39,7 @@ class FrameReader:
         return not (self._buffer or self._fragments)
 
     def whole(self, data: bytes) -> list[bytes]:
-        """Return the leading single-frame messages in `data`, and buffer the rest for `receive`."""
+        """Return the complete single-frame WebSocket messages at the start of `data`. Buffer the rest for `receive`."""
         messages: list[bytes] = []
         kept = self._buffer
         if self._fragments or len(kept) > len(data):  # inside a long message: avoid copying the buffer on every read
@@ -63,23 +66,26 @@ class FrameReader:
         return messages
 
     def receive(self) -> Iterator[bytes | Frame]:
-        """Yield buffered messages, and the frames that the library parsed, until the connection closes."""
+        """Yield the buffered WebSocket messages, and the other frames as parsed by the `websockets` library.
+
+        Input after a close frame is ignored.
+        """
         buffer = self._buffer
         position, end = 0, len(buffer)
         while end - position >= 2:
             length, start = buffer[position + 1] ^ self._masked, position + 2
-            sound = length <= _LONG + 1
-            if sound and length >= _LONG:
+            valid = length <= _LONG + 1
+            if valid and length >= _LONG:
                 start += 2 if length == _LONG else 8
                 if start > end:
                     break
                 length = int.from_bytes(buffer[position + 2 : start], "big")
             start += self._mask_bytes
-            sound = sound and length <= self._message_bytes_max
-            stop = start + length if sound else end  # the library can reject a bad frame without its full payload
+            valid = valid and length <= self._message_bytes_max
+            stop = start + length if valid else end  # the library can reject a bad frame without its full payload
             if stop > end:
                 break
-            if sound and buffer[position] == self._whole and not self._fragments:
+            if valid and buffer[position] == self._whole and not self._fragments:
                 message = bytes(buffer[start:stop])
                 yield apply_mask(message, buffer[start - MASK_BYTES : start]) if self._masked else message
             else:

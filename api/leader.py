@@ -19,7 +19,10 @@ REPLACED_S: Final = 1.0  # time for a former leader to finish the requests forwa
 
 
 class Leadership:
-    """Follows the replica's role. `on_lost` callbacks run on the trio thread when this node loses leadership."""
+    """Tracks this node's Raft role and the current leader.
+
+    `on_lost` callbacks run on the trio thread when this node loses leadership.
+    """
 
     def __init__(self, node: str, replica: ReplicaPort, stale_s_max: float = 15.0, *, hints: bool = True) -> None:
         """Track the leader for `node`. `stale_s_max` is how many seconds it may serve stale reads without a leader.
@@ -59,7 +62,7 @@ class Leadership:
                 callback()
 
     def url(self, node: str) -> str | None:
-        """Return the API URL of a member."""
+        """Return the API URL of a cluster member."""
         for member in self._replica.status().members:
             if member.name == node:
                 return member.api_url
@@ -104,8 +107,9 @@ class Leadership:
         return from_consensus(error, self._hint(error.leader) if isinstance(error, NotLeader) else None)
 
     async def known(self) -> None:
-        """Wait briefly for an election if no leader is known. That is faster than rejecting the client so that it
-        retries.
+        """If no leader is known, wait briefly for one to be elected.
+
+        That is faster than rejecting the request and letting the client retry.
         """
         if self.leader is None:
             await self.next_leader()
@@ -116,7 +120,10 @@ class Leadership:
             await self._elected.wait()
 
     def require(self) -> None:
-        """Raise Unavailable unless this node leads: NOT_LEADER, NO_QUORUM without a reachable majority, or REMOVED."""
+        """Raise Unavailable unless this node is the leader.
+
+        The error is NOT_LEADER, NO_QUORUM if no majority is reachable, or REMOVED if this node is no longer a member.
+        """
         if self.leads:
             return
         status = self.require_member()

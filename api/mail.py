@@ -1,6 +1,7 @@
-"""Sends mail to users in the background, through the SMTP server in `[mail]` of `cluster.toml`.
+"""Sends email to users in the background, through the SMTP server in `[mail]` of `cluster.toml`.
 
-A request never waits for its mail: response times must not reveal whether a user has an address.
+A request never waits for its email to be sent, because response times must not reveal whether a user has an email
+address.
 """
 
 from __future__ import annotations
@@ -39,16 +40,16 @@ class Mailer:
         self._connection = trio.Lock()  # one SMTP connection at a time
 
     def send(self, address: str, subject: str, text: str) -> None:
-        """Queue a mail. One that cannot be queued is logged, and the request that caused it still succeeds."""
+        """Queue an email for sending. A failure is logged, and does not fail the request that caused the email."""
         if email_addresses.problem(address):
-            log.warning("a mail was dropped: the user's stored email address is not valid")
+            log.warning("an email was dropped: the user's stored email address is not valid")
             return
         try:
             self._put.send_nowait(self._message(address, subject, text))
         except trio.WouldBlock:
-            log.warning("a mail was dropped: %d are waiting", WAITING_MAX)
+            log.warning("an email was dropped: the queue is full (%d emails)", WAITING_MAX)
         except Exception:
-            log.exception("a mail was dropped: it could not be composed")
+            log.exception("an email was dropped: it could not be composed")
 
     def _message(self, address: str, subject: str, text: str) -> EmailMessage:
         message = EmailMessage()
@@ -70,26 +71,27 @@ class Mailer:
                 if len(retries.child_tasks) < WAITING_MAX:
                     retries.start_soon(self._retry, message, on_failure)
                 else:
-                    log.warning("a mail was dropped: %d are waiting for a retry", WAITING_MAX)
+                    log.warning("an email was dropped: the retry queue is full (%d emails)", WAITING_MAX)
 
     async def _retry(self, message: EmailMessage, on_failure: Callable[[], None]) -> None:
         for delay_s in RETRY_DELAYS_S:
             await trio.sleep(delay_s)
             if not await self._attempt(message, on_failure):
                 return
-        log.warning("a mail was dropped after %d attempts", len(RETRY_DELAYS_S) + 1)
+        log.warning("an email was dropped after %d failed attempts to send it", len(RETRY_DELAYS_S) + 1)
 
     async def _attempt(self, message: EmailMessage, on_failure: Callable[[], None]) -> bool:
-        """Try to send once, and return True to retry. The server's reply text is not logged: it may hold the
-        address.
+        """Try once to send an email, and return True if it should be retried.
+
+        The SMTP server's reply text is not logged, because it may contain the email address.
         """
         try:
             async with self._connection:
-                await trio.to_thread.run_sync(self._hand_over, message, abandon_on_cancel=True)
+                await trio.to_thread.run_sync(self._send_smtp, message, abandon_on_cancel=True)
             return False
         except smtplib.SMTPRecipientsRefused as error:
             code = max(code for code, _ in error.recipients.values())
-            why, transient = f"the server replied {code} to the recipient", 400 <= code < 500
+            why, transient = f"the server rejected the recipient with code {code}", 400 <= code < 500
         except smtplib.SMTPResponseException as error:
             why, transient = f"the server replied {error.smtp_code}", 400 <= error.smtp_code < 500
             on_failure()
@@ -101,7 +103,7 @@ class Mailer:
         )
         return transient
 
-    def _hand_over(self, message: EmailMessage) -> None:
+    def _send_smtp(self, message: EmailMessage) -> None:
         """Send a message over SMTP, blocking. Raises OSError, SMTPException or ValueError."""
         settings = self.settings
         if settings.tls == "tls":

@@ -69,7 +69,7 @@ class ReplicaPort(Protocol):
 
 
 class BackupsPort(Protocol):
-    """Backup streams, implemented and documented in `node.backup.stream`."""
+    """The interface through which the API server streams backups. `node.backup.stream` implements and documents it."""
 
     @property
     def busy(self) -> bool: ...
@@ -105,11 +105,11 @@ class Requester:
 
 @dataclass(frozen=True, slots=True)
 class QueryOutput:
-    """The result of a history query. `body` holds the chunks of a JSON array (form "rows") or of an export file.
+    """The result of a query on the history database. `body` holds the chunks of a JSON array or of an export file.
 
     `truncated` is true if rows were cut off, by the node's limit or by the request's `keep`. `gaps` lists the inclusive
-    ranges of entries up to `log_index` that are missing from this node's history. For `notes`, `pruned` and `withheld`,
-    see `api.bodies.history.QueryResult`.
+    ranges of log entries up to `log_index` that are missing from this node's history. For `notes`, `pruned` and
+    `withheld`, see `api.bodies.history.QueryResult`.
     """
 
     columns: list[str]
@@ -141,7 +141,7 @@ class QueryLimits:
 
 
 class SettledScope(NamedTuple):
-    """The history rows visible to a user who may see other users' settled days, but not their current activity.
+    """Restricts a history query for a user who may see other users' past trading days, but not the current one.
 
     The user sees all rows of the `own` accounts, and rows of other accounts up to the trading day `until`. If `of` is
     set, only those accounts are visible.
@@ -156,7 +156,7 @@ Scope = Mapping[str, list[str] | SettledScope | None]  # table -> visible accoun
 
 
 class QueriesPort(Protocol):
-    """History queries, implemented and documented in `node.history.query_pool`."""
+    """The interface for querying the history database. `node.history.query_pool` implements and documents it."""
 
     limits: QueryLimits
 
@@ -192,7 +192,7 @@ class HistoryStats:
 
 @dataclass(frozen=True, slots=True)
 class DiskStats:
-    """The file system that holds the data directory."""
+    """The size and free space of the file system that holds the node's data directory."""
 
     total_bytes: int
     free_bytes: int  # available to non-root users
@@ -206,38 +206,39 @@ class RecordingRefused(Exception):
 
 
 class PlayerPort(Protocol):
-    """The node's market data recordings, and the task that plays them back (`node.playback.player`)."""
+    """The interface for storing recorded market data and playing it back (`node.playback.player`)."""
 
-    problem: str  # why the playback cannot go on, or ""
+    problem: str  # why the playback cannot continue, or ""
 
     def reached_speed(self) -> float | None:
         """Return the playback's recent actual speed as a multiple of real time, or None if it is not known yet."""
         ...
 
     async def upload(self, content: bytes, *, copy: bool) -> str:
-        """Store a file of a recording and return its digest. With `copy`, also store it on the other nodes.
+        """Store a file of recorded market data and return its digest. With `copy`, store it on the other nodes too.
 
         Raises RecordingRefused.
         """
         ...
 
     async def download(self, digest: str) -> bytes | None:
-        """Return the content of a recording's file if this node has it."""
+        """Return the content of a file of recorded market data, or None if this node does not have it."""
         ...
 
     async def start_command(self, digest: str, speed: int, paused: bool, request_id: str, by: str) -> StartPlayback:
-        """Return the command that starts playing a recording. Raises RecordingRefused if this node lacks a file of
-        it.
+        """Return the command that starts playing back recorded market data.
+
+        Raises RecordingRefused if this node lacks one of the recording's files.
         """
         ...
 
     async def changed(self) -> None:
-        """Wait for the next log entry that may have changed the playback."""
+        """Wait for the next log entry that may have changed the status of the market data playback."""
         ...
 
 
 class DiskSpace(NamedTuple):
-    """The free-space level of a node's disk. `refusal` says why orders are rejected, and is empty if they are not."""
+    """How full a node's disk is. `refusal` is the reason for rejecting orders, or empty if they are accepted."""
 
     room: DiskLevel = "plenty"
     warning: str = ""
@@ -246,7 +247,10 @@ class DiskSpace(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class StateMark:
-    """The state hash after a checkpoint entry. Every node picks the same entries, so the hashes can be compared."""
+    """The hash of the exchange's state after a selected log entry.
+
+    Every node selects the same entries, so the hashes can be compared between nodes.
+    """
 
     index: int
     digest: bytes
@@ -254,7 +258,10 @@ class StateMark:
 
 @dataclass(frozen=True, slots=True)
 class WorkTimings:
-    """Processing times of a node, excluding log replay."""
+    """The time that a node takes to apply log entries, publish their events and answer requests.
+
+    Log replay at startup is not measured.
+    """
 
     apply: Durations  # executing a committed entry
     fan_out: Durations  # passing its events to streams, books, bars and history
@@ -262,7 +269,7 @@ class WorkTimings:
 
 
 class StatsPort(Protocol):
-    """A node's own statistics, apart from those of its replica. Implemented in `node.observability.stats`."""
+    """The interface for reading a node's statistics other than those of Raft (`node.observability.stats`)."""
 
     @property
     def started_ns(self) -> int: ...
@@ -325,9 +332,9 @@ class TracerPort(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class MemberRules:
-    """A cluster member's software release and the highest rules level that it supports (`known`).
+    """A cluster member's software release, and the newest version of the trading rules that it supports (`known`).
 
-    `known` is 0 if the member did not report it, and `problem` then says why. `room` is its free disk space level, if
+    `known` is 0 if the member did not report it, and `problem` then says why. `room` says how full its disk is, if
     reported.
     """
 

@@ -226,7 +226,7 @@ async def _serve_connection(server: ApiServer, accepted: trio.SocketStream) -> N
             elif refusal:
                 await send_error(stream, service_unavailable(refusal))
         except Exception:
-            log.exception("a connection failed")
+            log.exception("a client connection failed with an unexpected error")
         finally:
             await trio.aclose_forcefully(stream)
 
@@ -239,7 +239,7 @@ def _address(stream: ClientStream) -> str:
 
 
 class ApiServer:
-    """Routes each connection to the fast path, Hypercorn, a WebSocket session or an API worker."""
+    """Accepts API connections, and passes each to the right HTTP or WebSocket server or to a worker process."""
 
     def __init__(self, services: Services) -> None:
         self.services = services
@@ -274,7 +274,10 @@ class ApiServer:
             await self._serve_socket(stream, address, path, pending)
 
     async def _serve_fast(self, stream: ClientStream, address: str, first: bytes) -> bytes:
-        """Return the start of the first request that the fast path does not serve, or b"" if the connection ended."""
+        """Serve a connection's simple HTTP requests without Hypercorn, until a request needs another server.
+
+        Return the bytes already read of that request, or b"" if the connection ended.
+        """
         try:
             left = await self._fast_path.serve(stream, first, address)
         except (trio.BrokenResourceError, trio.ClosedResourceError):
@@ -289,7 +292,7 @@ class ApiServer:
             await serve_socket(self.services, self.protocols[path], stream, address, head)
 
     async def _serve_in_worker(self, stream: ClientStream, address: str, path: str, first: bytes) -> bool:
-        """Hand a WebSocket to an API worker and wait until it ends. Return False if no worker can take it."""
+        """Pass a WebSocket to a worker process and wait until it closes. Return False if no worker can take it."""
         if (
             self.worker_pool is None
             or not self.protocols[path].runs_in_workers

@@ -22,7 +22,7 @@ PASSWORD_COST_MIN: Final = 10  # below this, a stolen hash is too easy to crack
 
 
 class SecondFactor(StrEnum):
-    """The users who must use two-factor authentication."""
+    """The setting that selects which users must use two-factor authentication."""
 
     OPTIONAL = "optional"
     ADMINISTRATORS = "administrators"
@@ -75,7 +75,7 @@ class ApiSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
     @property
     def row_rate(self) -> int:
-        """`rows_per_second` as a number."""
+        """The limit on result rows per second and user, with the setting "auto" resolved to a number."""
         rows = self.rows_per_second
         return ROWS_PER_REQUEST * self.requests_per_second if isinstance(rows, str) else rows
 
@@ -88,7 +88,10 @@ class Bank(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
 
 
 class FundingSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Account funding. Without `self_service_funding`, it requires the DepositWithdraw permission."""
+    """Settings for deposits and withdrawals.
+
+    Unless `self_service_funding` is set, funding an account requires the DepositWithdraw permission.
+    """
 
     self_service_funding: bool = False
     banks: Annotated[tuple[Bank, ...], msgspec.Meta(max_length=BANKS_MAX)] = ()

@@ -49,7 +49,10 @@ class Supervisor:
             backoff_s = min(backoff_s * 2, BACKOFF_MAX_S)
 
     def guard(self, name: str, callback: Callable[P, T]) -> Callable[P, T | None]:
-        """Wrap a callback that runs inside critical code, such as `apply`. It returns None instead of raising."""
+        """Wrap a callback so that it logs exceptions and returns None instead of raising them.
+
+        Use this for callbacks that run inside critical code, such as applying a log entry.
+        """
         self.failures.setdefault(name, 0)
 
         def guarded(*args: P.args, **kwargs: P.kwargs) -> T | None:
@@ -65,5 +68,5 @@ class Supervisor:
         return guarded
 
     def count(self, name: str) -> None:
-        """Count a failure that the task has handled and logged itself."""
+        """Count a background task's failure in the metrics, when the task has handled and logged it itself."""
         self.failures[name] = self.failures.get(name, 0) + 1

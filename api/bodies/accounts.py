@@ -1,4 +1,4 @@
-"""Account funds, fees and margin."""
+"""Response types for an account's funds, fees and margin."""
 
 from __future__ import annotations
 
@@ -87,7 +87,10 @@ class AccountFees(msgspec.Struct):
 
 
 class InstrumentMargin(msgspec.Struct):
-    """The margin of one position. `product_margin` is the amount charged for its whole product."""
+    """The margin of an account's position in one contract.
+
+    `product_margin` is the amount charged for all contracts of the same futures product together.
+    """
 
     instrument_id: str
     product: str

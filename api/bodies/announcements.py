@@ -1,4 +1,4 @@
-"""Announcements."""
+"""Response types for the announcements that administrators publish to all users."""
 
 from __future__ import annotations
 

@@ -6,7 +6,7 @@ import msgspec
 
 
 class About(msgspec.Struct):
-    """The identity of the service, with links to its documentation."""
+    """The response to `GET /`, which identifies the service and links to its documentation."""
 
     what: str
     release: str
@@ -27,7 +27,7 @@ class Alive(msgspec.Struct):
 
 
 class Verdict(msgspec.Struct):
-    """A passed health check. A failed check returns an error with the reasons in `details`."""
+    """The response to a health check that passed. A failed check returns an error with the reasons in `details`."""
 
     status: str
     node: str
@@ -37,8 +37,9 @@ class Verdict(msgspec.Struct):
 
 
 class Rules(msgspec.Struct):
-    """The cluster's rules level (version of the trading rules), the latest that the node supports, and the next
-    step.
+    """The version of the trading rules (rules level) that the cluster uses.
+
+    `known` is the newest version that this node supports, and `next` says how to upgrade to it.
     """
 
     level: int
@@ -61,7 +62,7 @@ class Member(msgspec.Struct):
 
 
 class MemberStatus(Member, kw_only=True):
-    """A member's status. `lag` is in log entries and known only to the leader.
+    """The status of one cluster member. `lag` is how many log entries it is behind; only the leader knows that.
 
     `clock_off_ms` is how far the member's clock is ahead of the majority's.
     """
@@ -101,7 +102,10 @@ class HashAt(msgspec.Struct):
 
 
 class ClusterStatus(msgspec.Struct):
-    """The cluster as the responding node sees it. `hindrances` lists the reasons that it cannot accept writes."""
+    """The status of the cluster as the responding node sees it.
+
+    The field `hindrances` lists the reasons why that node cannot accept writes.
+    """
 
     cluster_id: str
     release: str
@@ -158,10 +162,10 @@ class ClusterStatus(msgspec.Struct):
 
 
 class Election(msgspec.Struct, frozen=True):
-    """A change of leader, term or role, as observed by the node.
+    """A change of Raft leader, term or role, as observed by the node.
 
-    `without_leader_ms` is the time from the old leader's last message until this one was known. It is null if there
-    is no leader, and 0 for the first leader since the node started.
+    `without_leader_ms` is the time from the old leader's last message until the new leader was known. It is null if
+    there is no leader, and 0 for the first leader since the node started.
     """
 
     time_ns: int
@@ -179,7 +183,7 @@ class Elections(msgspec.Struct):
 
 
 class KeysLeft(msgspec.Struct):
-    """Secret files that a removed node still holds, and how to invalidate them."""
+    """Secret key files that a node still has after its removal from the cluster, and how to invalidate them."""
 
     files: str
     allow: str

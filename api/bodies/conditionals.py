@@ -1,4 +1,4 @@
-"""Conditional orders."""
+"""Response types for conditional orders, which are submitted when the price reaches a trigger."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class ConditionalOrder(ConditionalRow, kw_only=True):
 
 
 class Bracket(msgspec.Struct, kw_only=True):
-    """A stop loss and a take profit that protect the same lots. Each leg is a conditional order."""
+    """A pair of conditional orders, a stop loss and a take profit, that protect the same lots of a position."""
 
     bracket_id: str
     account_id: str

@@ -1,4 +1,4 @@
-"""Contests, their entrants and their leaderboards."""
+"""Response types for trading contests, their entrants and their leaderboards."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ from api.bodies.tables import TableReport
 
 
 class Contest(msgspec.Struct, kw_only=True):
-    """A trading contest or class. `account_id` is the caller's contest account, or null if they are not an entrant."""
+    """A trading contest, such as one for a class of students.
+
+    `account_id` is the caller's contest account, or null if they are not an entrant.
+    """
 
     contest_id: str
     name: str
@@ -36,7 +39,7 @@ class ContestDeleted(msgspec.Struct):
 
 
 class Entrant(msgspec.Struct, kw_only=True):
-    """A contest entrant, with their trading account for the current round."""
+    """A participant in a trading contest, with their trading account for the contest's current round."""
 
     user_id: str
     username: str
@@ -100,7 +103,10 @@ class PairSide(msgspec.Struct):
 
 
 class EntrantPair(msgspec.Struct):
-    """Two contest entrants who traded with each other. Those trades are a larger share of the volume of `first`."""
+    """Two contest entrants who traded with each other.
+
+    `first` is the entrant for whom those trades make up the larger share of their total volume.
+    """
 
     first: PairSide
     second: PairSide
@@ -112,7 +118,7 @@ class EntrantPairs(msgspec.Struct):
 
 
 class RosterRow(msgspec.Struct):
-    """One person in a contest's roster, and the user name with which they will log in."""
+    """One person in an uploaded list of contest entrants, and the user name with which they will log in."""
 
     line: int
     name: str
@@ -123,6 +129,6 @@ class RosterRow(msgspec.Struct):
 
 
 class Roster(TableReport, kw_only=True):
-    """The people in a roster. If there are `problems`, `rows` is empty."""
+    """The people read from an uploaded list of contest entrants. `rows` is empty if the list has errors."""
 
     rows: list[RosterRow] = msgspec.field(default_factory=list)

@@ -1,4 +1,4 @@
-"""Results and previews of administrators' corrections.
+"""Results and previews of the corrections that administrators make, such as cash adjustments.
 
 The response to a retried request has `repeated` set, and contains only the ids from the request.
 """
@@ -30,7 +30,7 @@ class OrdersCancelled(Correction, kw_only=True):
 
 
 class CashAdjusted(Correction, kw_only=True):
-    """A cash adjustment, and the account after it."""
+    """The result of an administrator's credit or debit to an account, with the account's funds afterwards."""
 
     account_id: str
     amount: Decimal
@@ -44,7 +44,7 @@ class CashAdjusted(Correction, kw_only=True):
 
 
 class Relisted(Correction, kw_only=True):
-    """A relisted instrument, and the prices at which it resumes."""
+    """An instrument whose delisting was undone, and the prices at which it resumes trading."""
 
     instrument_id: str
     status: str | None = None  # active, suspended
@@ -54,7 +54,7 @@ class Relisted(Correction, kw_only=True):
 
 
 class LiquidationCalledOff(Correction, kw_only=True):
-    """A liquidation that was called off."""
+    """The result of an administrator stopping an account's forced liquidation."""
 
     account_id: str
     liquidation_id: str | None = None

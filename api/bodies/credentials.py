@@ -33,7 +33,7 @@ def trim_if_key(password: str) -> str:
 
 
 def normalize_code(code: str) -> str:
-    r"""A one-time code in ASCII and without white space. Chinese input methods type full-width digits.
+    r"""Convert a one-time code to ASCII and remove white space. Chinese input methods type full-width digits.
 
     >>> normalize_code("１２３\u00a0456\n")
     '123456'

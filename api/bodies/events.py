@@ -1,6 +1,6 @@
-"""Events that a node pushes over `/ws`, shared by the server and the client.
+"""Events that a node pushes over the WebSocket `/ws`. The server and the client share these types.
 
-Private events carry `event_seq`, which is consecutive per user, and `prev_seq`, that of the previous event.
+A user's private events are numbered consecutively in `event_seq`. `prev_seq` is the number of the previous event.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class LeaderChange(msgspec.Struct, gc=False, tag_field="type", tag="leader_chang
 
 
 class TradeEvent(Trade, kw_only=True, tag_field="type", tag="trade"):
-    """One of your trades."""
+    """A notification that one of your orders has traded."""
 
     event_seq: int
     prev_seq: int
@@ -61,7 +61,7 @@ class ConditionalEvent(ConditionalRow, kw_only=True, tag_field="type", tag="cond
 
 
 class WatchedOrder(Order, kw_only=True, tag_field="type", tag="order"):
-    """The state of any user's order after log entry `log_index`."""
+    """The state of an order after log entry `log_index`, sent to administrators who watch all users' orders."""
 
     log_index: int
 
@@ -79,7 +79,7 @@ class LiquidationEvent(LiquidationRow, kw_only=True, tag_field="type", tag="liqu
 
 
 class LoginEvent(msgspec.Struct, kw_only=True, tag_field="type", tag="login"):
-    """A login to your user from a new address. If it was not you, revoke the session and change your password."""
+    """A login as you from a new IP address. If it was not you, revoke the session and change your password."""
 
     session_id: str
     address: str

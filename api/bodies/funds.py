@@ -27,7 +27,10 @@ class FundsPage(Page):
 
 
 class Expiry(msgspec.Struct):
-    """A position that was closed at the final settlement price. `direction` is that of the closing trade."""
+    """A position that was closed at the final settlement price because its contract expired.
+
+    `direction` is the side of the closing trade.
+    """
 
     trade_id: str
     instrument_id: str

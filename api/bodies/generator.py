@@ -10,7 +10,7 @@ from api.bodies.receipts import Receipt
 
 
 class GeneratorProfile(msgspec.Struct):
-    """The volatility, spread, depth and volume that the market generator simulates for a product's front month."""
+    """The volatility, spread, depth and volume of the simulated market in a futures product's nearest contract."""
 
     volatility: Decimal  # standard deviation of one-minute returns, as a fraction of the price
     spread: Decimal  # mean, in ticks
@@ -20,7 +20,10 @@ class GeneratorProfile(msgspec.Struct):
 
 
 class GeneratorScenario(msgspec.Struct):
-    """A scenario in progress in the simulated market: a price trend, a volatility burst or a locked price limit."""
+    """A price scenario that is running in the simulated market.
+
+    It is a trend, a burst of volatility, or a price held at its daily limit.
+    """
 
     kind: str  # trend, volatility, limit_up or limit_down
     change: Decimal | None  # of a trend, as a fraction of the price

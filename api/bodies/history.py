@@ -1,4 +1,4 @@
-"""History query results."""
+"""The result type of queries on the exchange's stored history."""
 
 from __future__ import annotations
 

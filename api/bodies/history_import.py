@@ -1,4 +1,4 @@
-"""Results of importing bars and ticks."""
+"""Results of importing historical price bars and ticks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Limits and the caller's current usage."""
+"""Response types that list the exchange's rate and size limits, with the caller's current usage."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import msgspec
 
 
 class Limit(msgspec.Struct):
-    """One limit. `limit` is the value that currently applies to the caller, or null if unlimited."""
+    """One rate or size limit of the exchange. `limit` is its current value for the caller, or null if unlimited."""
 
     name: str
     what: str

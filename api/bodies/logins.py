@@ -87,7 +87,7 @@ class NewFactor(msgspec.Struct):
 
 
 class RecoveryCodes(msgspec.Struct):
-    """Single-use recovery codes that replace an authenticator code. They are shown only once."""
+    """Single-use recovery codes, for logging in without the authenticator app. They are shown only once."""
 
     user_id: str
     recovery_codes: list[str]
@@ -104,7 +104,10 @@ class FactorEnded(msgspec.Struct):
 
 
 class OwnFactorEnded(FactorEnded, kw_only=True):
-    """The result of disabling your two-factor authentication. All tokens except `token` are revoked."""
+    """The result of turning off your two-factor authentication.
+
+    All your existing access tokens are revoked, and `token` is a new one.
+    """
 
     token: str
     expires_at: int  # seconds since the epoch

@@ -1,4 +1,4 @@
-"""Administrative views of accounts, instruments and session calendars."""
+"""Response types that show administrators the accounts, instruments and trading hours."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from api.bodies.receipts import Receipt
 
 
 class AccountLimits(msgspec.Struct):
-    """An account's order limits. Null means the exchange default."""
+    """The limits on an account's orders. A null field means that the exchange's default limit applies."""
 
     orders_alive: int | None
     order_turnover: Decimal | None
@@ -80,7 +80,7 @@ class PriceBand(msgspec.Struct):
 
 
 class TradingHours(msgspec.Struct):
-    """One period of continuous trading."""
+    """The start and end time of one period of continuous trading."""
 
     start_ns: int
     end_ns: int
@@ -96,7 +96,10 @@ class Calendar(msgspec.Struct):
 
 
 class Phases(msgspec.Struct):
-    """One session phase, in seconds since midnight in Asia/Shanghai. A night session may run past midnight."""
+    """One phase of a trading session, such as an auction or continuous trading.
+
+    Its start and end are in seconds since midnight in Asia/Shanghai. A night session may run past midnight.
+    """
 
     start: int
     end: int
@@ -117,7 +120,7 @@ class CalendarDefinitions(msgspec.Struct):
 
 
 class TradingDay(msgspec.Struct):
-    """The current trading day and the phase of each session calendar."""
+    """The current trading day, and the current phase (such as auction or closed) of each trading calendar."""
 
     trading_day: str | None
     calendars: list[Calendar]
@@ -129,7 +132,7 @@ class TradingDay(msgspec.Struct):
 
 
 class HolidaysAdded(msgspec.Struct):
-    """The result of adding holidays: all session calendars, and those that changed."""
+    """The result of adding holidays. It lists all trading calendars, and which of them changed."""
 
     calendars: list[str]
     changed: list[str]

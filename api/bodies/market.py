@@ -65,7 +65,7 @@ class Instrument(DayStatistics, kw_only=True):
 
 
 class Tick(msgspec.Struct, gc=False):
-    """The best bid and ask and the daily statistics at one log index. A missing price is null."""
+    """An instrument's best bid and ask and its daily statistics after one log entry. A missing price is null."""
 
     # The daily fields are repeated here because they come last on the wire, and inheritance would put them first.
     instrument_id: str
@@ -89,7 +89,7 @@ class Tick(msgspec.Struct, gc=False):
 
 
 class Auction(msgspec.Struct):
-    """The indicative result of the call auction. A positive `surplus` means excess bids."""
+    """The price and volume at which a call auction would match now. A positive `surplus` means unmatched bids."""
 
     instrument_id: str
     phase: str
@@ -131,7 +131,7 @@ class LastPrice(msgspec.Struct, gc=False):
 
 
 class Kline(msgspec.Struct, gc=False):
-    """The current state of a bar; `closed` marks its final update. Intervals without trades have no bar."""
+    """The current state of a candlestick bar; `closed` marks its final update. Intervals without trades have no bar."""
 
     instrument_id: str
     period: str

@@ -1,4 +1,7 @@
-"""MIFI, the market data format of QUANTAXIS. Field names follow its Rust crate `mifi-rs` 0.3."""
+"""Response types in MIFI, the market data format of the QUANTAXIS trading framework.
+
+Field names follow its Rust crate `mifi-rs` 0.3.
+"""
 
 from __future__ import annotations
 
@@ -8,10 +11,11 @@ import msgspec
 
 
 class MifiBar(msgspec.Struct, gc=False):
-    """A bar, readable as the crate's `FutureMin` and `FutureDay`. Times are the bar's start in Asia/Shanghai.
+    """A candlestick bar in MIFI, the market data format of the QUANTAXIS trading framework.
 
-    `trade` is the volume, `position` the open interest and `amount` the turnover. `tradetime` has the date of the
-    trading day, and so has the `date` of a daily bar.
+    The Rust crate `mifi-rs` can read it as `FutureMin` or `FutureDay`. Times are the bar's start in Asia/Shanghai.
+    `trade` is the volume, `position` the open interest and `amount` the turnover. `tradetime`, and the `date` of a
+    daily bar, use the date of the trading day.
     """
 
     code: str
@@ -29,7 +33,10 @@ class MifiBar(msgspec.Struct, gc=False):
 
 
 class Mifi(msgspec.Struct):
-    """An instrument's bars by time. `frq` is the period in minutes, and `real` the last bar, or zeros without one."""
+    """An instrument's candlestick bars, keyed by time, in the MIFI format of the QUANTAXIS trading framework.
+
+    `frq` is the bar length in minutes. `real` is the last bar, or all zeros if there are no bars.
+    """
 
     topic: str
     frq: Decimal

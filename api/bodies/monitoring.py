@@ -25,7 +25,10 @@ class Snapshot(msgspec.Struct):
 
 
 class HistoryStorage(msgspec.Struct):
-    """Statistics of the history store. `waiting_commands` have been applied but not yet converted to rows."""
+    """Statistics of a node's history database.
+
+    `waiting_commands` counts the commands that have been applied but not yet written to that database.
+    """
 
     last_index: int
     durable_index: int
@@ -50,7 +53,7 @@ class Disk(msgspec.Struct):
 
 
 class StorageReport(msgspec.Struct):
-    """A node's storage: its log, latest snapshot, history and disk."""
+    """A report on a node's storage: its Raft log, latest snapshot, history database and disk."""
 
     node: str
     log: LogStorage

@@ -13,7 +13,7 @@ class NodeTime(msgspec.Struct):
 
 
 class CatalogueEntry(msgspec.Struct):
-    """One error code."""
+    """The description of one API error code, as listed by `GET /api/errors`."""
 
     code: int
     name: str

@@ -11,7 +11,7 @@ from api.bodies.receipts import Receipt
 
 
 class Fill(msgspec.Struct, frozen=True, gc=False):
-    """One trade in an order's result."""
+    """One trade that an order made, as listed in the response to the order request."""
 
     trade_id: str
     exchange_id: str
@@ -20,7 +20,7 @@ class Fill(msgspec.Struct, frozen=True, gc=False):
 
 
 class Outcome(msgspec.Struct, gc=False):
-    """The state of an order after a command."""
+    """An order's status, filled volume and trades after it was submitted, modified or cancelled."""
 
     order_id: str
     account_id: str = ""

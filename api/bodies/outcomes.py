@@ -1,4 +1,8 @@
-"""Results of user, funds and administration commands. For most of them, `api.client` returns only the receipt."""
+"""Results of commands that manage users, move funds or administer the exchange.
+
+For most of them, the Python client (`api.client`) returns only the receipt, which is the command's position in the Raft
+log.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +12,7 @@ import msgspec
 
 
 class Registered(msgspec.Struct):
-    """A new user. If `repeated` is true, an earlier request with the same id created the user."""
+    """The result of registering a user. If `repeated` is true, an earlier request with the same id created the user."""
 
     user_id: str
     username: str
@@ -18,7 +22,7 @@ class Registered(msgspec.Struct):
 
 
 class FundsMoved(msgspec.Struct):
-    """The result of a deposit or withdrawal. The response to a repeated request omits `kind` and `balance`."""
+    """The result of a deposit or withdrawal. The response to a retry of the same request omits `kind` and `balance`."""
 
     account_id: str
     amount: Decimal
@@ -35,7 +39,7 @@ class TokensRevoked(msgspec.Struct):
 
 
 class DelaysLifted(msgspec.Struct):
-    """Confirmation that a user's login delays have been cleared."""
+    """Confirmation that the waiting time imposed on a user after failed logins has been cleared."""
 
     user_id: str
     message: str
@@ -46,7 +50,7 @@ class ProfileSet(msgspec.Struct):
 
 
 class NewPassword(TokensRevoked, kw_only=True):
-    """The result of a password change. All of the user's tokens except `token` are revoked."""
+    """The result of a password change. The user's existing access tokens are revoked, and `token` is a new one."""
 
     token: str
     expires_at: int  # seconds since the epoch
@@ -54,7 +58,7 @@ class NewPassword(TokensRevoked, kw_only=True):
 
 
 class Recovered(msgspec.Struct):
-    """A new token for an administrator whose access has been recovered."""
+    """A new access token for a locked-out administrator whose password has been reset."""
 
     token: str
     expires_at: int  # seconds since the epoch
@@ -105,7 +109,7 @@ class InstrumentStatus(msgspec.Struct):
 
 
 class PricesSet(msgspec.Struct):
-    """The number of settlement prices set for a trading day."""
+    """Confirmation that settlement prices were set for a trading day, with the number of prices."""
 
     trading_day: str | None
     count: int

@@ -105,7 +105,10 @@ class MarketStatistics(msgspec.Struct):
 
 
 class Decision(msgspec.Struct):
-    """An audit record of a request other than an order. `details` holds the command's fields or a message."""
+    """One record of the audit log: who requested which action, and whether it succeeded. Orders are not audited.
+
+    `details` holds the command's fields or a message.
+    """
 
     log_id: str
     user_id: str | None
@@ -124,7 +127,7 @@ class DecisionPage(PastPage, kw_only=True):
 
 
 class LoggedCommand(msgspec.Struct):
-    """A command in the format of `docs/formats.md`, with secrets removed."""
+    """A command from the Raft log, with secrets removed. `docs/formats.md` describes the format."""
 
     command: str
     fields: dict[str, Any]

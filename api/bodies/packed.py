@@ -1,4 +1,7 @@
-"""The packed messages that a node sends over `/ws`. A row has an ordinary message's values without field names."""
+"""Compact WebSocket messages that carry many order results or events at once.
+
+Each result or event is an array of values, without field names.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,7 @@ OrderStatusRow = tuple[
 
 
 class PackedResults(msgspec.Struct, gc=False, tag_field="type", tag="packed_results"):
-    """Successful replies to consecutive orders of a `packed_orders` message. `id` is that of the first order."""
+    """A compact reply to consecutive accepted orders of a `packed_orders` message. `id` is that of the first order."""
 
     id: int
     receipt: Receipt
@@ -28,7 +31,7 @@ class PackedResults(msgspec.Struct, gc=False, tag_field="type", tag="packed_resu
 
 
 class PackedEvents(msgspec.Struct, gc=False, tag_field="type", tag="packed_events"):
-    """The `trade` and then the `order_status` events of one log entry, numbered from `prev_seq` + 1."""
+    """One log entry's `trade` events, then its `order_status` events, in compact form, numbered from `prev_seq` + 1."""
 
     prev_seq: int
     log_index: int

@@ -14,7 +14,7 @@ class Page(msgspec.Struct, kw_only=True):
 
 
 class PastPage(Page, kw_only=True):
-    """A page of a list that may be read from the history store instead of memory.
+    """One page of a list that may be read from the history database instead of from memory.
 
     For a page from the history, pass `next_cursor` to get the next one. It is null on the last page.
     """

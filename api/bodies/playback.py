@@ -8,7 +8,10 @@ import msgspec
 
 
 class Playback(msgspec.Struct, kw_only=True):
-    """The status of the current or last playback of recorded market data. Times are those of the recording."""
+    """The status of the current or last playback of recorded market data.
+
+    Its timestamps are times within the recorded data, not the current time.
+    """
 
     state: str  # none, playing, paused or ended
     name: str
@@ -20,7 +23,7 @@ class Playback(msgspec.Struct, kw_only=True):
     trading_day: str | None  # of the exchange
     speed: Decimal  # a multiple of the recorded pace; 0: as fast as possible
     reached_speed: Decimal | None  # over the last few seconds
-    problem: str  # why the playback cannot go on; empty if it can
+    problem: str  # why the playback cannot continue; empty if it can
 
 
 class RecordingFile(msgspec.Struct):

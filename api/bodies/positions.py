@@ -1,4 +1,4 @@
-"""Positions."""
+"""Response types for an account's positions."""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ import msgspec
 
 
 class Position(msgspec.Struct, gc=False):
-    """An account's long and short position in one instrument. Fields follow QIFI, which repeats some volumes."""
+    """An account's long and short position in one instrument.
+
+    Field names follow QIFI, the account format of QUANTAXIS, which gives some volumes under two names.
+    """
 
     account_id: str
     instrument_id: str = ""

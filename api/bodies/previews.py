@@ -8,7 +8,7 @@ import msgspec
 
 
 class AccountEffect(msgspec.Struct):
-    """An account's funds and risk, now and after the previewed change.
+    """An account's funds and risk, now and after a proposed settlement or change of margins or limits.
 
     The risk ratio is null if the account uses margin while its balance is zero or negative.
     """
@@ -26,7 +26,7 @@ class AccountEffect(msgspec.Struct):
 
 
 class PreviewPrice(msgspec.Struct):
-    """The price at which an instrument would settle, and the rule that produced it."""
+    """The settlement price that an instrument would get now, and the pricing rule that determines it."""
 
     instrument_id: str
     pre_settlement: Decimal
@@ -38,7 +38,10 @@ class PreviewPrice(msgspec.Struct):
 
 
 class SettlementPreview(msgspec.Struct):
-    """The effect of settling now. Each list holds at most `limit` accounts, but the totals count all of them."""
+    """A preview of what would happen to accounts if the trading day were settled now.
+
+    Each list holds at most `limit` accounts, but the totals count all of them.
+    """
 
     trading_day: str
     next_trading_day: str
@@ -51,7 +54,7 @@ class SettlementPreview(msgspec.Struct):
 
 
 class ValueChange(msgspec.Struct):
-    """A term or parameter with its old and new value as text; null if it is not set."""
+    """The old and new value, as text, of a contract term or risk parameter. A value that is not set is null."""
 
     name: str
     old: str | None
@@ -59,7 +62,7 @@ class ValueChange(msgspec.Struct):
 
 
 class ChangePreview(msgspec.Struct):
-    """The effect of changing an instrument's terms or the risk parameters."""
+    """A preview of how accounts would be affected by a change of an instrument's terms or of the risk parameters."""
 
     changes: list[ValueChange]
     accounts: list[AccountEffect]  # accounts whose risk level would change, highest new level first; cut at `limit`

@@ -1,4 +1,4 @@
-"""An account in QIFI format, for third-party tools. In QIFI, `user_id` holds the account id."""
+"""Response types in QIFI, the account format of the QUANTAXIS trading tools. Its `user_id` holds our account id."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import msgspec
 
 
 class QifiAccount(msgspec.Struct):
-    """The `Account` of QIFI 2.3.1."""
+    """An account's funds in QIFI, the account format of the QUANTAXIS trading tools (`Account`, QIFI 2.3.1)."""
 
     user_id: str
     currency: str
@@ -33,7 +33,7 @@ class QifiAccount(msgspec.Struct):
 
 
 class QifiPosition(msgspec.Struct):
-    """The `Position` of QIFI 2.4."""
+    """A position in QIFI, the account format of the QUANTAXIS trading tools (`Position`, QIFI 2.4)."""
 
     user_id: str
     exchange_id: str
@@ -77,7 +77,7 @@ class QifiPosition(msgspec.Struct):
 
 
 class QifiOrder(msgspec.Struct):
-    """The `Order` of QIFI 2.5."""
+    """An order in QIFI, the account format of the QUANTAXIS trading tools (`Order`, QIFI 2.5)."""
 
     seqno: int
     user_id: str
@@ -99,7 +99,7 @@ class QifiOrder(msgspec.Struct):
 
 
 class QifiTrade(msgspec.Struct):
-    """The `Trade` of QIFI 2.6."""
+    """A trade in QIFI, the account format of the QUANTAXIS trading tools (`Trade`, QIFI 2.6)."""
 
     seqno: int
     user_id: str
@@ -133,8 +133,9 @@ class QifiTransfer(msgspec.Struct):
 
 
 class Qifi(msgspec.Struct):
-    """A whole account, with its objects keyed by id. Unused fields are empty but present, because tools require
-    them.
+    """An account with its positions, orders and trades, keyed by id, in the QIFI format of the QUANTAXIS tools.
+
+    Unused fields are empty but present, because those tools require them.
     """
 
     databaseip: str

@@ -11,7 +11,7 @@ from api.bodies.receipts import Receipt
 
 
 class RiskRow(msgspec.Struct):
-    """An account's risk at the last prices."""
+    """An account's margin, risk ratio and risk level, valued at the last traded prices."""
 
     account_id: str
     user_id: str
@@ -130,7 +130,7 @@ class FundPage(Page):
 
 
 class RiskParameters(msgspec.Struct):
-    """The current risk parameters."""
+    """The exchange's current risk settings, such as the margin ratio at which an account is liquidated."""
 
     elevated_percent: int
     high_percent: int

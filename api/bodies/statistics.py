@@ -10,7 +10,7 @@ from api.bodies.risk import RiskRow
 
 
 class TradeSums(msgspec.Struct, kw_only=True):
-    """Totals for a group of trades. `profit` is relative to the opening prices."""
+    """Totals for a group of trades. `profit` is measured against the prices at which the positions were opened."""
 
     trade_count: int
     volume: int
@@ -99,7 +99,7 @@ class RiskStatistics(msgspec.Struct):
 
 
 class HeldSide(msgspec.Struct):
-    """One side of a position. `weight` is its share of the account's margin."""
+    """The long or the short side of a position. `weight` is its share of the account's margin."""
 
     instrument_id: str
     exchange_id: str

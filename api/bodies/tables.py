@@ -1,4 +1,4 @@
-"""The result of reading a table of orders or holidays."""
+"""Results of parsing an uploaded table (CSV or pasted cells) of orders or holidays."""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ import msgspec
 
 
 class TableProblem(msgspec.Struct, frozen=True):
-    """An error or warning about a cell. `column` is empty for a whole line, and `line` is 0 for the whole table."""
+    """An error or warning about a cell of an uploaded table.
+
+    `column` is empty if it concerns a whole line, and `line` is 0 if it concerns the whole table.
+    """
 
     line: int
     column: str
@@ -23,7 +26,7 @@ class TableProblem(msgspec.Struct, frozen=True):
 
 
 class TableOrder(msgspec.Struct, frozen=True):
-    """One order of a table. `price` is null for a market order."""
+    """One order read from an uploaded table of orders. `price` is null for a market order."""
 
     line: int
     instrument_id: str
@@ -35,7 +38,7 @@ class TableOrder(msgspec.Struct, frozen=True):
 
 
 class TableReport(msgspec.Struct, kw_only=True):
-    """The outcome of parsing a table. If there are `problems`, no rows are returned."""
+    """The errors (`problems`) and warnings from parsing an uploaded table. A table with errors returns no rows."""
 
     encoding: str = ""
     problems: list[TableProblem] = []
@@ -44,13 +47,16 @@ class TableReport(msgspec.Struct, kw_only=True):
 
 
 class OrderTable(TableReport, kw_only=True):
-    """The orders in a table. If there are `problems`, `orders` is empty."""
+    """The orders read from an uploaded table. If the table has errors (`problems`), `orders` is empty."""
 
     orders: list[TableOrder] = []
 
 
 class HolidayTable(TableReport, kw_only=True):
-    """The days in a table, ascending. If there are `problems`, both lists are empty."""
+    """The dates read from an uploaded table of holidays, in ascending order.
+
+    If the table has errors (`problems`), no dates are returned.
+    """
 
     holidays: list[str] = []  # Monday to Friday
     weekends: list[str] = []

@@ -1,4 +1,4 @@
-"""Results and previews of trade busts and settlement corrections."""
+"""Results and previews of cancelling (busting) a trade and of correcting settlement prices."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class CorrectedPrice(msgspec.Struct):
 
 
 class CorrectedAccount(msgspec.Struct):
-    """An account after a settlement correction."""
+    """An account's balance and margin after an administrator corrected a settlement price."""
 
     account_id: str
     balance_change: Decimal
@@ -63,7 +63,10 @@ class CorrectedAccount(msgspec.Struct):
 
 
 class SettlementCorrection(msgspec.Struct):
-    """Corrected settlement prices and their effect. A repeated request only names the day."""
+    """The result of correcting settlement prices: the new prices and their effect on accounts.
+
+    The response to a retry of the same request contains only the trading day.
+    """
 
     trading_day: str
     dry_run: bool = False

@@ -1,4 +1,4 @@
-"""Private and public views of trades."""
+"""Response types for trades, as shown to the traders involved and as public market data."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from api.bodies.pages import PastPage
 
 
 class Trade(msgspec.Struct, gc=False, omit_defaults=True):
-    """Your side of a trade. It contains nothing about the counterparty."""
+    """A trade as shown to its buyer or seller. It contains nothing about the counterparty."""
 
     trade_id: str
     exchange_id: str

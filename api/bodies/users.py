@@ -1,4 +1,4 @@
-"""Users and login results."""
+"""Response types for user profiles and logins."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from api.bodies.receipts import Receipt
 
 
 class User(msgspec.Struct):
-    """A user. `/api/auth/me` also returns the permissions, the accounts and the token's expiry time."""
+    """A user's profile. `/api/auth/me` also returns the permissions, the accounts and the token's expiry time."""
 
     user_id: str
     username: str = ""

@@ -1,5 +1,5 @@
-"""HTTP/1.1, HTTP/2 and TLS: from a connection to a request that `dispatch` executes, and back.
+"""The HTTP server: it reads HTTP/1.1 and HTTP/2 requests, with or without TLS, and passes them to `dispatch`.
 
 `app` and `websocket_routes` are the Quart application, which `hypercorn_server` serves. `fast_path` answers simple
-requests without either.
+requests without Quart or Hypercorn.
 """

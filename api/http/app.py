@@ -64,7 +64,10 @@ for _route in rest.ROUTES:
 
 
 class StreamBody(ResponseBody):
-    """A streamed response body. The sending task opens and closes the source, even if the client disconnects."""
+    """A streamed HTTP response body.
+
+    The task that sends it opens the data source and always closes it, even if the client disconnects.
+    """
 
     def __init__(self, stream: Stream) -> None:
         self._stream = stream
@@ -107,10 +110,10 @@ class SafeHTTPConnection(TrioASGIHTTPConnection):
 
 
 class ApiApp(QuartTrio):
-    """The Quart application.
+    """The Quart application that serves the REST API and the WebSockets.
 
-    Uploads have their own concurrency limit, which also applies per user or address, so a slow sender delays no one
-    else.
+    Receiving request bodies has its own concurrency limit, in total and per user or address, so a slow sender delays no
+    one else.
     """
 
     asgi_http_class = SafeHTTPConnection
@@ -126,8 +129,8 @@ class ApiApp(QuartTrio):
             return Response(b"", 204, cors_headers(services, request.headers.get("Origin", ""), request.host))
         try:
             if request.content_length or "Transfer-Encoding" in request.headers:
-                # Read the body before any response, even the router's. A response that overtakes the body costs the
-                # connection (B1).
+                # Read the body before any response, even the router's. Responding before the body has arrived would
+                # close the connection.
                 with uploading(services, _http_request()):
                     await request.get_data(as_text=False)
             return await super().full_dispatch_request(request_context)
@@ -155,7 +158,7 @@ def create_app(services: Services, protocols: Mapping[str, AnySocketProtocol] | 
             provide_automatic_options=False,
         )
     app.register_error_handler(HTTPException, _http_error(services))
-    app.register_error_handler(Exception, _bug(services))
+    app.register_error_handler(Exception, _internal_error_handler(services))
     check_declared(app, rest.ROUTES)
     for path, protocol in (protocols or {}).items():  # their sessions authenticate the client
         app.add_websocket(path, f"WebSocket {path}", websocket_routes.handler(services, protocol))
@@ -163,7 +166,7 @@ def create_app(services: Services, protocols: Mapping[str, AnySocketProtocol] | 
 
 
 def check_declared(app: QuartTrio, routes: Sequence[Route]) -> None:
-    """Deny by default: raise RuntimeError if the router has a rule that is not a declared route."""
+    """Raise RuntimeError if the application serves a URL whose route does not declare who may use it."""
     declared = {f"{route.method} {route.path}" for route in routes}
     for rule in app.url_map.iter_rules():
         if rule.endpoint not in declared:
@@ -215,7 +218,7 @@ def _response(answered: HttpResponse) -> Response:
 
 
 def _http_error(services: Services) -> Callable[[HTTPException], Awaitable[Response]]:
-    """Return the handler for errors from the router and the body reader."""
+    """Return the Quart error handler for HTTP errors raised while routing a request or reading its body."""
 
     async def answer(error: HTTPException) -> Response:
         status = error.code or 500
@@ -236,10 +239,10 @@ def _http_error(services: Services) -> Callable[[HTTPException], Awaitable[Respo
     return answer
 
 
-def _bug(services: Services) -> Callable[[Exception], Awaitable[Response]]:
-    """Return the handler for exceptions raised outside the dispatcher."""
+def _internal_error_handler(services: Services) -> Callable[[Exception], Awaitable[Response]]:
+    """Return the Quart error handler that turns an unexpected exception into a 500 response."""
 
-    async def answer_bug(error: Exception) -> Response:
+    async def respond(error: Exception) -> Response:
         return _response(internal_error_response(services, error, _http_request()))
 
-    return answer_bug
+    return respond

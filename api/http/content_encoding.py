@@ -1,4 +1,4 @@
-"""Content negotiation for the documents that are kept compressed (RFC 9110, 12.5.3)."""
+"""Serves files that are stored gzip-compressed, decompressing them for clients that need it (RFC 9110, 12.5.3)."""
 
 from __future__ import annotations
 

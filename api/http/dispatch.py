@@ -1,4 +1,4 @@
-"""The dispatcher for all REST routes, shared by Quart and the fast path.
+"""Checks each REST request and calls its route's handler. Both HTTP servers (Quart and `fast_path`) use it.
 
 It checks, in this order: leadership or read level, authentication, rate limit, permissions, query string, body and
 concurrency limit. Every error is returned in the JSON envelope.
@@ -54,7 +54,10 @@ PAGE_POLICY: Final = (
 
 
 async def handle_request(services: Services, route: Route, path: dict[str, str], request: HttpRequest) -> HttpResponse:
-    """Execute a request. `path` holds the path parameters. Never raises an Exception."""
+    """Check and execute a REST request, and return its response. Exceptions become error responses.
+
+    `path` holds the parameters from the URL path.
+    """
     came_at, context = perf_counter(), services.context
     trace = None
     if context.tracer is not None and route.access is not Access.NODE:
@@ -136,7 +139,10 @@ def _relayed(services: Services, response: HttpResponse) -> HttpResponse:
 
 
 def _client_address(services: Services, request: HttpRequest) -> str | None:
-    """Return the client's address behind proxies and other nodes, or None if its signature is invalid."""
+    """Return the IP address of the original client, even if a proxy or another node forwarded the request.
+
+    Return None if a node's forwarding header has an invalid signature.
+    """
     if request.forwarded_client is not None:
         return services.client_addresses.verify(request.forwarded_client)
     proxies = services.context.settings.trusted_proxies
@@ -144,9 +150,10 @@ def _client_address(services: Services, request: HttpRequest) -> str | None:
 
 
 def _with_client_address(services: Services, request: HttpRequest) -> HttpRequest:
-    """Replace the peer address with the client's. Raises Unavailable if the forwarding header is invalid.
+    """Return the request with the original client's IP address in place of that of a proxy or forwarding node.
 
-    Falling back on the forwarding node's address could admit an API key that is restricted to that address.
+    Raises Unavailable if the forwarding header is invalid. Falling back on the forwarding node's address could admit an
+    API key that is restricted to that address.
     """
     address = _client_address(services, request)
     if address is None:
@@ -187,7 +194,10 @@ def _success_response(services: Services, route: Route, result: Result, request:
 
 
 def error_response(services: Services, error: ApiError, request: HttpRequest) -> HttpResponse:
-    """Build the response for an error. If the error names the leader, `Location` has the same request's URL there."""
+    """Build the HTTP response for an error.
+
+    If the error names the leader, the `Location` header has the URL of the same request on the leader.
+    """
     request_id = _request_id(services, request)
     body = {"success": False, "data": None, "error": error.body, "request_id": request_id}
     headers = _headers(services, error.status, request, request_id) | error.headers
@@ -311,7 +321,10 @@ def _admit(services: Services, route: Route, request: HttpRequest) -> tuple[Prin
 
 
 def _identify(services: Services, route: Route, authorization: str | None, address: str) -> Principal | str:
-    """Return the token's user, or the calling node's name on a route for nodes. Raises Unauthenticated."""
+    """Authenticate a request, and return its user, or the node's name if another node sent it.
+
+    Raises Unauthenticated.
+    """
     context = services.context
     if not route.allow.nodes:
         return authenticate(services.tokens, context.machine, authorization, address)

@@ -1,8 +1,9 @@
-"""The fast path for REST: simple HTTP/1.1 requests go straight to `api.http.dispatch`, at a tenth of the CPU.
+"""A minimal HTTP/1.1 server (the fast path) that serves simple REST requests with a tenth of the usual CPU time.
 
-Hypercorn and Quart cost a millisecond per request. This module takes a request only if it is for a common route, needs
-no URL decoding, has no repeated header, is not chunked, and arrives promptly. Anything else passes to Hypercorn with
-the rest of the connection, and reaches the same dispatcher. This module therefore never rejects a request itself.
+Hypercorn and Quart cost a millisecond per request, so this module calls `api.http.dispatch` directly. It takes a
+request only if it is for a common route, needs no URL decoding, has no repeated header, is not chunked, and arrives
+promptly. Anything else passes to Hypercorn with the rest of the connection, and reaches the same dispatcher. This
+module therefore never rejects a request itself.
 """
 
 from __future__ import annotations
@@ -158,8 +159,8 @@ class FastPathServer:
             scope.cancel()
 
     async def serve(self, stream: ClientStream, first: bytes, address: str) -> bytes | None:
-        """Serve a connection's requests until one needs the full HTTP server, and return the input from that request
-        on.
+        """Serve a connection's simple HTTP requests. When one needs the full HTTP server, stop and return the bytes
+        received from the start of that request.
 
         Returns None at end of stream. Raises trio.BrokenResourceError or trio.ClosedResourceError if the client
         disconnects.

@@ -45,7 +45,7 @@ class Forwarder:
         self._idle: dict[str, list[httpx.AsyncHTTPTransport]] = {}  # by URL
 
     async def run(self) -> None:
-        """Close the idle connections when cancelled."""
+        """Wait until cancelled, and then close the idle connections to other nodes."""
         try:
             await trio.sleep_forever()
         finally:
@@ -73,14 +73,14 @@ class Forwarder:
             message = f"the request was forwarded to {leader}, which did not respond ({why})"
             raise Unavailable(
                 OUTCOME_UNKNOWN,
-                f"{message}; repeat with the same id to learn the outcome",
+                f"{message}; retry with the same id to learn the outcome",
                 outcome="unknown",
                 retry="same_id",
             )
         raise NotDelivered(f"the leader {leader} does not respond ({why})")
 
     async def to_member(self, name: str, incoming: HttpRequest) -> HttpResponse:
-        """Forward a read to one member. Raises ApiError."""
+        """Forward a read request to the named cluster member, and return its response. Raises ApiError."""
         url = self._leadership.url(name)
         if url is None:
             members = ", ".join(member.name for member in self._context.replica.status().members)

@@ -51,7 +51,10 @@ class Kind(Enum):
 
 
 class HandOver(Exception):
-    """Raised to take a connection back from Hypercorn at a WebSocket handshake. `data` is all unprocessed input."""
+    """Raised when Hypercorn meets a WebSocket handshake that our own WebSocket server must serve instead.
+
+    `data` is all input of the connection that has not been processed yet.
+    """
 
     def __init__(self, data: bytes) -> None:
         super().__init__()
@@ -90,7 +93,7 @@ class StrictConnection(h11.Connection):
 
 
 class StrictProtocol(H11Protocol):
-    """Replaces the HTTP/1.1 protocol object that Hypercorn creates for a connection."""
+    """A replacement for Hypercorn's HTTP/1.1 protocol handler that parses requests more strictly."""
 
     def __init__(
         self,

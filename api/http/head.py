@@ -1,4 +1,4 @@
-"""The delimiters and size limit error of an HTTP request head."""
+"""Constants that find the end of an HTTP request's headers, and the error for headers that are too large."""
 
 from __future__ import annotations
 

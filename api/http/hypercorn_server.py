@@ -46,8 +46,10 @@ _HEAD_OF_INTERIM: Final = b"HTTP/1.1 1"
 
 
 class HypercornServer:
-    """Serves HTTP connections with Hypercorn: those that `fast_path` cannot handle, or all of them if that is turned
-    off.
+    """Serves HTTP connections with Hypercorn.
+
+    It gets the connections that the minimal server in `fast_path` cannot handle, or all of them if that server is
+    turned off.
     """
 
     def __init__(
@@ -65,7 +67,7 @@ class HypercornServer:
         await self._worker.terminated.set()
 
     async def serve(self, stream: ClientStream, first: bytes, address: str) -> bytes:
-        """Serve a connection, starting with the request that begins with `first`.
+        """Serve a connection with Hypercorn. `first` holds the bytes of its next request that were already read.
 
         Returns b"" when the connection has ended, or the bytes of a WebSocket handshake that the caller must serve.
         """
@@ -172,9 +174,9 @@ class Connection(TCPServer):
             await self.idle_task.stop()
 
     async def _close(self) -> None:
-        """Drain input briefly before closing.
+        """Close the connection, after briefly reading and discarding any remaining input.
 
-        Closing with unread data resets the connection, and the reset can overtake a response such as an early 413.
+        Closing with unread data resets the connection, and the client could then lose a response such as an early 413.
         """
         if self.handed_over:
             return
@@ -191,7 +193,7 @@ class Connection(TCPServer):
         await super()._close()
 
     async def protocol_send(self, event: Event) -> None:
-        """Combine the head, body and end of a response into one write."""
+        """Send response data to the client, combining the headers, body and end of a response into one write."""
         if not isinstance(event, RawData):
             await self._send_held()
             if not (isinstance(event, Updated) and self._read_all.is_set()):

@@ -33,8 +33,9 @@ async def connect(url: str, trust: ssl.SSLContext, source: str | None = None) ->
 
 
 async def tunnel(near: ClientStream, far: trio.abc.Stream, first: bytes) -> None:
-    """Copy bytes between a client and the leader in both directions, until either closes. `first` holds the bytes
-    already read from the client (`near`).
+    """Copy bytes between a client (`near`) and the leader in both directions, until either closes.
+
+    `first` holds the bytes that were already read from the client.
     """
     async with trio.open_nursery() as nursery:
 

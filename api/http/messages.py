@@ -11,7 +11,7 @@ from api.errors import LEADER_RETRY_MS, SERVICE_UNAVAILABLE, Unavailable
 
 @dataclass(frozen=True, slots=True)
 class HttpRequest:
-    """The parts of an HTTP request that the dispatcher uses."""
+    """The parts of an HTTP request that are needed to authenticate and execute it."""
 
     method: str
     path: str  # as received
@@ -42,12 +42,12 @@ class Stream:
     source: AbstractAsyncContextManager[AsyncIterator[bytes]]
     content_type: str
     file_name: str
-    what: str  # for the log; "": a good end is not worth a line
+    what: str  # names the stream in the log; if empty, a successful end is not logged
 
 
 @dataclass(frozen=True, slots=True)
 class HttpResponse:
-    """An HTTP response. The server adds Content-Length."""
+    """An HTTP response, without the Content-Length header, which the server adds when sending it."""
 
     status: int
     headers: dict[str, str]

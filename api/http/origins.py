@@ -1,7 +1,8 @@
-"""CORS and origin checks. Allowed are this node's pages, other members' pages, and `allowed_origins`.
+"""CORS and origin checks, which decide the web pages that may call this node from a browser.
 
-Pages follow the leader, so they call nodes other than the one that served them. The API uses no cookies, so a foreign
-page could do no more than any unauthenticated client.
+Pages served by any cluster member are allowed, and so are those in `allowed_origins`. Our pages send their requests to
+the current leader, which may not be the node that served them. The API uses no cookies, so a page from another site
+could do no more than any unauthenticated client.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ def is_allowed_origin(services: Services, origin: str, host: str) -> bool:
 
 
 def cors_headers(services: Services, origin: str, host: str) -> dict[str, str]:
-    """Return the CORS headers for `origin`. A foreign origin gets only `Vary`."""
+    """Return the CORS headers for a request from `origin`. An origin that is not allowed gets only `Vary`."""
     if not is_allowed_origin(services, origin, host):
         return {"Vary": "Origin"}
     return {
@@ -60,7 +61,10 @@ def cors_headers(services: Services, origin: str, host: str) -> dict[str, str]:
 
 
 def page_policy(services: Services) -> str:
-    """Return the pages' Content-Security-Policy: only our scripts, and connections to every member for failover."""
+    """Return the Content-Security-Policy of the web pages.
+
+    It allows only our own scripts, and allows connections to every cluster member so that pages survive a failover.
+    """
     urls = services.leadership.urls()
     members = "".join(f" {url} {url.replace('http', 'ws', 1)}" for url in urls)
     return (

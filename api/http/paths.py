@@ -1,4 +1,4 @@
-"""URL paths whose segments may hold any text: `desk%2F1` is one segment, the id `desk/1` (RFC 3986, 2.2).
+"""Decodes URL paths so that an id may contain a slash: `desk%2F1` is the single id `desk/1` (RFC 3986, 2.2).
 
 Servers decode the whole path, which makes a slash in an id look like a separator. The router therefore gets a path in
 which only `/` and `%` stay escaped within segments, and `decode_segment` decodes the ids that it finds.
@@ -19,7 +19,7 @@ def routing_path(written: str) -> str:
 
 
 def decode_segment(part: str) -> str:
-    """Decode a path parameter that the router found.
+    """Decode the percent escapes that remain in a URL path parameter after routing.
 
     >>> decode_segment("desk%2F1"), decode_segment("100%25")
     ('desk/1', '100%')

@@ -42,7 +42,10 @@ def server_context() -> ssl.SSLContext:
 
 
 class TlsStream(trio.abc.AsyncResource):
-    """The part of `trio.SocketStream` that the API server uses, over TLS. After a failure it can only be closed."""
+    """A TLS connection with the subset of the `trio.SocketStream` interface that the API server uses.
+
+    After a failure it can only be closed.
+    """
 
     def __init__(self, sock: ssl.SSLSocket) -> None:
         """Take ownership of a non-blocking socket whose handshake is complete."""
@@ -69,9 +72,10 @@ class TlsStream(trio.abc.AsyncResource):
             await trio.lowlevel.checkpoint()
 
     def receive_now(self, max_bytes: int) -> bytes:
-        """Return all available input, like a plain socket. Raises OSError, including those in `WOULD_BLOCK`.
+        """Return all input that is available without waiting. Raises OSError, including the errors in `WOULD_BLOCK`.
 
-        Reading one TLS record per call would cost a time slice for each request in a burst.
+        It reads several TLS records at once, because otherwise each request in a burst would have to wait for its own
+        time slice of the event loop.
         """
         parts: list[bytes] = []
         room = max_bytes
@@ -114,7 +118,7 @@ class TlsStream(trio.abc.AsyncResource):
         if self._ended:
             return
         self._ended = True
-        self._say_end()
+        self._send_close_notify()
         try:
             self.socket.shutdown(socket.SHUT_WR)  # from now on, reads return undecrypted bytes
         except OSError as error:
@@ -123,12 +127,12 @@ class TlsStream(trio.abc.AsyncResource):
     async def aclose(self) -> None:
         if self.socket.fileno() != -1:
             if not self._ended:
-                self._say_end()
+                self._send_close_notify()
             trio.lowlevel.notify_closing(self.socket)
             self.socket.close()
         await trio.lowlevel.checkpoint()
 
-    def _say_end(self) -> None:
+    def _send_close_notify(self) -> None:
         try:
             self.socket.unwrap()
         except (OSError, ValueError):
@@ -153,10 +157,10 @@ def keep_alive(sock: socket.socket | trio.socket.SocketType) -> None:
 
 
 async def receive_in_turn(stream: ClientStream, max_bytes: int, turn: Callable[[], Awaitable[None]]) -> bytes:
-    """Receive bytes like `receive_some`, but only after awaiting `turn`, which waits for a time slice.
+    """Receive bytes from a client, but only once the connection gets its time slice of the event loop (`turn`).
 
-    Input accumulates in the kernel until then, which pushes back on the client and lets one read fetch all of it.
-    Raises trio.BrokenResourceError or trio.ClosedResourceError.
+    Input accumulates in the kernel until then, which applies backpressure to the client and lets one read fetch all of
+    it. Raises trio.BrokenResourceError or trio.ClosedResourceError.
     """
     wanted: BaseException = BlockingIOError()
     while True:
@@ -172,7 +176,10 @@ async def receive_in_turn(stream: ClientStream, max_bytes: int, turn: Callable[[
 
 
 def receive_at_once(stream: ClientStream, max_bytes: int) -> bytes:
-    """Return the available input. Raises one of `WOULD_BLOCK` if there is none, or trio.BrokenResourceError."""
+    """Return a connection's available input without waiting.
+
+    Raises one of the errors in `WOULD_BLOCK` if there is none, or trio.BrokenResourceError.
+    """
     try:
         if isinstance(stream, TlsStream):
             return stream.receive_now(max_bytes)
@@ -187,7 +194,7 @@ class Handshakes:
     """Performs and limits the TLS handshakes of one process."""
 
     def __init__(self, context: ssl.SSLContext, shown: Pem | None = None) -> None:
-        """Set the TLS context. `shown` is the certificate and key from which API workers build their own context.
+        """Store the TLS context for handshakes, and the certificate and key (`shown`) that API worker processes need.
 
         Replace both attributes to rotate the certificate.
         """
@@ -204,13 +211,13 @@ class Handshakes:
     async def secure(self, stream: trio.SocketStream) -> TlsStream | None:
         """Do the TLS handshake on an accepted connection. On failure, close it and return None.
 
-        A client that speaks plain HTTP gets an HTTP error that says so.
+        A client that sends plain HTTP gets an HTTP error saying that TLS is required.
         """
         try:
             with self.place():
                 first = await stream.socket.recv(1, socket.MSG_PEEK)
                 if first == _HANDSHAKE:
-                    return await self._shake_hands(stream)
+                    return await self._do_handshake(stream)
                 if first:
                     await send_error(stream, Malformed(_PLAIN))
         except (OSError, trio.ClosedResourceError, trio.TooSlowError):
@@ -218,8 +225,8 @@ class Handshakes:
         await trio.aclose_forcefully(stream)
         return None
 
-    async def _shake_hands(self, stream: trio.SocketStream) -> TlsStream:
-        """Wrap the socket and complete the handshake. Raises OSError."""
+    async def _do_handshake(self, stream: trio.SocketStream) -> TlsStream:
+        """Wrap the socket in TLS and complete the handshake. Raises OSError."""
         sock = socket.socket(fileno=stream.socket.detach())
         sock.setblocking(False)
         try:

@@ -49,7 +49,7 @@ def service_unavailable(reason: str) -> ApiError:
 
 
 async def send_error(stream: ClientStream, error: ApiError) -> None:
-    """Respond with `error` regardless of the request, within `SEND_TIMEOUT_S`."""
+    """Send `error` as an HTTP response without parsing the request. Give up after `SEND_TIMEOUT_S` seconds."""
     body = encode({"success": False, "data": None, "error": error.body})
     headers = {
         "Content-Type": "application/json",

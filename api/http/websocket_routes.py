@@ -1,4 +1,7 @@
-"""The Quart websocket handlers: `/ws` and the DIFF paths. They run the same sessions as the fast path."""
+"""The Quart handlers for the WebSocket paths: `/ws`, and those of DIFF, the protocol of the TqSdk library.
+
+They run the same session code as the WebSockets that bypass Quart.
+"""
 
 from __future__ import annotations
 
@@ -56,11 +59,11 @@ def handler(services: Services, protocol: AnySocketProtocol) -> Callable[[], Awa
             body = encode({"success": False, "data": None, "error": error.body})
             return Response(body, error.status, {"Connection": "close"} | error.headers, "application/json")
         try:
-            await _converse(services, protocol, admission)
+            await _run_session(services, protocol, admission)
         except* trio.Cancelled:
             pass  # Quart-Trio would report the group as a failure; the checkpoint below raises it again, alone
         except* Exception:
-            log.exception("a connection failed")
+            log.exception("a WebSocket connection failed with an unexpected error")
             await websocket.close(closing.INTERNAL.code, closing.INTERNAL.reason)
         await trio.lowlevel.checkpoint()
         return None
@@ -69,7 +72,7 @@ def handler(services: Services, protocol: AnySocketProtocol) -> Callable[[], Awa
 
 
 def _admit(services: Services, protocol: AnySocketProtocol) -> Admission:
-    """Check the handshake. Raises ApiError."""
+    """Check that a WebSocket handshake may be accepted. Raises ApiError if it must be rejected."""
     if not services.leadership.leads:
         services.leadership.require_member()
         if protocol.proxied:  # the server tunnels such sockets to the leader, so this node led a moment ago
@@ -81,7 +84,7 @@ def _admit(services: Services, protocol: AnySocketProtocol) -> Admission:
     return admission
 
 
-async def _converse(services: Services, protocol: AnySocketProtocol, admission: Admission) -> None:
+async def _run_session(services: Services, protocol: AnySocketProtocol, admission: Admission) -> None:
     subprotocol = next((name for name in websocket.requested_subprotocols if name in protocol.encodings), None)
     await websocket.accept(subprotocol=subprotocol)
     connection = AsgiConnection(

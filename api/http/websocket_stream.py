@@ -1,4 +1,4 @@
-"""Hypercorn's WebSocket stream, changed to enforce the same rules as the fast path.
+"""Hypercorn's WebSocket stream, changed to enforce the same limits as our own WebSocket server.
 
 * A message is limited in bytes (Hypercorn counts characters) and in fragments, and no compression is offered.
 * A protocol error is answered with its close code, and ends the connection.
@@ -29,7 +29,7 @@ from api.sockets.outbox import Outbox
 
 
 class WebSocketStream(WSStream):
-    """One WebSocket over HTTP/1.1."""
+    """Hypercorn's handler for one WebSocket connection over HTTP/1.1, extended with size limits and pings."""
 
     def __init__(self, http: H11Protocol, client: ClientStream) -> None:
         super().__init__(
@@ -89,7 +89,10 @@ class WebSocketStream(WSStream):
         self._scope = scope
 
     async def _deliver(self, put: Callable[[Any], Awaitable[None]], message: Any) -> None:
-        """Deliver a message unless the application has ended. Hypercorn would wait forever on its full queue."""
+        """Pass a received message to the ASGI application, unless the application has ended.
+
+        In that case Hypercorn would wait forever for space in the application's queue.
+        """
         if not self._app_ended:
             with trio.CancelScope() as self._delivering:
                 await put(message)

@@ -1,4 +1,7 @@
-"""Renders long lists in chunks and yields between them, because the same thread also matches and replicates."""
+"""Builds long response lists in chunks, and lets other tasks run between them.
+
+The same thread also matches orders and replicates the log, so it must not be blocked for long.
+"""
 
 from __future__ import annotations
 
@@ -16,15 +19,16 @@ CHUNK_SIZE: Final = 50  # objects rendered per event loop iteration: a milliseco
 
 
 def chunks(items: Iterable[T], size: int | None = None) -> Iterator[list[T]]:
-    """Split `items` lazily into lists. Pass a larger `size` for items that are only scanned."""
+    """Split `items` lazily into lists of `size` items. Use a larger size if little work is done per item."""
     rest = iter(items)
     while chunk := list(islice(rest, size or CHUNK_SIZE)):
         yield chunk
 
 
 async def pause_after(chunk: list[Any]) -> None:
-    """Let other tasks run after a full chunk of a long list. A list shorter than one chunk is rendered without a pause,
-    so it shows a single moment.
+    """Let other tasks run after a full chunk of a long list has been processed.
+
+    A list shorter than one chunk is processed without a pause, so it is a consistent view of the state.
     """
     if len(chunk) == CHUNK_SIZE:
         await trio.lowlevel.checkpoint()

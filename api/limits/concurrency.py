@@ -14,9 +14,7 @@ LIGHT_USER_SLOTS: Final = 4  # a holder with fewer slots than this may use the s
 
 
 def spare(limit: int) -> int:
-    """Return how many requests may run beyond the concurrency `limit` if they come from clients with few requests in
-    progress.
-    """
+    """Return the number of extra request slots, beyond the concurrency `limit`, for clients with few open requests."""
     return limit // 4
 
 
@@ -44,7 +42,10 @@ class ConcurrencyLimiter:
 
     @contextmanager
     def enter(self, holder: Hashable, *, administrator: bool = False) -> Iterator[None]:
-        """Hold a slot for the duration of the block. Raises Unavailable if none is free for this holder."""
+        """Hold one concurrent request slot during the `with` block.
+
+        Raises Unavailable if no slot is available to this user or IP address.
+        """
         own = self._of[holder]
         if self.count >= self.limit or own >= self._holder_limit:
             self._check(own, administrator)
@@ -69,6 +70,6 @@ class ConcurrencyLimiter:
         elif own < LIGHT_USER_SLOTS and self.count < whole:
             return
         else:
-            allowed = f"the limit is {self.limit}, or {whole} for clients with fewer than {LIGHT_USER_SLOTS}"
+            allowed = f"the limit is {self.limit}, or {whole} for clients with fewer than {LIGHT_USER_SLOTS} requests"
         text = f"{self.count} {self._what}, {own} of them yours; {allowed}"
         raise Unavailable(OVERLOADED, text, retry="after_ms", retry_after_ms=RETRY_MS)

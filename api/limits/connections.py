@@ -44,7 +44,7 @@ class Connections:
         """Allow `limit` connections in total and `address_limit` per IP address (0 for no per-address limit)."""
         self.limit = limit
         self.address_limit = address_limit or 2 * limit  # never reached
-        self._share = max(1, limit // HOLDERS_AT_LEAST)  # connections that a holder never loses to others
+        self._share = max(1, limit // HOLDERS_AT_LEAST)  # connections guaranteed to each user or address
         self.count = 0
         self._of: Counter[str] = Counter()
         self._unknown: dict[trio.CancelScope, None] = {}  # oldest first
@@ -59,11 +59,13 @@ class Connections:
 
     @contextmanager
     def enter(self, address: str) -> Iterator[str | None]:
-        """Count a connection. Yield None if it is admitted, or else the reason for rejecting it.
+        """Register a new connection for the duration of the block. Yield None, or the reason if it must be rejected.
 
-        The reason is empty if so many are being rejected that this one should be closed without a response. Eviction
-        cancels the block. It can hit a connection until `mark_known` is called for it, and later if its user holds
-        many.
+        The reason is empty if so many are being rejected that this one should be closed without a response.
+
+        A full node may evict the connection by cancelling the block. That can happen before the client has
+        authenticated or had a successful response (`mark_known`), and afterwards only if its user or address holds many
+        connections.
         """
         self.count += 1
         self._of[address] += 1
@@ -104,8 +106,8 @@ class Connections:
             held[scope] = None
             if len(self._unknown) + len(self._holders) > self.limit:
                 # A holder above its share evicts its own connections, or two such users would evict each other forever.
-                rivals = held if len(held) > self._share else self._most()
-                self._end(next((one for one in reversed(rivals) if one is not scope), scope))
+                candidates = held if len(held) > self._share else self._most()
+                self._end(next((one for one in reversed(candidates) if one is not scope), scope))
 
     def _forget(self, scope: trio.CancelScope) -> None:
         self._unknown.pop(scope, None)
@@ -116,9 +118,10 @@ class Connections:
                 del self._held[holder]
 
     def _make_room(self) -> bool:
-        """Return True if a full node can make room for a new connection.
+        """Return True if a node at its connection limit can evict another connection to admit a new one.
 
-        It closes an unidentified client's connection now, or later one of a user or address with too many.
+        It either closes an unidentified client's connection now, or will later close one of a user or address that has
+        too many.
         """
         if self._unknown:
             self._end(next(iter(self._unknown)))

@@ -10,7 +10,7 @@ from typing import Final
 import trio
 
 WINDOW_S: Final = 0.25
-HOLD_S: Final = 3.0  # a limit that works lowers the load; it must not lift itself at once for that reason
+HOLD_S: Final = 3.0  # applying a limit lowers the load, which must not switch the limit off again at once
 
 
 class LoopLoad(trio.abc.Instrument):
@@ -20,7 +20,7 @@ class LoopLoad(trio.abc.Instrument):
     """
 
     def __init__(self, busy_percent: int, now_s: Callable[[], float] = time.perf_counter) -> None:
-        """Count the event loop as busy when it works for at least `busy_percent` of the time. With 0, it always is."""
+        """Set the share of time (`busy_percent`) from which the event loop counts as busy. 0 means always busy."""
         self._threshold = busy_percent / 100
         self._now_s = now_s
         self._installed = False
@@ -28,7 +28,7 @@ class LoopLoad(trio.abc.Instrument):
         self._busy_until_s = -math.inf
 
     def is_busy(self) -> bool:
-        """Return True if the loop was busy within the last `HOLD_S`. Measuring starts with the first call."""
+        """Return True if the event loop was busy within the last `HOLD_S` seconds. The first call starts measuring."""
         if not self._threshold:
             return True
         if not self._installed:

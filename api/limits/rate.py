@@ -42,7 +42,7 @@ class Bucket:
         self._at_s = now_s()
 
     def take(self, count: int = 1) -> float:
-        """Take `count` tokens and return 0.0, or take none and return the seconds to wait.
+        """Take `count` tokens from the bucket and return 0.0. If it has too few, return the seconds to wait instead.
 
         A full bucket grants a count above its size and goes into debt, so a large batch is not rejected forever.
         """
@@ -64,8 +64,9 @@ class Bucket:
         self._tokens -= count
 
     def owe(self, count: int) -> None:
-        """Take `count` tokens now, even if that makes the bucket's balance negative. `take(0)` returns the time until
-        it is zero again.
+        """Take `count` tokens now, even if that overdraws the bucket.
+
+        `take(0)` then returns the seconds until the bucket is no longer overdrawn.
         """
         if self.rate:
             self.take(0)
@@ -73,12 +74,12 @@ class Bucket:
 
     @property
     def remaining(self) -> int:
-        """The number of whole tokens left, as of the last `take`."""
+        """The number of whole tokens left in the rate limit bucket when it was last used."""
         return max(0, int(self._tokens))
 
     @property
     def reset_s(self) -> int:
-        """The seconds until the bucket is full, as of the last `take`."""
+        """The seconds that the rate limit bucket needed to refill completely when it was last used."""
         return -int(-(self.size - self._tokens) // self.rate) if self.rate else 0
 
     def headers(self) -> dict[str, str]:
@@ -93,7 +94,7 @@ class Bucket:
 
 
 class Buckets:
-    """One bucket per user or address. `what` names the limit in errors, such as "orders per user"."""
+    """A rate limit with one token bucket per user or address. `what` names it in errors, such as "orders per user"."""
 
     def __init__(self, what: str, rate: float, now_s: Callable[[], float]) -> None:
         self._what = what
@@ -116,7 +117,10 @@ class Buckets:
         return Bucket(self._rate, self._now_s)
 
     def take(self, key: str, count: int = 1) -> Bucket:
-        """Take `count` tokens and return the bucket, or take none and raise ApiError with status 429."""
+        """Take `count` tokens from the bucket of a user or address, and return the bucket.
+
+        If it has too few, take none and raise ApiError with status 429.
+        """
         bucket = self.of(key)
         wait_s = bucket.take(count)
         if wait_s:

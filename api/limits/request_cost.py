@@ -1,10 +1,10 @@
-"""Charges large requests for the time that they take on the node's single thread.
+"""Rate-limits large requests by the CPU time that they take on the node's single thread.
 
-Cost is counted in rows, before the work where possible. A row is the time to render one order, about 5 µs.
+Cost is counted in rows, before the work where possible. One row is the time to render one order, about 5 µs.
 
-An ordinary request takes one token (`api.limits.rate.Rates`) and nothing here. A large one is charged all its rows, but
-only while the node is busy (`api.limits.loop_load`). Rows have their own bucket, so a debt there blocks only the user's
-large requests.
+An ordinary request counts only against the request rate limit (`api.limits.rate.Rates`). A large one is also charged
+for all its rows, but only while the node is busy (`api.limits.loop_load`). Rows have their own token bucket, so
+exhausting it blocks only the user's large requests.
 """
 
 from __future__ import annotations
@@ -36,17 +36,19 @@ _meter: Final[ContextVar[Meter | None]] = ContextVar("meter", default=None)
 
 
 class Meter:
-    """Measures how many rows one request reads. Inside its `with` block, `count` charges them to the rate limit of
-    `payer`, a user or an IP address.
+    """Counts the result rows that one request reads, to rate-limit large requests.
+
+    Inside its `with` block, `count` charges them to `payer`, which is a user or an IP address.
     """
 
     __slots__ = ("_counted", "_ordinary", "_paid", "_refuses", "_rows", "_token", "payer")
 
     def __init__(self, rows: Buckets, payer: str, ordinary: int, *, refuses: bool = True) -> None:
-        """Create a meter that charges `payer` in the token buckets `rows`, if a request exceeds `ordinary` rows.
+        """Create a counter for the result rows of one request.
 
-        Pass `refuses=False` for clients that cannot retry. They are never rejected, and must wait for `Buckets.cleared`
-        instead.
+        If there are more than `ordinary`, they are charged to `payer` (a user or an IP address) in the rate limit
+        `rows`. Pass `refuses=False` for clients that cannot retry. They are never rejected, and must wait for
+        `Buckets.cleared` instead.
         """
         self.payer = payer
         self._rows = rows
@@ -62,7 +64,7 @@ class Meter:
         _meter.reset(self._token)
 
     def count(self, rows: int) -> None:
-        """Add rows to this request's cost.
+        """Count result rows toward this request's rate limit cost.
 
         Raises ApiError (429) if the request becomes large while the user is already over the row limit. A request that
         has passed that check is not rejected later.
@@ -92,9 +94,7 @@ def count_scanned(things: int) -> None:
 
 
 def payer() -> str:
-    """Return the user or IP address whose limit on rows read per second applies to the current request, or "" if none
-    does.
-    """
+    """Return the user or IP address that is charged for the rows that the current request reads, or "" if none is."""
     meter = _meter.get()
     return meter.payer if meter is not None else ""
 

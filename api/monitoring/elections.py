@@ -13,24 +13,27 @@ ELECTIONS_KEPT: Final = 100
 
 
 class Elections:
-    """A bounded list of leader changes. Register `changed` as a role listener of the replica."""
+    """A list of the most recent Raft leader changes. Register its method `changed` as the replica's role listener."""
 
     def __init__(
         self, wall_ns: Callable[[], int], now_s: Callable[[], float], silent_s: Callable[[str], float] = lambda _: 0.0
     ) -> None:
-        """Create an empty list. `wall_ns` timestamps each change, and the monotonic clock `now_s` measures
-        durations. `silent_s` returns how long ago this node last heard from another.
+        """Create an empty list of leader changes.
+
+        `wall_ns` timestamps each change, and the monotonic clock `now_s` measures durations. `silent_s` returns the
+        seconds since this node last heard from a given member.
         """
         self._wall_ns = wall_ns
         self._now_s = now_s
         self._silent_s = silent_s
         self._leader: str | None = None
-        self._left_s: float | None = None  # when the last leader was last heard; None until one is lost
+        self._left_s: float | None = None  # time of the old leader's last message; None until a leader is lost
         self.kept: deque[Election] = deque(maxlen=ELECTIONS_KEPT)  # oldest first
 
     def changed(self, role: Role, leader: str | None, term: int) -> None:
-        """Record a change. A failover counts from the old leader's last message, so it includes the time that the
-        others needed to notice.
+        """Record a change of Raft leader, term or role.
+
+        A failover is timed from the old leader's last message, so it includes the time needed to detect the failure.
         """
         if self._leader is not None and leader != self._leader:
             self._left_s = self._now_s() - self._silent_s(self._leader)

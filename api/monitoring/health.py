@@ -20,7 +20,7 @@ def readiness(status: ReplicaStatus) -> list[str]:
     reasons = quorum_reasons(status)
     if status.role == "leader":
         if not reasons:
-            reasons.append(f"leads term {status.term}, but has not applied an entry of this term yet")
+            reasons.append(f"this node leads term {status.term}, but has not applied a log entry of this term yet")
     elif status.leader is not None:
         reasons += [f"follower of {status.leader}", *being_installed(status)]
     else:
@@ -60,7 +60,7 @@ def quorum_reasons(status: ReplicaStatus) -> list[str]:
 def quorum_in_words(status: ReplicaStatus) -> str:
     """Describe the quorum as this node sees it, for example "2 of 3 needed, 3 reachable; can lose 1 more"."""
     spare = status.reachable - status.quorum
-    rest = f"can lose {spare} more" if spare >= 0 else f"cannot commit, {-spare} missing"
+    rest = f"can lose {spare} more" if spare >= 0 else f"cannot commit, needs {-spare} more"
     return f"{status.quorum} of {status.voters} needed, {status.reachable} reachable; {rest}"
 
 

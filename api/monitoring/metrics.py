@@ -21,7 +21,7 @@ MS: Final = 1_000
 
 
 class NodeSample:
-    """A sample of a node's state. Expensive values are read lazily and only once."""
+    """A node's state at the time that its metrics are collected. Expensive values are read lazily and only once."""
 
     def __init__(self, services: Services) -> None:
         self.services = services
@@ -78,7 +78,7 @@ class MetricSpec:
 
     @property
     def name(self) -> str:
-        """The name in `/metrics`, without the prefix."""
+        """The metric's Prometheus name, without the `qaexchange_` prefix."""
         if self.metric:
             return self.metric
         name = self.places[0].partition(".")[2].replace(".", "_")
@@ -92,7 +92,10 @@ class MetricSpec:
 def _labelled(
     metric: str, label: str, text: str, *rows: tuple[str, Callable[[NodeSample], float | None], str]
 ) -> list[MetricSpec]:
-    """Declare a metric with one label. Each row is (label value, read function, places)."""
+    """Define a Prometheus metric with one label, and return one definition per label value.
+
+    Each of `rows` holds the label value, the function that reads the metric, and its keys in JSON responses.
+    """
     return [MetricSpec(text, read, tuple(places.split()), metric, ((label, value),)) for value, read, places in rows]
 
 
@@ -266,7 +269,7 @@ _PAGES: Final = _by_page()
 
 
 def json_metrics(page: str, seen: NodeSample) -> dict[str, Any]:
-    """Return the metrics of one JSON response, nested by their dotted keys."""
+    """Return the metrics that belong in one JSON monitoring response, as dicts nested by their dotted names."""
     answer: dict[str, Any] = {}
     for (*parts, key), figure in _PAGES[page]:
         part = answer

@@ -96,7 +96,7 @@ def _declared_families() -> Iterator[Family]:
 
 
 def _after_replay(read: Callable[[NodeSample], Values]) -> Callable[[NodeSample], Values]:
-    """Withhold a counter until the node has caught up.
+    """Hide a counter from Prometheus until the node has replayed its log after a restart.
 
     During replay, a count over the whole log is lower than before the restart, which `rate()` would read as a reset
     followed by a burst.
@@ -122,7 +122,7 @@ def _lags(seen: NodeSample) -> Values:
     return [((peer.name,), last_index - peer.match_index) for peer in seen.status.peers if peer.match_index is not None]
 
 
-def _heard(seen: NodeSample) -> Values:
+def _peer_silences(seen: NodeSample) -> Values:
     return [((peer.name,), peer.silent_ms / MS) for peer in seen.status.peers if peer.silent_ms is not None]
 
 
@@ -151,7 +151,7 @@ LISTED: Final = (
     Family("raft_peer_lag_entries", "gauge", "entries of this leader's log that a member lacks", ("peer",), _lags),
     Family("raft_peer_heard_seconds", "gauge", "time since the last message from a member, even a disconnected one",
            ("peer",),
-           _heard),
+           _peer_silences),
     Family("raft_links_refused", "counter", "peer connections rejected, by reason", ("kind",),
            lambda seen: [((kind,), count) for kind, count in seen.status.refused_links.items()]),
     Family("rejects", "counter", "commands rejected by the exchange, by error code", ("code", "name"), _rejects),

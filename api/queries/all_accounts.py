@@ -30,7 +30,7 @@ AT_RISK_LISTED_MAX: Final = 100  # the most at-risk accounts that a census lists
 
 
 class AccountScanner:
-    """Scanner over all accounts and users of one node."""
+    """Iterates over all accounts or users in small batches, so that other tasks can run in between."""
 
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
@@ -47,9 +47,9 @@ class AccountScanner:
         return _batches(self._machine.users, "U")
 
     async def scan(self, pieces: Iterable[list[T]], at: Callable[[list[T]], bool | None]) -> None:
-        """Call `at` on each batch until it returns True, yielding to other tasks in between.
+        """Call the function `at` on each batch of accounts or users, and stop early if it returns True.
 
-        Raises ApiError (429) if the caller's rate limit is exceeded.
+        Other tasks run between batches. Raises ApiError (429) if the caller's rate limit is exceeded.
         """
         async with self._looking:
             for piece in pieces:
@@ -67,7 +67,7 @@ class AccountScanner:
         wanted: Callable[[T], bool] = lambda _: True,
         total: int | None = None,
     ) -> dict[str, Any]:
-        """Return one page of the items that match `wanted`, in the format of `api.queries.state.paged`.
+        """Return one page of the accounts or users that pass the filter `wanted`, as `api.queries.state.paged` does.
 
         If the caller knows the `total` of matches, the scan stops at the end of the page.
         """

@@ -1,4 +1,7 @@
-"""History lookups needed to cancel (bust) a trade: its two fills, and the day's prices without it."""
+"""Reads from the history what is needed to cancel (bust) a trade.
+
+That is the buyer's and the seller's fill, and what the day's prices would be without the trade.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,7 @@ def without_busts(table: str) -> str:
 
 
 async def mark_busted(context: ApiContext, trades: list[dict[str, Any]]) -> None:
-    """Add `busted` to the rendered trades that an administrator has cancelled. Raises ApiError."""
+    """Set the `busted` flag on those trades of a response that an administrator has cancelled. Raises ApiError."""
     if not trades or not context.machine.busted_day:  # 0: no trade was ever busted
         return
     rows = await select(
@@ -50,7 +53,7 @@ async def mark_busted(context: ApiContext, trades: list[dict[str, Any]]) -> None
 
 
 async def describe(context: ApiContext, instrument: Instrument, asked: BustTrade) -> BustTrade:
-    """Fill in a trade bust command with the trade's fills and the day's prices, read from the history.
+    """Complete a command to cancel (bust) a trade with the trade's fills and the day's prices, from the history.
 
     Raises rejects.Refused or ApiError.
     """
@@ -104,7 +107,7 @@ async def describe(context: ApiContext, instrument: Instrument, asked: BustTrade
 
 
 def _side(fill: Row) -> dict[str, Any]:
-    """Return the fields of a trade bust command that describe one side (fill) of the trade."""
+    """Return the details of the buyer's or the seller's fill, for a command that cancels (busts) the trade."""
     fields = {
         "account_id": fill["account_id"],
         "offset": int(Offset[fill["offset"]]),

@@ -38,7 +38,10 @@ async def orders(
     context: ApiContext, accounts: Accounts, query: PastQuery, *, instrument_id: str = "", states: Sequence[str] = (),
     order_id: int = 0, client_order_id: str = "",
 ) -> dict[str, Any]:  # fmt: skip
-    """Return a page of orders, open ones included, newest first. `states` uses the API's spelling."""
+    """Return a page of orders from the history database, newest first, including open ones.
+
+    `states` filters by order status, using the status names of the API.
+    """
     filters = {"instrument_id": instrument_id, "order_id": order_id, "client_order_id": client_order_id}
     where = [match(column, value) for column, value in filters.items() if value]
     return await page(
@@ -87,7 +90,7 @@ def _average(cost: int | Decimal | None, lots: int) -> int | Decimal | None:
 
 
 async def fills(context: ApiContext, accounts: Accounts, query: PastQuery) -> dict[str, Any]:
-    """Return a page of the accounts' own trades, newest first."""
+    """Return a page of the given accounts' trades from the history database, newest first."""
     found = await page(context, {"fills": accounts}, query, "trades", "fills", (), _fill)
     await mark_busted(context, found["trades"])
     return found
@@ -168,7 +171,7 @@ def _transaction(row: Row) -> dict[str, Any]:
 
 
 async def statement(context: ApiContext, account: Account, trading_day: int, whose: str = "") -> AccountSettled | None:
-    """Return an account's statement of one day, from memory or else from the history. Raises ApiError."""
+    """Return an account's statement for one trading day, from memory or else from the history. Raises ApiError."""
     kept = statements(account)
     if len(kept) < RECENT_STATEMENTS_KEPT or not 0 < trading_day < kept[0].trading_day:
         return next((one for one in kept if one.trading_day == trading_day), None)
@@ -177,7 +180,10 @@ async def statement(context: ApiContext, account: Account, trading_day: int, who
 
 
 async def evicted_statements(context: ApiContext, account: Account) -> list[AccountSettled]:
-    """Return the statements that an equity curve needs besides those in memory, oldest first. Raises ApiError."""
+    """Read from the history the daily statements that an account's equity curve needs and that are not in memory.
+
+    They are returned oldest first. Raises ApiError.
+    """
     kept = statements(account)
     days = list(context.machine.settlements.results)[-CURVE_DAYS:]
     if len(kept) < RECENT_STATEMENTS_KEPT or not days or days[0] >= kept[0].trading_day:

@@ -1,4 +1,4 @@
-"""Run history queries for REST routes, and read pages of the history's lists.
+"""Runs queries on the history database for REST routes, and paginates their results.
 
 The caller checks permissions: `scope` names the tables and accounts that a query may read, and no other rows are
 visible to it. User input must be quoted with `text` before it enters a SELECT.
@@ -66,15 +66,15 @@ _decode: Final = msgspec.json.Decoder(list[Any], float_hook=lambda text_: plain(
 async def run_query(
     context: ApiContext, request: bytes, scope: Scope, form: Form = "rows", *, routine: bool = False, whose: str = ""
 ) -> QueryOutput:
-    """Run a history query on behalf of this task's `caller`.
+    """Run a query on the history database for the user who made the current request.
 
-    `routine` means that a route wrote the query, not the user. Outside a REST request, `whose` names the user or
+    `routine` means that the server wrote the query, not the user. Outside a REST request, `whose` names the user or
     address to charge. Raises ApiError if the query fails or the client disconnects.
     """
-    asking = caller.get()
+    principal = caller.get()
     requester = Requester(whose, routine)
-    if asking is not None and not whose:
-        requester = Requester(asking.user_id, routine, asking.may(request_cost.EXEMPT_PERMISSION))
+    if principal is not None and not whose:
+        requester = Requester(principal.user_id, routine, principal.may(request_cost.EXEMPT_PERMISSION))
     try:
         answer = await while_connected(partial(context.queries.ask, request, scope, form, requester))
     except QueryRefused as refused:
@@ -137,7 +137,7 @@ async def _decoded(answer: QueryOutput) -> AsyncIterator[list[Any]]:
 
 
 def gaps(context: ApiContext) -> dict[str, str]:
-    """Return the HTTP headers that tell a client which history rows are missing from a response.
+    """Return the HTTP headers that tell a client which historical data is missing from a response.
 
     They list log entries that this node has yet to fetch from another node, and what was pruned or withheld from this
     request's queries.
@@ -148,7 +148,11 @@ def gaps(context: ApiContext) -> dict[str, str]:
 
 
 def omission_headers(answers: Sequence[QueryOutput]) -> dict[str, str]:
-    """Return the `X-Pruned` and `X-Withheld` headers: the JSON of those `QueryResult` fields, if not empty."""
+    """Return the `X-Pruned` and `X-Withheld` headers, which report data that is missing from a query result.
+
+    They hold the `QueryResult` fields `pruned` (deleted trading days) and `withheld` (tables with rows that the caller
+    may not see) as JSON. Empty ones are omitted.
+    """
     pruned: dict[str, tuple[int, int]] = {}
     for answer in answers:
         for table, (first, last) in answer.pruned.items():
@@ -185,9 +189,10 @@ async def page(
     view: Literal["rows", "orders", "trades"] = "rows",
     states: Sequence[str] = (),
 ) -> dict[str, Any]:
-    """Return one page of the table `source`, newest first. For `view` and `states`, see `storage.pages.PageRequest`.
+    """Return one page of rows from the history table `source`, newest first.
 
-    `next_cursor` continues after the last row even if rows were added since; it is null on the last page.
+    For `view` and `states`, see `storage.pages.PageRequest`. `next_cursor` continues after the last row even if rows
+    were added since; it is null on the last page.
     """
     by = ("order_id",) if view == "orders" else ("log_index", "seq")
     request: dict[str, Any] = {
@@ -213,7 +218,7 @@ async def page(
 
 
 def _cursor(cursor: str, length: int) -> list[int]:
-    """Parse a cursor into the key of a row. Raises Malformed."""
+    """Parse a pagination cursor into the sort key of the previous page's last row. Raises Malformed."""
     parts = cursor.split("-")
     if len(parts) != length or not all(part.isascii() and part.isdigit() and len(part) <= 18 for part in parts):
         raise Malformed(

@@ -1,4 +1,4 @@
-"""Pagination across accounts by merging their sorted lists (runs), without reading them in full."""
+"""Paginates the orders or trades of several accounts by merging their sorted lists, without reading them in full."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ WALKED_MAX: Final = 1_000  # rows to skip one by one; beyond this, a binary sear
 
 
 class Run(Sized, Reversible[T_co], Protocol[T_co]):
-    """The rows of one account, oldest first."""
+    """One account's orders or trades, sorted oldest first."""
 
 
 class Finished:
@@ -40,10 +40,10 @@ class Finished:
 
 
 def newest(runs: Sequence[Run[T]], key: Callable[[T], int], page: int, page_size: int) -> list[tuple[int, T]]:
-    """Merge several accounts' sorted rows (`runs`), and return one page of (run index, row), newest first.
+    """Merge several accounts' sorted lists (`runs`), and return one page of (list index, item), newest first.
 
-    On a tie the earlier run comes first. The cost depends on the page size and the number of runs, not the number of
-    rows, so a request for one row out of a million does not stall the node.
+    On a tie the earlier list comes first. The cost depends on the page size and the number of lists, not on their
+    length, so a request for one item out of a million does not stall the node.
     """
     skipped = (page - 1) * page_size
     if skipped >= sum(map(len, runs)):
@@ -56,14 +56,18 @@ def newest(runs: Sequence[Run[T]], key: Callable[[T], int], page: int, page_size
 
 
 def is_deep(page: int, page_size: int) -> bool:
-    """Return True if the page is so far into the results that `newest` must use binary search, which needs lists."""
+    """Return True if the requested page is so far into the results that it must be found by binary search.
+
+    `newest` then needs its inputs as lists.
+    """
     return (page - 1) * page_size > WALKED_MAX
 
 
 def _cut(runs: Sequence[Run[T]], key: Callable[[T], int], skipped: int, wanted: int) -> tuple[list[list[T]], int]:
-    """Trim each account's sorted rows to those that can be on the page, dropping up to `skipped` of the newest.
+    """Trim each account's sorted list to the items that can be on the requested page.
 
-    Also return how many rows remain to be skipped; they all have the same sort key.
+    Up to `skipped` of the newest items, which belong to earlier pages, are dropped. Also return how many items remain
+    to be skipped; they all have the same sort key.
     """
     rows = [run if isinstance(run, list) else list(run) for run in runs]
     filled = [run for run in rows if run]
@@ -82,7 +86,7 @@ def is_whole(start_ns: int, end_ns: int) -> bool:
 
 
 def between(run: Run[T], time_ns: Callable[[T], int], start_ns: int, end_ns: int) -> Run[T]:
-    """Return an account's rows within a time range, both ends included. The rows must be sorted by time."""
+    """Return the items of a list, sorted by time, that are within a time range. Both ends are included."""
     if is_whole(start_ns, end_ns):
         return run
     rows = list(run)

@@ -45,34 +45,34 @@ class PageRequest(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Listing(Generic[T]):
-    """A paginated list of rows from one or more accounts, newest first."""
+    """A paginated list of the orders or trades of one or more accounts, newest first."""
 
     name: str
     asked: PageRequest
     run: Callable[[Account], Run[T]]
-    looks: Callable[[Account], int]  # how many rows must be examined to build a run or find the page in it
+    scan_cost: Callable[[Account], int]  # how many rows must be examined to build a run or find the page in it
     key: Callable[[T], int]
     body: Callable[[Account, T], Any]
 
     def of_account(self, account: Account) -> dict[str, Any]:
-        """Return the requested page of rows. Raises ApiError (429) if the caller's rate limit is exceeded."""
-        request_cost.count_scanned(self.looks(account))
+        """Return the requested page of one account's orders or trades. Raises ApiError (429) if rate-limited."""
+        request_cost.count_scanned(self.scan_cost(account))
         return self._page([account], [self.run(account)])
 
     async def of_accounts(self, accounts: Sequence[Account]) -> dict[str, Any]:
-        """Return the requested page of rows. Raises ApiError (429) if the caller's rate limit is exceeded."""
-        looks = [self.looks(account) for account in accounts]
-        request_cost.count(len(accounts) + sum(looks) // request_cost.SCANS_PER_ROW)
+        """Return the requested page of several accounts' orders or trades. Raises ApiError (429) if rate-limited."""
+        scan_costs = [self.scan_cost(account) for account in accounts]
+        request_cost.count(len(accounts) + sum(scan_costs) // request_cost.SCANS_PER_ROW)
         deep = is_deep(self.asked.page, self.asked.page_size)
         runs: list[Run[T]] = []
-        looked = 0
-        for account, count in zip(accounts, looks, strict=True):
-            if looked >= ROWS_PER_SLICE:
-                looked = 0
+        scanned = 0
+        for account, count in zip(accounts, scan_costs, strict=True):
+            if scanned >= ROWS_PER_SLICE:
+                scanned = 0
                 await trio.lowlevel.checkpoint()
             run = self.run(account)
             runs.append(list(run) if deep else run)
-            looked += count
+            scanned += count
         return self._page(accounts, runs)
 
     def _page(self, accounts: Sequence[Account], runs: Sequence[Run[T]]) -> dict[str, Any]:
@@ -100,16 +100,16 @@ def orders(machine: Machine, asked: PageRequest, *, alive: bool | None, instrume
             found = [order for order in found if order.instrument is only]
         return between(found, _INSERTED, asked.start_ns, asked.end_ns)
 
-    def looks(account: Account) -> int:
+    def scan_cost(account: Account) -> int:
         if needs_all:
             return len(held(account))
         return len(account.live) if alive is False and account.finished else 0  # open orders must be skipped
 
-    return Listing("orders", asked, run, looks, NUMBER, lambda _, order: render.order_body(order))
+    return Listing("orders", asked, run, scan_cost, NUMBER, lambda _, order: render.order_body(order))
 
 
 def trades(context: ApiContext, asked: PageRequest) -> Listing[Fill]:
-    """List the accounts' own trades that are still in memory."""
+    """Return a paginated list of the accounts' trades that are still in memory."""
     instruments, fills, needs_all = context.machine.instruments, context.tape.fills, _needs_all(asked)
     return Listing(
         "trades",

@@ -1,4 +1,4 @@
-"""Product codes such as `cu` and `SHFE.cu`, and the main contract that each one stands for."""
+"""Resolves a futures product code, such as `cu` or `SHFE.cu`, to its main (most active) contract."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ from node.exchange.main_contracts import by_product, most_held, rolls
 
 
 def main_contract(contracts: Iterable[Instrument]) -> Instrument | None:
-    """Return the main contract of a product, given all its contracts in listing order. None if all have ended.
+    """Return a futures product's main (most active) contract, or None if all its contracts have ended.
 
-    If the main contract is delisted, the one with the largest open interest stands in until the next settlement.
+    The contracts must be given in listing order. If the main contract is delisted, the one with the largest open
+    interest replaces it until the next settlement.
     """
     contracts = list(contracts)
     listed = [contract for contract in contracts if contract.status not in ENDED]
@@ -25,15 +26,15 @@ def main_contract(contracts: Iterable[Instrument]) -> Instrument | None:
 
 
 def main_contracts(machine: Machine) -> dict[str, str]:
-    """Return the id of each product's main contract, keyed by EXCHANGE.product."""
+    """Return the id of each futures product's main (most active) contract, keyed by EXCHANGE.product."""
     chosen = ((product, main_contract(contracts)) for product, contracts in by_product(machine).items())
     return {product: main.instrument_id for product, main in chosen if main is not None}
 
 
 def past_main_contracts(machine: Machine, contracts: Sequence[Instrument]) -> list[Roll]:
-    """Return a product's main contracts up to the open trading day, oldest first.
+    """Return the contracts that have been a product's main (most active) contract so far, oldest first.
 
-    Below rules level 7 there is no record, and the current main contract stands for all days.
+    Versions of the trading rules below level 7 do not record them, so the current main contract is used for all days.
     """
     if not machine.rules.rolls_at_settlement:
         return [(0, (most_held(contracts) or contracts[-1]).instrument_id)]

@@ -16,7 +16,7 @@ NAMED_MAX: Final = 3
 
 
 class RiskWarnings:
-    """Warnings about debts above the insurance fund, and margins that one day's price move can exceed."""
+    """Warns if accounts owe more than the insurance fund holds, or if a day's price move can exceed a margin rate."""
 
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
@@ -25,9 +25,9 @@ class RiskWarnings:
         self._next_s = 0.0  # the earliest time to compute it again
 
     def text(self) -> str:
-        """Return the current warnings, or "" if there are none."""
-        said = [self._debts(), self._thin_margins()]
-        return "; ".join(filter(None, said))
+        """Return the current risk warnings for administrators as one text, or "" if there are none."""
+        warnings = [self._debts(), self._thin_margins()]
+        return "; ".join(filter(None, warnings))
 
     def _debts(self) -> str:
         short = self._machine.fund.short

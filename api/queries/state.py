@@ -31,7 +31,7 @@ GROUP_SIZE: Final = 500  # accounts and positions valued in one event loop itera
 
 
 def paged(key: str, items: Collection[T], page: int, page_size: int, body: Any) -> dict[str, Any]:
-    """Return one page of a list that has a stable order, rendering each item with `body`."""
+    """Return one page of a list that has a stable order. The function `body` converts each item to its API form."""
     start = (page - 1) * page_size
     shown = [body(item) for item in islice(items, start, start + page_size)] if start < len(items) else []
     return {key: shown, "total": len(items), "page": page, "page_size": page_size}
@@ -80,20 +80,21 @@ def product_contracts(machine: Machine, code: str) -> list[Instrument]:
 
 
 def instrument(machine: Machine, instrument_id: str) -> Instrument:
-    """Find an instrument by EXCHANGE.code or its bare code, or the main contract of a product by the product's code.
+    """Find an instrument by its id (`SHFE.cu2701`), its code (`cu2701`) or its product (`cu`).
 
-    Letter case does not matter where the name is unambiguous. Raises Refused (404).
+    A product means its main (most active) contract. Letter case does not matter where the name is unambiguous. Raises
+    Refused (404).
     """
     found = machine.resolve(instrument_id)
     if found is not None:
         return found
     requested = instrument_id.casefold()
     named = (machine.instruments[name] for name in _spellings.of(machine).names.get(requested, ()))
-    alike = [one for one in named if one.instrument_id.casefold() == requested or one.status not in ENDED]
-    if len(alike) == 1:
-        return alike[0]
-    names = [one.instrument_id for one in alike]
-    if not alike:
+    candidates = [one for one in named if one.instrument_id.casefold() == requested or one.status not in ENDED]
+    if len(candidates) == 1:
+        return candidates[0]
+    names = [one.instrument_id for one in candidates]
+    if not candidates:
         contracts = product_contracts(machine, instrument_id)
         names = list(dict.fromkeys(one.product_key for one in contracts if one.status not in ENDED))
         if len(names) == 1 and (main := products.main_contract(contracts)) is not None:
@@ -103,10 +104,10 @@ def instrument(machine: Machine, instrument_id: str) -> Instrument:
 
 
 def contract(machine: Machine, instrument_id: str) -> Instrument:
-    """Find one specific contract by its id or code. Unlike `instrument`, reject a product code. Raises Refused (404).
+    """Find one specific contract by its id or code. A product code such as `cu` is rejected. Raises Refused (404).
 
-    Use this for administrative changes, which have no idempotency key: a retried "delist cu" would delist the next
-    month too.
+    Use this for administrative changes, which have no idempotency key: a retried "delist cu" would also delist the next
+    month's contract.
     """
     found = instrument(machine, instrument_id)
     if product_contracts(machine, instrument_id):
@@ -120,7 +121,7 @@ def contract(machine: Machine, instrument_id: str) -> Instrument:
 
 
 def account_id(machine: Machine, asked: str) -> str:
-    """Validate an optional account filter and return it. Raises Refused (404)."""
+    """Return the account id that a query filters by, which may be empty. Raises Refused (404) if it is unknown."""
     if asked and asked not in machine.accounts:
         raise Refused(rejects.ACCOUNT_NOT_FOUND, f"account_id {asked!r}", zh=asked)
     return asked
@@ -147,10 +148,10 @@ def _live_by_client_id(account: Account, client_order_id: str) -> Order:
 
 
 def by_client_id(account: Account, client_order_id: str, machine: Machine) -> Order:
-    """Find an order by its client order id, which lets a client resolve an unknown outcome.
+    """Find an order by its client order id, so that a client whose response was lost can learn the outcome.
 
     Raises Refused with the original rejection, if there was one. Raises Refused (404) if the id was never seen, or if
-    the order was executed and has left memory; `details.executed` marks the second case.
+    the order was executed and is no longer in memory; `details.executed` marks the second case.
     """
     request = account.client_orders.get(client_order_id)
     if request is None and account.client_orders.is_outdated(client_order_id):
@@ -213,12 +214,15 @@ def _held(account: Account) -> list[Held]:
 
 
 def _rows_of_funds(accounts: Collection[Account]) -> int:
-    """Return the rate limit cost, in rows, of computing these accounts' funds. Five positions count as one row."""
+    """Return the rate limit cost of computing these accounts' funds. Five positions cost as much as one result row."""
     return request_cost.ACCOUNT * len(accounts) + sum(len(account.positions) for account in accounts) // 5
 
 
 def _in_groups(accounts: list[Account], figures: Callable[[Account], list[T]]) -> Iterator[T]:
-    """Compute values lazily, one group of accounts at a time. Each group is a consistent snapshot."""
+    """Lazily yield values computed from accounts, one group of accounts at a time.
+
+    All values of a group are computed at once, so they are consistent with each other.
+    """
     taken: list[T] = []
     size = 0
     for account in accounts:
@@ -231,7 +235,7 @@ def _in_groups(accounts: list[Account], figures: Callable[[Account], list[T]]) -
 
 
 def orderbook(context: ApiContext, found: Instrument, depth: int) -> book.BookBody:
-    """Return the best `depth` levels of both sides, in the format of the `orderbook` channel."""
+    """Return the best `depth` price levels on both sides of an order book, as the `orderbook` channel sends them."""
     seq = context.hub.market.version(found.instrument_id)
     bids, asks = book.levels(found, 1, depth), book.levels(found, -1, depth)
     request_cost.count((len(bids) + len(asks)) // 2)

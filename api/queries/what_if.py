@@ -16,7 +16,10 @@ from node.exchange.risk_monitor import level_of
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """A hypothetical change. The collections are keyed by instrument id, and other instruments stay as they are."""
+    """A hypothetical change of prices, margins or risk thresholds, used to preview its effect on accounts.
+
+    The collections are keyed by instrument id, and other instruments stay as they are.
+    """
 
     risk: RiskParameters
     settlement_ticks: Mapping[str, int] = field(default_factory=dict)  # positions are marked to these prices
@@ -25,7 +28,7 @@ class Scenario:
 
 
 class Standing(NamedTuple):
-    """An account's balance and margin in money units, and its types.RiskLevel."""
+    """An account's balance and margin, in units of 0.0001 yuan, and its risk level (`types.RiskLevel`)."""
 
     balance: int
     margin: int
@@ -39,7 +42,7 @@ class Effect(NamedTuple):
 
 
 def effect_on(account: Account, scenario: Scenario, risk_now: RiskParameters) -> Effect:
-    """Return an account's balance, margin and risk level, both now and in the scenario. O(positions)."""
+    """Return an account's balance, margin and risk level, both now and after a hypothetical change. O(positions)."""
     balance = now = account.balance()
     groups: dict[ProductMargin, ProductMargin] = {}
     for instrument_id, position in account.positions.items():
@@ -64,7 +67,10 @@ def effect_on(account: Account, scenario: Scenario, risk_now: RiskParameters) ->
 
 
 class Ranking:
-    """Counts the accounts affected by a preview, and keeps the top `limit` by sort key. Ties go to the first added."""
+    """Counts the accounts that a proposed change would affect, and keeps the `limit` with the highest sort key.
+
+    On a tie, the account that was added first is kept.
+    """
 
     def __init__(self, limit: int) -> None:
         self.count = 0

@@ -49,7 +49,10 @@ def alert_id(number: int) -> str:
 
 
 def user_row(user: User) -> dict[str, Any]:
-    """Render a user without secrets. The failed login count is for the IP address with the longest login delay."""
+    """Render a user for administrators, without secrets.
+
+    The count of failed logins is that of the IP address that must wait longest before it may try again.
+    """
     delayed: LoginSource | User = max(
         user.places.values(), key=attrgetter("blocked_until_ns", "failures"), default=user
     )
@@ -81,7 +84,7 @@ def account_status(account: Account) -> str:
 
 
 def account_row(account: Account, names: bool = False) -> dict[str, Any]:
-    """Render an account's funds, status and limits. With `names`, include those of its owner."""
+    """Render an account's funds, status and limits. With `names`, include its owner's user name and real name."""
     return {
         **render.account_body(account),
         "username": account.user.username if names else None,
@@ -102,12 +105,12 @@ def account_row(account: Account, names: bool = False) -> dict[str, Any]:
 
 
 def level(parameters: RiskParameters, account: Account) -> int:
-    """Return an account's risk level at the last prices. An account without margin needs no valuation."""
+    """Return an account's risk level at the last prices. An account that uses no margin is always NORMAL."""
     return level_of(parameters, account.margin, account.balance()) if account.margin else int(RiskLevel.NORMAL)
 
 
 def risk_row(parameters: RiskParameters, account: Account) -> dict[str, Any]:
-    """Render an account's risk at the last prices. The level is computed now, not taken from the risk monitor."""
+    """Render an account's risk at the last prices. The risk level is recomputed, not read from the last risk check."""
     balance = account.balance()
     return {
         "account_id": account.account_id,
@@ -159,7 +162,7 @@ def liquidation_row(liquidation: Liquidation) -> dict[str, Any]:
 
 
 def margin_summary(machine: Machine, levels: Sequence[int]) -> dict[str, Any]:
-    """Render the totals of all open accounts. `levels` holds the number of accounts at each risk level."""
+    """Render the margin totals of all open accounts. `levels` holds the number of accounts at each risk level."""
     sums = totals(machine)
     return {
         "total_accounts": machine.sums.open,
@@ -192,7 +195,7 @@ def debtor(account: Account) -> dict[str, Any]:
 
 
 def risk_parameters(parameters: RiskParameters) -> dict[str, Any]:
-    """Render the current risk parameters under the names used to set them."""
+    """Render the exchange's risk parameters, with the same field names as the request that sets them."""
     turnover = parameters.order_turnover_max_units
     return {
         "elevated_percent": parameters.elevated_percent,

@@ -1,10 +1,9 @@
-"""Order books on the wire: levels, differences, and the checksum.
+"""Encodes order books for clients: price levels, incremental updates and the checksum.
 
-**Checksum.** CRC-32 (IEEE, as zlib and gzip use it) over the ASCII text of the best ten levels of each side: one
-`price:volume` per level, first the bids, best first, then the asks, best first, all joined by `|`, nothing before or
-behind. `price` is written in full, without exponent, without zeros at the end of the decimals and without a point that
-nothing follows (70010, 12.5). A side with fewer levels, or a subscription with a smaller depth than ten, contributes as
-many as there are. An empty book is the CRC-32 of no bytes, 0.
+**Checksum.** It is the CRC-32 (IEEE, as in zlib and gzip) of the ASCII text of the best ten levels of each side. Each
+level is written as `price:volume`. Bids come first and then asks, each best first, joined by `|` with no leading or
+trailing separator. `price` has no exponent, no trailing decimal zeros and no trailing decimal point (70010, 12.5). If a
+side or the subscription has fewer than ten levels, only those are used. An empty book has the checksum 0.
 
 >>> from decimal import Decimal
 >>> checksum([], [])
@@ -51,7 +50,10 @@ def checksum(bids: list[Level], asks: list[Level]) -> int:
 
 
 def difference(old: list[Level], new: list[Level]) -> list[Level]:
-    """Return the delta from `old` to `new`: new and changed levels, and removed levels with volume 0."""
+    """Return the changes between two versions of an order book side: new and changed levels, and removed ones.
+
+    A removed level has volume 0.
+    """
     if old == new:
         return []
     before = {level[0]: level for level in old}
@@ -68,7 +70,7 @@ def level_bodies(side: list[Level]) -> list[LevelBody]:
 
 
 def body_fields(instrument: Traded, bids: list[Level], asks: list[Level], seq: int, log_index: int) -> dict[str, Any]:
-    """Return the fields of `BookBody`."""
+    """Return the fields of an order book response (`BookBody`), including its checksum."""
     return {
         "instrument_id": instrument.instrument_id,
         "seq": seq,

@@ -55,8 +55,8 @@ def standings(
 ) -> list[bodies.Standing]:
     """Rank a contest's entrants. Those without a trade come last and have no rank, so that doing nothing cannot win.
 
-    Each row holds an entrant's standing and their equity at the previous settlement. `viewer` is the entrant who asks,
-    and sees the others' names but not their ids. It is None for an organiser.
+    Each row holds an entrant's standing and their equity at the previous settlement. `viewer` is the entrant who made
+    the request, and sees the others' names but not their ids. It is None for an organiser.
     """
     found: list[bodies.Standing] = []
     scored = sorted(
@@ -86,7 +86,10 @@ def standings(
 
 
 def pairs(contest: Contest, percent: int) -> list[bodies.EntrantPair]:
-    """List pairs of entrants whose mutual trades make up at least `percent` of either one's volume, largest first."""
+    """List pairs of contest entrants whose trades with each other are at least `percent` of either one's volume.
+
+    The pair that traded the most lots comes first.
+    """
     by_account = {one.account.account_id: one for one in contest.entrants.values()}
     found: dict[frozenset[str], bodies.EntrantPair] = {}
     for account_id, one in by_account.items():

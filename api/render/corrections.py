@@ -1,4 +1,4 @@
-"""Render the results of corrections. A preview renders the same event as the correction itself."""
+"""Builds the responses to administrators' corrections, such as cash adjustments, and to their dry runs."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def result(event: Any, *, dry_run: bool = False) -> dict[str, Any]:
 
 
 def repeated(command: CancelByAdministrator | AdjustCash | RelistInstrument | CallOffLiquidation) -> dict[str, Any]:
-    """Render the response to a retried correction, whose `request_id` was already executed."""
+    """Render the response to a retry of an administrator's correction whose `request_id` was already executed."""
     data: dict[str, Any] = {"reason": command.reason, "dry_run": False, "repeated": True}
     if isinstance(command, RelistInstrument):
         return {"instrument_id": command.instrument_id, **data}

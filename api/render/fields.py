@@ -1,4 +1,4 @@
-"""The field values of orders, trades, accounts and positions, which are rendered for every order and event.
+"""Computes the API field values of orders, trades, accounts and positions. It runs for every order and event.
 
 This module is compiled (`node.native`). `api.render.objects` exports its names, and renders everything else.
 """
@@ -68,7 +68,7 @@ def _fraction(units: object) -> Decimal:
 
 
 def money(units: int) -> Number:
-    """Convert money units (or a price in money units) to a JSON number.
+    """Convert an amount or a price from integer units of 0.0001 to a JSON number.
 
     >>> money(35_000_000), money(125_000)
     (3500, Decimal('12.5'))
@@ -82,12 +82,12 @@ def price(instrument: Listed, ticks: int) -> Number:
 
 
 def average(instrument: Listed, cost_ticks: int, lots: int) -> Number | None:
-    """Return the mean price of `lots`, rounded half to even to 0.0001; None for zero lots."""
+    """Return the average price per lot, rounded half to even to 0.0001, or None if `lots` is zero."""
     return money(half_even(cost_ticks * instrument.terms.tick_units, lots)) if lots else None
 
 
 def day(number: int) -> str | None:
-    """Format a day number as an ISO date; None for 0.
+    """Format an integer date (YYYYMMDD) as an ISO date. Return None for 0.
 
     >>> day(20261123)
     '2026-11-23'
@@ -108,7 +108,7 @@ def trade_id(number: int) -> str:
 
 
 def order_fields(seen: OrderView) -> tuple[Any, ...]:
-    """Return the values of `OrderBody` in field order."""
+    """Return an order's values for an API response, in the field order of `OrderBody`."""
     values: tuple[Any, ...] = order_values(*_astuple(seen))
     return values
 
@@ -138,7 +138,7 @@ def order_values(
     insert_ns: int,
     update_ns: int,
 ) -> Any:
-    """Return the values of `OrderBody` in field order, given the order's fields as separate arguments."""
+    """Return an order's values for an API response (`OrderBody`), given its attributes as separate arguments."""
     filled = volume - left
     return (
         order_id(number),
@@ -171,7 +171,7 @@ def order_values(
 def account_fields(
     account_id: str, user_id: str, name: str, kind: int, created_ns: int, figures: AccountFigures
 ) -> tuple[Any, ...]:
-    """Return the values of `AccountBody` in field order."""
+    """Return an account's funds for an API response, in the field order of `AccountBody`."""
     return (
         account_id,
         user_id,
@@ -195,7 +195,10 @@ def risk_ratio(margin: int, balance: int) -> Number | None:
 
 
 def position_fields(account_id: str, user_id: str, instrument: Listed, figures: PositionFigures) -> dict[str, Any]:
-    """Return the fields of `PositionBody`: both sides of one instrument, under their QIFI names."""
+    """Return the API fields (`PositionBody`) of an account's long and short position in one instrument.
+
+    The names follow QIFI, the account format of the QUANTAXIS tools.
+    """
     body: dict[str, Any] = {
         "account_id": account_id,
         "user_id": user_id,
@@ -213,7 +216,7 @@ def position_fields(account_id: str, user_id: str, instrument: Listed, figures: 
 
 
 def _side_values(side: SideFigures, instrument: Listed) -> list[Any]:
-    """Return the values of one side of a position, in the order of `_SIDE_KEYS`."""
+    """Return the API values of the long or the short side of a position, in the order of `_SIDE_KEYS`."""
     today, his, frozen_today, frozen_his, open_cost, position_cost, float_profit, position_profit, margin = side
     volume, value = today + his, instrument.tick_value
     return [
@@ -226,7 +229,7 @@ def _side_values(side: SideFigures, instrument: Listed) -> list[Any]:
 def own_trade_fields(
     trade: TradeExecuted, direction: int, instrument: Listed, time_ns: int, log_index: int
 ) -> tuple[Any, ...]:
-    """Return the values of `OwnTrade` in field order, for the buyer (+1) or the seller (-1)."""
+    """Return a trade's values as shown to its buyer (+1) or its seller (-1), in the field order of `OwnTrade`."""
     if direction > 0:
         number, account_id, offset = trade.buy_order_id, trade.buy_account_id, trade.buy_offset
         fee, profit = trade.buy_fee_units, trade.buy_close_profit_units

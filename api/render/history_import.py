@@ -1,4 +1,4 @@
-"""Responses to imports of bars and ticks."""
+"""Builds the responses to requests that import historical price bars and ticks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Render K-line bars in the MIFI format."""
+"""Converts candlestick bars to MIFI, the market data format of the QUANTAXIS trading framework."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from api.render.objects import day
 from api.render.qifi import local_time
 from api.schemas.trading import PERIODS, day_number
 
-BARS_AT_ONCE: Final = 500  # rendered before other tasks get a turn
+BARS_AT_ONCE: Final = 500  # bars rendered before yielding to other tasks
 
 
 async def document(instrument_id: str, period: str, rows: Sequence[Mapping[str, Any]]) -> Mifi:
-    """Return the MIFI document of rows from the `klines` table."""
+    """Convert candlestick bars from the history table `klines` to MIFI, the market data format of QUANTAXIS."""
     exchange, _, code = instrument_id.partition(".")
     daily = period == "1d"
     kind = "day" if daily else period.replace("m", "min")

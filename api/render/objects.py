@@ -100,7 +100,10 @@ def rate(units: int) -> Number:
 
 
 class Listed(Protocol):
-    """An instrument, either from the state or as a copy from `api.backend.values`."""
+    """The interface for reading an instrument's id and contract terms.
+
+    Both the exchange's own instruments and their copies in `api.backend.values` implement it.
+    """
 
     @property
     def instrument_id(self) -> str: ...
@@ -116,7 +119,7 @@ class Listed(Protocol):
 
 
 class Traded(Listed, Protocol):
-    """An instrument with the statistics of its trading day."""
+    """The interface for reading an instrument's terms and its prices and volume for the current trading day."""
 
     @property
     def last_ticks(self) -> int: ...
@@ -161,7 +164,7 @@ def receipt_body(receipt: Receipt) -> ReceiptBody:
 
 
 class OrderView(msgspec.Struct, frozen=True, gc=False):
-    """An immutable copy of an order at one log index. The fields follow `queries.all_of_order`."""
+    """An immutable copy of an order at one log index. The fields are in the order of `queries.all_of_order`."""
 
     order_id: int
     client_order_id: str
@@ -217,7 +220,7 @@ def position_body(account: Account, position: Position) -> dict[str, Any]:
 
 
 def own_trade(fill: Fill, account_id: str, instrument: Instrument) -> OwnTrade:
-    """Render an account's side of a trade. An account never trades with itself."""
+    """Render a trade as shown to one of its two accounts. An account never trades with itself."""
     direction = 1 if fill.trade.buy_account_id == account_id else -1
     trade = OwnTrade(*own_trade_fields(fill.trade, direction, instrument, fill.time_ns, fill.log_index))
     trade.busted = fill.busted
@@ -331,7 +334,7 @@ def day_body(instrument: Traded) -> dict[str, Any]:
 def tick_fields(
     instrument: Traded, bids: Sequence[Level], asks: Sequence[Level], time_ns: int, log_index: int
 ) -> tuple[Any, ...]:
-    """Return the values of `TickBody` in field order. Only the best level of each side is used."""
+    """Return an instrument's best bid and ask and its daily statistics, in the field order of `TickBody`."""
     bid, ask = bids[0] if bids else None, asks[0] if asks else None
     return (
         instrument.instrument_id,
@@ -381,7 +384,10 @@ def conditional_body(conditional: Conditional) -> dict[str, Any]:
 
 
 def settlement_body(result: DaySettled) -> dict[str, Any]:
-    """Render a settled trading day. `total_profit` is zero unless users have traded with the market account."""
+    """Render the result of a trading day's settlement.
+
+    `total_profit` is zero unless users have traded against a simulated or replayed market.
+    """
     body: dict[str, Any] = {
         "settlement_date": day(result.trading_day),
         "status": "settled",
@@ -406,7 +412,7 @@ def statement_body(statement: AccountSettled) -> dict[str, Any]:
 
 
 def expiry_body(closed: ExpiryClosed, instrument: Listed) -> dict[str, Any]:
-    """Render the close of an expired position, for a statement."""
+    """Render a position that was closed because its contract expired, for an account statement."""
     return {
         "trade_id": trade_id(-closed.expiry_id),
         "instrument_id": closed.instrument_id,
@@ -418,7 +424,10 @@ def expiry_body(closed: ExpiryClosed, instrument: Listed) -> dict[str, Any]:
 
 
 def margin_body(margin: MarginFigures) -> dict[str, Any]:
-    """Render the margin of one position. `product_margin` is the margin charged for its whole product."""
+    """Render the margin of an account's position in one contract.
+
+    `product_margin` is the margin charged for all contracts of the same futures product together.
+    """
     return {
         "instrument_id": margin.instrument_id,
         "product": margin.product,
@@ -444,7 +453,10 @@ def flow_body(flow: Flow) -> dict[str, Any]:
 
 
 def equity_curve_body(account: Account, curve: EquityCurve) -> dict[str, Any]:
-    """Render an account's equity curve and its statistics. Rates have four decimals and are null without capital."""
+    """Render an account's equity curve and its statistics.
+
+    Rates of return have four decimals, and are null if the account had no capital.
+    """
     days = curve.profit_days + curve.loss_days
     return {
         "account_id": account.account_id,

@@ -1,8 +1,8 @@
-"""The QIFI document of an account: funds, positions, orders, trades and transfers.
+"""Exports an account's funds, positions, orders, trades and transfers in QIFI, the format of the QUANTAXIS tools.
 
-QIFI is the account format of the QUANTAXIS tools. The document reflects one log index. Fields that are numbers in QIFI
-are never null, so the average price of zero lots is 0. Numbers are exact: money has at most four decimals and prices
-are on the tick. QIFI's `user_id` is our account id. The password fields exist but are always empty.
+The document reflects one log index. Fields that are numbers in QIFI are never null, so the average price of zero lots
+is 0. Numbers are exact: money has at most four decimals and prices are on the tick. QIFI's `user_id` is our account id.
+The password fields exist but are always empty.
 """
 
 from __future__ import annotations
@@ -55,10 +55,11 @@ async def document(
     orders_max: int = FINISHED_ORDERS_MAX,
     encode: Callable[[Any], bytes] | None = None,
 ) -> dict[str, Any]:
-    """Return an account's QIFI document as of the last applied log index.
+    """Return an account's current state in QIFI, the account format of the QUANTAXIS tools.
 
     `orders` has every open order and the newest `orders_max` finished ones, `trades` the trades still in memory, and
-    `transfers` the newest bank transfers. With `encode`, each order and trade is already encoded as JSON. Raises 429.
+    `transfers` the newest bank transfers. With `encode`, each order and trade is already encoded as JSON. Raises
+    ApiError (429) if the caller's rate limit is exceeded.
     """
     rows = len(account.live) + min(len(account.finished), orders_max) + len(tape.fills(account.account_id))
     request_cost.count(ROWS_OF_ONE * rows + request_cost.POSITION * len(account.positions))
@@ -119,7 +120,7 @@ async def document(
 
 
 def account_body(account: Account) -> dict[str, Any]:
-    """Render the `Account` of QIFI 2.3.1 at the last prices."""
+    """Render an account's funds at the last prices, in the QIFI account format (`Account`, QIFI 2.3.1)."""
     return funds_body(account.account_id, account_figures(account))
 
 
@@ -149,7 +150,10 @@ def funds_body(user_id: str, figures: AccountFigures) -> dict[str, Any]:
 
 
 def position_body(account: Account, position: Position) -> dict[str, Any]:
-    """Render the `Position` of QIFI 2.4: both sides of one instrument. The volume includes frozen lots."""
+    """Render the long and short position in one instrument, in the QIFI account format (`Position`, QIFI 2.4).
+
+    The volume includes lots that are reserved by closing orders.
+    """
     return sides_body(account.account_id, position.instrument, position_figures(position))
 
 
@@ -189,7 +193,10 @@ def _add_side(body: dict[str, Any], name: str, side: SideFigures, instrument: re
 
 
 def order_body(seen: render.OrderView) -> dict[str, Any]:
-    """Render the `Order` of QIFI 2.5. `limit_price` is 0 unless it is a limit order; `MARKET` becomes `ANY`."""
+    """Render an order in the QIFI account format (`Order`, QIFI 2.5).
+
+    `limit_price` is 0 unless it is a limit order, and the price type `MARKET` becomes `ANY`.
+    """
     limit = money(seen.price_ticks * seen.tick_units) if seen.price_type == PriceType.LIMIT else money(0)
     exchange, _, code = seen.instrument_id.partition(".")
     number = render.order_id(seen.order_id)
@@ -222,13 +229,16 @@ def message(order: render.OrderView) -> str:
 
 
 def _newest(account: Account, finished_max: int) -> list[Order]:
-    """Return all open orders and the newest finished ones, in id order."""
+    """Return all of an account's open orders and its newest finished orders, sorted by id."""
     finished = list(account.finished)[-finished_max:] if finished_max else []
     return sorted([*account.live.values(), *finished], key=lambda order: order.order_id)
 
 
 def trade_body(fill: Fill, account: Account, instrument: Instrument) -> dict[str, Any]:
-    """Render the `Trade` of QIFI 2.6 for the account's side. Both sides share the trade id."""
+    """Render an account's side of a trade in the QIFI account format (`Trade`, QIFI 2.6).
+
+    The buyer and the seller get the same trade id.
+    """
     trade = fill.trade
     bought = trade.buy_account_id == account.account_id
     number = render.trade_id(trade.trade_id)
@@ -279,7 +289,7 @@ def transfer_body(flow: Flow) -> dict[str, Any]:
 
 
 def local_time(time_ns: int) -> str:
-    """Format a time in Asia/Shanghai as QIFI does.
+    """Format a timestamp as Shanghai local time, for the QIFI account format.
 
     >>> local_time(1_795_399_200_123_456_789)
     '2026-11-23 10:00:00.123456'

@@ -1,4 +1,4 @@
-"""Render trade busts and settlement corrections from their events, for both results and previews."""
+"""Builds the responses, including dry runs, for cancelling (busting) a trade and correcting settlement prices."""
 
 from __future__ import annotations
 

@@ -28,8 +28,8 @@ FUND: Final = any_of(P.TRANSFER, P.DEPOSIT_WITHDRAW)
 async def open_account(call: Call) -> Result:
     """Open an account, and deposit `init_cash` into it if given.
 
-    These are two commands. If the response is lost, a retry with the same `request_id` finishes the work without
-    repeating either.
+    Opening and depositing are separate commands. If the response is lost, a retry with the same `request_id` finishes
+    the work without repeating either.
     """
     body: trading_schemas.OpenAccount = call.body
     opened = await call.submit(trading_commands.open_account(call.context, call.principal, body))
@@ -93,7 +93,7 @@ def _viewed(call: Call) -> Account:
 
 
 async def qifi_document(call: Call) -> Result:
-    """Get an account's QIFI document, with its funds, positions, orders and trades."""
+    """Get an account's funds, positions, orders and trades in QIFI, the format of the QUANTAXIS tools."""
     found = call.principal.account_of(call.context.machine, call.path["account_id"], P.VIEW_ALL_ORDERS)
     return Result(await qifi.document(call.context.machine, call.context.tape, found, encode=call.encode))
 
@@ -106,7 +106,7 @@ async def equity_curve(call: Call) -> Result:
 
 
 async def statement(call: Call) -> Result:
-    """Get an account's statement for one settled trading day. One that has left memory is read from the history."""
+    """Get an account's statement for one settled trading day. Older statements are read from the history database."""
     found, requested = _viewed(call), call.path["trading_day"]
     day = day_number(requested)
     if (settled := await history_lists.statement(call.context, found, day)) is not None:

@@ -38,7 +38,7 @@ class TransactionsQuery(trading_schemas.PastQuery, frozen=True, kw_only=True):
 
 
 def _instrument_id(call: Call, asked: str) -> str:
-    """Resolve an optional instrument filter to a full id. Raises Refused (404)."""
+    """Return the full id of the instrument that a query filters by, if any. Raises Refused (404) if it is unknown."""
     return queries_state.instrument(call.context.machine, asked).instrument_id if asked else ""
 
 
@@ -60,7 +60,7 @@ async def orders(call: Call) -> Result:
 
 
 async def transactions(call: Call) -> Result:
-    """List the deposits and withdrawals of all accounts with their requesters, newest first."""
+    """List the deposits and withdrawals of all accounts, newest first, with the user who requested each."""
     query: TransactionsQuery = call.query
     account = queries_state.account_id(call.context.machine, query.account_id)
     found = await history_lists.transactions(call.context, query, account, query.transaction_type)

@@ -84,7 +84,7 @@ async def entry(call: Call) -> Result:
     )
     if found is None:
         status = context.replica.status()
-        held = f"{context.node} holds entries {status.first_index} to {status.applied_index}"
+        held = f"{context.node} only has log entries {status.first_index} to {status.applied_index}"
         raise NotServed(
             RECORD_NOT_FOUND,
             f"index {requested!r}: {held}",

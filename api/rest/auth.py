@@ -56,7 +56,7 @@ async def register_user(call: Call, body: NewUser, command: Callable[[NewUser, s
     name = await services.names.for_registration(body.username, body.request_id)
     known = call.context.machine.usernames.get(name)
     if known is not None:
-        await _check_repetition(call, known, body, caller)
+        await _check_retry_password(call, known, body, caller)
         password_hash = known.password_hash  # the exchange returns the original result and ignores this hash
     else:
         if caller is None:
@@ -72,13 +72,13 @@ async def register_user(call: Call, body: NewUser, command: Callable[[NewUser, s
         name = await services.names.for_registration(body.username, body.request_id)
         if caller is None:
             registration_quota.check(services, call.origin, take=True)
-    made = await call.submit(_as_of_now(call, command(replace(body, username=name), password_hash)))
+    made = await call.submit(_create_user_command(call, command(replace(body, username=name), password_hash)))
     if known is None and made.data.get("repeated"):  # a concurrent request registered the user first
-        await _check_repetition(call, call.context.machine.usernames[name], body, caller)
+        await _check_retry_password(call, call.context.machine.usernames[name], body, caller)
     return made
 
 
-async def _check_repetition(call: Call, known: User, body: NewUser, asker: User | None) -> None:
+async def _check_retry_password(call: Call, known: User, body: NewUser, asker: User | None) -> None:
     """Raise Refused if a retried registration has a different password than the original request.
 
     The client would otherwise believe that its new password was set. A mismatch counts as a failed login, so this check
@@ -91,8 +91,11 @@ async def _check_repetition(call: Call, known: User, body: NewUser, asker: User 
         raise Refused(rejects.REQUEST_ID_REUSED, detail, zh="该请求编号曾用于另一个密码，或密码已被修改") from None
 
 
-def _as_of_now(call: Call, made: RegisterUser) -> Command:
-    """Return a command that takes effect only if the requester's credentials are still valid when it is applied."""
+def _create_user_command(call: Call, made: RegisterUser) -> Command:
+    """Return the command that creates a user, tied to the current credentials of the caller.
+
+    It takes effect only if those credentials have not been revoked by the time that it is applied.
+    """
     generation = 0
     if call.maybe_principal is not None:
         call.check_again()
@@ -125,7 +128,11 @@ async def login(call: Call) -> Result:
 
 
 def _login_result(call: Call, principal: Principal) -> Result:
-    """Build a login response. `password_given` and `second_factor` let the web pages prompt for what is missing."""
+    """Build a login response.
+
+    Its fields `password_given` and `second_factor` tell the web pages to ask for a new password or for two-factor
+    setup.
+    """
     user = principal.user
     return Result(
         {
@@ -139,15 +146,18 @@ def _login_result(call: Call, principal: Principal) -> Result:
 
 
 def second_factor_status(principal: Principal) -> str:
-    """Return the two-factor status: "set", "missing" (required before anything else is allowed) or "none"."""
+    """Return a user's two-factor authentication status: "set", "none" or "missing".
+
+    "missing" means that the user must set it up before doing anything else.
+    """
     return "set" if principal.user.factor is not None else "missing" if principal.lacks_factor else "none"
 
 
 def token_of(call: Call, user: User, grant: Grant, generation: int) -> dict[str, Any]:
-    """Issue a token and return its response fields. Raises Unauthenticated if the session is too old.
+    """Issue an access token and return it with its expiry time. Raises Unauthenticated if the session is too old.
 
-    After a command, pass the `generation` that the command produced. A later generation comes from another revocation,
-    which must apply to this token too.
+    `generation` is the user's revocation counter. After a command, pass the value that the command produced: a higher
+    value comes from a later revocation, which must apply to this token too.
     """
     token, expires_s = call.services.tokens.issue(user, grant, generation)
     return {"token": token, "expires_at": expires_s}

@@ -1,4 +1,7 @@
-"""Routes that create a bracket. Its legs are conditional orders, which `conditional` lists, modifies and cancels."""
+"""Routes that create a bracket: a stop loss and a take profit for the same position.
+
+Both are conditional orders, so the routes in `conditional` list, modify and cancel them.
+"""
 
 from __future__ import annotations
 
@@ -11,14 +14,17 @@ from api.schemas import brackets as bracket_schemas
 
 
 async def submit(call: Call) -> Result:
-    """Submit an opening order with a stop loss and a take profit. Requires rules level 7."""
+    """Submit an opening order with a stop loss and a take profit. Requires version 7 of the exchange's rules."""
     command = bracket_commands.bracket_order(call.context.machine, call.principal, call.body)
     call.count_orders(1)
     return await call.submit(command)
 
 
 async def attach(call: Call) -> Result:
-    """Attach a stop loss and a take profit to a position or a live opening order. Requires rules level 7."""
+    """Attach a stop loss and a take profit to a position or a live opening order.
+
+    Requires version 7 of the exchange's rules.
+    """
     return await call.submit(bracket_commands.attach(call.context.machine, call.principal, call.body))
 
 

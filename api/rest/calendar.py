@@ -22,7 +22,7 @@ CALENDAR: Final = any_of(P.MODIFY_INSTRUMENT)
 
 
 async def session(call: Call) -> Result:
-    """Get the trading day and each session calendar's current phase and hours of continuous trading."""
+    """Get the current trading day, and each trading calendar's current phase and hours of continuous trading."""
     machine = call.context.machine
     calendars = [
         {
@@ -52,7 +52,7 @@ def _sessions(timetable: list[tuple[int, int]]) -> list[dict[str, int]]:
 
 
 def _just_settled(context: ApiContext) -> int:
-    """Return the last settled day if its settlement ran today and nothing has traded since, and otherwise 0."""
+    """Return the last settled trading day if it was settled today and nothing has traded since. Otherwise return 0."""
     machine, candles = context.machine, context.hub.market.candles
     candles.catch_up()
     now_ns = machine.time_ns if machine.playback.recorded_time else context.replica.log_time_ns()
@@ -83,8 +83,9 @@ def _times(phases: Iterable[tuple[int, int, int]]) -> list[dict[str, int | str]]
 
 
 async def force(call: Call) -> Result:
-    """Force a phase on all calendars of an exchange, or on one calendar. It lasts until the next scheduled phase
-    change.
+    """Force a trading phase, such as auction or closed, on one trading calendar or on all those of an exchange.
+
+    The phase lasts until the next scheduled phase change.
     """
     requested = call.path["exchange"]
     calendars = call.context.machine.calendars.values()
@@ -95,14 +96,14 @@ async def force(call: Call) -> Result:
         else next((name for name in names if name.casefold() == requested.casefold()), None)
     )
     if target is None:
-        there_are = f"; choose one of {', '.join(names)}" if names else ""
-        problem = f"target {requested!r} is neither an exchange with calendars nor a calendar_id{there_are}"
+        hint = f"; choose one of {', '.join(names)}" if names else ""
+        problem = f"target {requested!r} is neither an exchange with calendars nor a calendar_id{hint}"
         raise Refused(rejects.CALENDAR_NOT_FOUND, problem, zh=requested)
     return await call.submit(admin_commands.set_session(call.principal, target, call.body))
 
 
 async def set_calendar(call: Call) -> Result:
-    """Define or replace a session calendar."""
+    """Define or replace a session calendar, which sets trading hours and holidays."""
     return await call.submit(admin_commands.set_calendar(call.principal, call.body))
 
 

@@ -67,7 +67,9 @@ async def caught_up(call: Call) -> Result:
     status = call.context.replica.status()
     reasons = faults(status)
     if not reasons and not status.caught_up:
-        reasons.append(f"is catching up with {status.leader}, and has applied entry {status.applied_index}")
+        reasons.append(
+            f"this node is catching up with {status.leader}, and has applied the log up to entry {status.applied_index}"
+        )
     return _verdict(status, reasons, "ok")
 
 
@@ -86,9 +88,10 @@ def _verdict(status: ReplicaStatus, reasons: list[str], word: str) -> Result:
 async def cluster(call: Call) -> Result:
     """Get the cluster status as this node sees it.
 
-    `can_commit` is the result of `/readyz`, and `hindrances` lists its reasons. `lag` is in log entries; only the
-    leader knows it for other members. `clock_off_ms` is how far a member's clock is ahead of the majority's, and
-    `log_ahead_ms` how far the log's time is. If `forwards` is true, `?node=NAME` returns that member's view.
+    `can_commit` is true if this node accepts writes (see `/readyz`); if not, `hindrances` lists the reasons. `lag` is
+    in log entries; only the leader knows it for other members. `clock_off_ms` is how far a member's clock is ahead of
+    the majority's, and `log_ahead_ms` how far the log's time is ahead of it. If `forwards` is true, `?node=NAME`
+    returns that member's view.
     """
     context = call.context
     seen = NodeSample(call.services)
@@ -232,7 +235,7 @@ async def change_members(call: Call) -> Result:
     context = call.context
     changed = await context.replica.change_members(change)
     log.info(
-        "membership %d at entry %d: %s, requested by user %s",
+        "cluster membership changed to version %d at log entry %d: %s, requested by user %s",
         changed.version,
         changed.index,
         change,
@@ -257,10 +260,10 @@ async def change_members(call: Call) -> Result:
 
 
 def _keys_left(name: str, *, shared: bool, signs: bool, secured: bool) -> list[dict[str, str]]:
-    """List the secrets that the removed node `name` could still use, and how to rotate each.
+    """List the secret keys that the removed node `name` could still use, and how to rotate each.
 
-    `shared`: the nodes have a shared token key. `signs`: they now sign with their own keys. `secured`: peer connections
-    use certificates.
+    `shared` is true if the nodes have a shared key for signing tokens, `signs` if each now signs with its own key, and
+    `secured` if connections between nodes use certificates.
     """
     tokens = {
         "files": "jwt.json",
@@ -284,7 +287,7 @@ def _keys_left(name: str, *, shared: bool, signs: bool, secured: bool) -> list[d
 
 
 def _change(body: ChangeMembers) -> MemberChange:
-    """Convert a request to a membership change. Raises Malformed if its fields do not fit the action."""
+    """Convert a request to a cluster membership change. Raises Malformed if its fields do not fit the action."""
     name, node = body.name, body.node
     member = None if node is None else Member(node.name, node.host, node.port, node.api_url, node.disk)
     if body.action == "add" and member is not None and name is None:
@@ -322,7 +325,7 @@ async def take_snapshot(call: Call) -> Result:
 async def stream_backup(call: Call) -> Result:
     """Download a backup of this node as a tar archive.
 
-    One download runs at a time. The archive ends with a completion marker (the seal), and is incomplete without it.
+    Only one download can run at a time. The archive ends with a completion marker, and is incomplete without it.
     """
     context = call.context
     if context.backups.busy:

@@ -1,4 +1,4 @@
-"""Routes for conditional orders: stop-loss, take-profit and price touch."""
+"""Routes for conditional orders, such as stop losses, which are submitted when the price reaches a trigger."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ async def cancel(call: Call) -> Result:
 
 
 async def modify(call: Call) -> Result:
-    """Modify a pending conditional order. Requires rules level 4."""
+    """Modify a pending conditional order. Requires version 4 of the exchange's rules."""
     number = call.path["conditional_order_id"]
     return await call.submit(
         trading_commands.modify_conditional(call.context.machine, call.principal, number, call.body)

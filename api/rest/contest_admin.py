@@ -30,7 +30,7 @@ MANAGE: Final = any_of(P.CREATE_USER)  # administrators only, and never an API k
 
 
 async def _change(call: Call, command: commands.Command) -> Result:
-    """Commit a command, and return the contest as it is now."""
+    """Commit a command that changes a trading contest, and return the updated contest."""
     machine = call.context.machine
     check_rules(partial(contest_admin.check_level, command), machine)
     done = await call.submit(command)
@@ -41,7 +41,7 @@ async def _change(call: Call, command: commands.Command) -> Result:
 
 
 async def create(call: Call) -> Result:
-    """Create a class or contest."""
+    """Create a trading contest, for example for a class of students."""
     body: schemas.CreateContest = call.body
     command = commands.CreateContest(
         body.name,
@@ -77,12 +77,15 @@ async def open_(call: Call) -> Result:
 
 
 async def pause(call: Call) -> Result:
-    """Pause a contest. Its entrants cannot open positions, and by default the market stops too."""
+    """Pause a trading contest. Its entrants cannot open positions, and by default its instruments stop trading too."""
     return await _set_status(call, Status.PAUSED)
 
 
 async def finish(call: Call) -> Result:
-    """End a contest's current round, freeze its result and cancel the entrants' orders. This cannot be undone."""
+    """End the current round of a trading contest.
+
+    The leaderboard becomes final, and the entrants' orders are cancelled. This cannot be undone.
+    """
     return await _set_status(call, Status.FINISHED)
 
 
@@ -92,13 +95,13 @@ async def _set_status(call: Call, status: Status) -> Result:
     playback, by = call.context.machine.playback, call.principal.user_id
     resumes = status == Status.OPEN and found.status == Status.PAUSED and playback.active and playback.paused
     done = await _change(call, commands.SetContestStatus(found.contest_id, number, status, halt, by))
-    if resumes or (halt and playback.running):  # a recording would otherwise play on unseen
+    if resumes or (halt and playback.running):  # otherwise playback would continue during the halt
         await call.submit(commands.SetPace(paused=int(halt), by=by))
     return done
 
 
 async def reset(call: Call) -> Result:
-    """End a contest's round and prepare the next, in which each entrant has a new account with the starting capital."""
+    """Restart a trading contest with a new round. Each entrant gets a new account with the starting capital."""
     return await _change(call, commands.ResetContest(named(call).contest_id, call.body.round, call.principal.user_id))
 
 
@@ -109,7 +112,10 @@ async def delete(call: Call) -> Result:
 
 
 async def read_roster(call: Call) -> Result:
-    """Parse a roster of names and student numbers without adding any entrants. Bad lines are listed in `problems`."""
+    """Parse an uploaded list of names and student numbers for a contest, without adding any entrants.
+
+    Invalid lines are listed in `problems`.
+    """
     found = named(call)
     roster: Roster = await trio.to_thread.run_sync(roster_table.read_roster, source_of(call.body))
     for row in roster.rows:
@@ -124,7 +130,10 @@ async def read_roster(call: Call) -> Result:
 
 
 async def _look_up(call: Call, contest: Contest, row: RosterRow) -> None:
-    """Find out whether a person of a roster is already a user or an entrant. Raises Refused if they cannot enter."""
+    """Record whether a person in an uploaded list of contest entrants is already a user or an entrant.
+
+    Raises Refused if the person cannot enter the contest.
+    """
     user = await call.services.names.find(row.username)
     if user is None:
         row.username = await call.services.names.for_registration(row.username, "")
@@ -172,7 +181,7 @@ async def add_entrant(call: Call) -> Result:
 
 
 async def remove_entrant(call: Call) -> Result:
-    """Remove an entrant. Their contest account is liquidated and closed; the user remains."""
+    """Remove an entrant from a contest. Their contest account is liquidated and closed, but the user is not deleted."""
     user_id = call.path["user_id"]
     done = await call.submit(commands.RemoveEntrant(named(call).contest_id, user_id, call.principal.user_id))
     return Result({"contest_id": done.data, "user_id": user_id}, done.receipt)

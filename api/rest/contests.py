@@ -46,7 +46,7 @@ async def contest(call: Call) -> Result:
 
 
 async def leaderboard(call: Call) -> Result:
-    """Rank a contest's entrants: live, at a day's settlement, or by the frozen result of a finished round."""
+    """Get a contest's leaderboard. It is live by default, or as of a settled day or the end of an earlier round."""
     return Result(_leaderboard(call))
 
 
@@ -100,14 +100,17 @@ def _leaderboard(call: Call) -> bodies.Leaderboard:
 
 
 async def entrants(call: Call) -> Result:
-    """List a contest's entrants in roster order, with their user names and accounts."""
+    """List a contest's entrants in the order in which they were added, with their user names and accounts."""
     found = named(call).entrants.values()
     request_cost.count(len(found))
     return Result({"entrants": [views.entrant_body(one) for one in found]})
 
 
 async def pairs(call: Call) -> Result:
-    """List entrants who trade mostly with each other in the current round. Such trades can pass money between them."""
+    """List pairs of contest entrants who trade mostly with each other.
+
+    Such trades can be used to pass money between them. Only the contest's current round is checked.
+    """
     found = named(call)
     request_cost.count(len(found.entrants))
     return Result({"pairs": views.pairs(found, call.query.percent)})

@@ -1,4 +1,4 @@
-"""Routes that correct mistakes: cancel orders, adjust cash, relist an instrument, call off a liquidation."""
+"""Routes for administrators to correct mistakes: cancel orders, adjust cash, undo a delisting, stop a liquidation."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ async def _correct(call: Call, command: commands.Command, plan: Callable[[Machin
 
 
 async def cancel(call: Call) -> Result:
-    """Cancel any order or conditional order, or all of an account's. This works in every trading phase."""
+    """Cancel any user's order or conditional order, or all orders of an account. This works in every trading phase."""
     body: schemas.CancelOrders = call.body
     machine, account_id = call.context.machine, body.account_id
     order_id = conditional_id = 0

@@ -1,6 +1,6 @@
-"""Routes for historical data: queries, ticks, K-lines and exports.
+"""Routes for historical data: queries, ticks, candlestick bars (K-lines) and exports.
 
-Users see the rows of their own accounts, and other rows only if their roles allow it.
+Users see the data of their own accounts, and other users' data only if their roles allow it.
 """
 
 from __future__ import annotations
@@ -72,7 +72,10 @@ FILES: Final = ", ".join(_CONTENT.values())
 
 
 class RangeQuery(ReadQuery, frozen=True, kw_only=True):
-    """An inclusive time range. With `start_ns` the first `limit` rows are returned, otherwise the newest."""
+    """Query parameters for a time range, both ends included.
+
+    With `start_ns` the first `limit` rows of the range are returned, otherwise the newest.
+    """
 
     instrument_id: Id
     start_ns: Nanoseconds | None = None
@@ -81,7 +84,7 @@ class RangeQuery(ReadQuery, frozen=True, kw_only=True):
 
 
 class KlineQuery(ReadQuery, frozen=True, kw_only=True):
-    """A K-line period and a time range, as in `RangeQuery`."""
+    """Query parameters for candlestick bars (K-lines): the bar length, and a time range as in `RangeQuery`."""
 
     period: Period = "1m"
     start_ns: Nanoseconds | None = None
@@ -90,7 +93,7 @@ class KlineQuery(ReadQuery, frozen=True, kw_only=True):
 
 
 class ChartQuery(KlineQuery, frozen=True, kw_only=True):
-    """`format=mifi` returns the bars in the MIFI format of QUANTAXIS instead of a table."""
+    """Query parameters for candlestick bars. `format=mifi` returns the MIFI format of QUANTAXIS instead of a table."""
 
     format: Literal["table", "mifi"] = "table"
 
@@ -104,7 +107,7 @@ class FileQuery(ReadQuery, frozen=True, kw_only=True):
 
 
 class ExportQuery(FileQuery, frozen=True, kw_only=True):
-    """Either a `table` with filters, or a SELECT in `sql`."""
+    """Query parameters that select the data to export: either a `table` with filters, or a SELECT in `sql`."""
 
     table: Text = ""
     sql: Annotated[str, Meta(max_length=20_000)] = ""
@@ -139,7 +142,7 @@ class RawBody(BodyReader):
 
 
 def scope_of(machine: Machine, principal: Principal, account_id: str | None = None) -> Scope:
-    """Return the rows that a user may see in each table, optionally narrowed to one account."""
+    """Return, for each history table, the accounts whose rows a user may read, optionally narrowed to one account."""
     scope: dict[str, list[str] | SettledScope | None] = {}
     named = None if account_id is None else [account_id]
     settled = next(reversed(machine.settlements.results), 0)
@@ -217,8 +220,9 @@ def _structured(table: str, query: Any, columns: Mapping[str, str | int], **more
 
 
 def _limited(asked: RangeQuery | KlineQuery) -> dict[str, Any]:
-    """Return the query options that limit a time range's rows: the first rows if it has a start, otherwise the
-    newest.
+    """Return the query options that limit the number of result rows.
+
+    They keep the oldest rows if the requested time range has a start, and otherwise the newest.
     """
     return {"limit": asked.limit, "keep": "Last" if asked.start_ns is None else "First"}
 
@@ -232,13 +236,16 @@ async def ticks(call: Call) -> Result:
 
 
 async def klines(call: Call) -> Result:
-    """List closed K-line bars, oldest first. Without `start_ns`, returns the newest `limit` bars."""
+    """List completed candlestick bars (K-lines), oldest first. Without `start_ns`, returns the newest `limit` bars."""
     requested: KlineHistoryQuery = call.query
     return await _klines(call, requested.instrument_id, requested)
 
 
 async def klines_of(call: Call) -> Result:
-    """List an instrument's closed K-line bars, oldest first. Without `start_ns`, returns the newest `limit` bars."""
+    """List an instrument's completed candlestick bars (K-lines), oldest first.
+
+    Without `start_ns`, returns the newest `limit` bars.
+    """
     return await _klines(call, call.path["instrument_id"], call.query)
 
 

@@ -107,7 +107,7 @@ async def style(call: Call) -> Result:
 
 
 async def protocol(call: Call) -> Result:
-    """Get the guide to `/ws`, which explains how to connect, resume, and maintain and verify an order book."""
+    """Get the guide to the WebSocket API. It explains how to connect, resume, and maintain and verify an order book."""
     return Result(None, document=PROTOCOL.read_bytes())
 
 

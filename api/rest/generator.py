@@ -30,15 +30,19 @@ NAMED_MAX: Final = 10  # products listed in an error
 
 
 async def status(call: Call) -> Result:
-    """Get the settings of the simulated market, and each product's trading profile and current scenario."""
+    """Get the settings of the simulated market.
+
+    For each product, the response includes its volatility, spread, depth and volume, and any running price scenario.
+    """
     return Result(_status(call.context.machine))
 
 
 async def start(call: Call) -> Result:
-    """Start a simulated market on all contracts, except those of the exchange SIM and those that play a recording.
+    """Start a simulated market, which generates prices and orders.
 
-    Contracts that have never traded first get a generated history. The market runs until it is stopped, also across
-    failovers and restarts. Users trade against it with their real balances.
+    It covers all contracts, except those of the exchange named SIM and those that replay recorded market data.
+    Contracts that have never traded first get a generated price history. The market runs until it is stopped, even
+    across failovers and restarts. Users trade against it with their real balances.
     """
     return await _submit(call, SetGenerator(True, call.body.seed, call.body.history_days, by=call.principal.user_id))
 
@@ -49,9 +53,9 @@ async def stop(call: Call) -> Result:
 
 
 async def scenario(call: Call) -> Result:
-    """Start a scenario in the simulated market: a price trend, a volatility burst or a locked price limit.
+    """Start a price scenario in the simulated market.
 
-    It replaces the current scenario.
+    The scenario is a trend, a burst of volatility, or a price held at its daily limit. It replaces the current one.
     """
     body: schemas.SetScenario = call.body
     kind, size, minutes = KINDS[body.kind], 0, body.minutes
@@ -122,7 +126,7 @@ def _decimal(millionths: int) -> Decimal:
 
 
 def _product(machine: Machine, name: str) -> str:
-    """Resolve a product, given with or without its exchange or as one of its contracts. Raises Malformed."""
+    """Look up a futures product by a name such as `cu`, `SHFE.cu` or `cu2701`. Raises Malformed."""
     products, wanted = generator.products(machine), name.strip().casefold()
     found = [
         product

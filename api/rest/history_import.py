@@ -1,4 +1,4 @@
-"""Routes that import bars and ticks from before an instrument's first trade."""
+"""Routes that import historical bars and ticks for the time before an instrument first traded on this exchange."""
 
 from __future__ import annotations
 
@@ -46,7 +46,11 @@ async def import_ticks(call: Call) -> Result:
 
 
 async def _submit(call: Call, command: Command) -> Result:
-    """Replicate an import, unless the rules level is too low: nodes of an earlier release could not decode it."""
+    """Commit a command that imports historical market data.
+
+    It is rejected while the cluster uses an older version of the rules, because nodes of an earlier release could not
+    decode it.
+    """
     machine = call.context.machine
     check_rules(lambda state: check_known(state, command, state.rules.imports_history), machine)
     return await call.submit(command)

@@ -1,5 +1,6 @@
-"""Node-to-node routes for repairing the history. All nodes derive the same rows from the log, so any can supply
-them.
+"""Routes with which a node fetches data that is missing from its history database from another node.
+
+All nodes derive the same rows from the Raft log, so any node can supply them.
 """
 
 from __future__ import annotations
@@ -38,14 +39,17 @@ class HistoryRows(Body, frozen=True, kw_only=True):
 
 
 class HistoryDay(Body, frozen=True, kw_only=True):
-    """One archived trading day of a table."""
+    """A request from another node for the archive file of one history table and one trading day."""
 
     table: Id
     trading_day: Annotated[int, Meta(ge=0, le=99_999_999)]
 
 
 async def rows(call: Call) -> Result:
-    """Get raw history rows as a `node.history.repair_source.RepairResponse` in MessagePack."""
+    """Get rows of the history database, for another node that lacks them.
+
+    The response is a `node.history.repair_source.RepairResponse` in MessagePack.
+    """
     body: HistoryRows = call.body
     end = None if body.end is None else bytes.fromhex(body.end)
     try:
@@ -64,7 +68,10 @@ async def rows(call: Call) -> Result:
 
 
 async def day(call: Call) -> Result:
-    """Get the Parquet file of an archived day. The X-Day header describes it (`storage.archive.Day`)."""
+    """Get the Parquet file of one history table and trading day, for another node that lacks it.
+
+    The X-Day header describes the file (`storage.archive.Day`).
+    """
     body: HistoryDay = call.body
     try:
         about, source = call.context.sharing.day(body.table, body.trading_day)

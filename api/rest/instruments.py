@@ -42,7 +42,7 @@ def _named(call: Call) -> Instrument:
 
 
 async def instrument(call: Call) -> Result:
-    """Get an instrument's terms, version and number of holders."""
+    """Get an instrument's terms, their version number, and the number of accounts with positions or orders in it."""
     return Result(_row(queries_state.instrument(call.context.machine, call.path["instrument_id"])))
 
 
@@ -53,7 +53,7 @@ def _warned(result: Result, warning: str) -> Result:
 
 
 async def create(call: Call) -> Result:
-    """Create an instrument. Without `sessions` it trades immediately and around the clock."""
+    """Create an instrument. If no trading hours (`sessions`) are given, it trades immediately and around the clock."""
     machine, rate = call.context.machine, call.body.price_band_rate
     terms = admin_commands.create_instrument(call.principal, call.body)
     admin_commands.check_supported(machine, terms)

@@ -1,4 +1,4 @@
-"""The route that shows a user's limits and usage."""
+"""The route that lists the exchange's rate and size limits, with the caller's current usage."""
 
 from __future__ import annotations
 

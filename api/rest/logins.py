@@ -20,18 +20,16 @@ _SCOPES: Final = {name: scope for scope, name in SCOPE_NAMES.items()}
 
 
 async def sessions(call: Call) -> Result:
-    """List your sessions, newest first, up to 100. A session lasts until it is revoked, too old, or idle for too
-    long.
-    """
+    """List up to 100 of your login sessions, newest first. They end when revoked, too old, or idle for too long."""
     principal = call.principal
     oldest_ns = call.context.clock.wall_ns() - call.context.settings.login_days * DAY_NS
     current = principal.claims.grant.login_id
-    going_on = [
+    active = [
         Session(login.login_id, login.began_ns, login.origin, login.client, login.login_id == current, login.new_place)
         for login in reversed(principal.user.logins.values())
         if not login.ended_ns and login.began_ns > oldest_ns
     ]
-    return Result(Sessions(going_on))
+    return Result(Sessions(active))
 
 
 async def end_session(call: Call) -> Result:

@@ -33,7 +33,10 @@ class InstrumentsQuery(trading_schemas.ReadQuery, frozen=True, kw_only=True):
 
 
 async def list_instruments(call: Call, body: Callable[[Instrument], Any]) -> Result:
-    """Respond to an `InstrumentsQuery`, in the order of listing. `total` counts the instruments of all pages."""
+    """Return the instruments that match a query, in the order in which they were listed.
+
+    `total` counts the instruments on all pages.
+    """
     query: InstrumentsQuery = call.query
     found = [one for one in call.context.machine.instruments.values() if not (query.live and one.status in ENDED)]
     total = len(found)

@@ -140,7 +140,7 @@ async def _batch(call: Call, makers: list[Any]) -> Result:
 
 
 async def order(call: Call) -> Result:
-    """Get an order by its id. An order that has left memory is read from the history."""
+    """Get an order by its id. Older orders that are no longer in memory are read from the history database."""
     principal, machine, requested = call.principal, call.context.machine, call.path["order_id"]
     number = order_number(requested)
     if number in machine.orders or not 0 < number <= machine.order_count:

@@ -34,14 +34,14 @@ async def ask(call: Call) -> Result:
     body: schemas.ForgotPassword = call.body
     password_reset.count(call.services, body.username, call.origin)
     user = await call.services.names.find(body.username)
-    invitation = password_reset.prepare_mail(call.services, user)
-    if user is None or invitation is None:  # log a command either way, so that timing reveals nothing
+    reset_mail = password_reset.prepare_mail(call.services, user)
+    if user is None or reset_mail is None:  # log a command either way, so that timing reveals nothing
         await call.submit(RecordAccess("password forgotten"))
     else:
-        await call.submit(invitation.command)
+        await call.submit(reset_mail.command)
         # otherwise the address changed just before the code was stored, which does not invalidate the code
-        if user.email == invitation.address:
-            call.context.post.send(invitation.address, password_reset.SUBJECT, invitation.text)
+        if user.email == reset_mail.address:
+            call.context.post.send(reset_mail.address, password_reset.SUBJECT, reset_mail.text)
     return Result(MailSent("if this user has an email address, a reset link is on its way; it is valid for 30 minutes"))
 
 

@@ -65,7 +65,7 @@ class StepPlayback(Body, frozen=True, kw_only=True):
 
 
 def speed_units(speed: float) -> int:
-    """Convert a playback speed to thousandths. A positive speed never rounds to 0, which means unlimited."""
+    """Convert a playback speed to thousandths. A positive speed is never rounded to 0, because 0 means unlimited."""
     return max(1, round(speed * SPEED_SCALE)) if speed else 0
 
 
@@ -90,12 +90,15 @@ def _status(context: ApiContext) -> Playback:
 
 def _player(call: Call) -> PlayerPort:
     if call.context.player is None:
-        raise ApiError(SERVICE_UNAVAILABLE, "this node cannot play recordings", zh="本节点无法回放行情")
+        raise ApiError(SERVICE_UNAVAILABLE, "this node cannot play back recorded market data", zh="本节点无法回放行情")
     return call.context.player
 
 
 def _check(call: Call, command: Command) -> None:
-    """Raise Refused if the cluster's rules level is too low for playback commands, which older nodes cannot decode."""
+    """Raise Refused if the cluster still uses a version of the rules without market data playback.
+
+    Nodes of an older release could not decode the playback commands.
+    """
     try:
         check_known(call.context.machine, command, call.context.machine.rules.has_market)
     except rejects.Refused as refused:
@@ -120,7 +123,7 @@ async def upload(call: Call) -> Result:
 
 
 async def write_copy(call: Call) -> Result:
-    """Store one file of a market data recording on this node."""
+    """Store a copy of a file of recorded market data on this node, at the request of another node."""
     return await _store(call, copy=False)
 
 
@@ -155,12 +158,12 @@ async def start(call: Call) -> Result:
 
 
 async def stop(call: Call) -> Result:
-    """End the playback and remove the recording's orders from the books."""
+    """Stop playing back recorded market data, and remove the recorded orders from the order books."""
     return await _submit(call, StopPlayback(call.context.machine.playback.recording, call.principal.user_id))
 
 
 async def pause(call: Call) -> Result:
-    """Pause the playback. Orders are still matched against the book as it stands."""
+    """Pause the playback of recorded market data. Users' orders still match against the paused order book."""
     return await _submit(call, SetPace(paused=1, by=call.principal.user_id))
 
 
@@ -170,12 +173,12 @@ async def resume(call: Call) -> Result:
 
 
 async def set_speed(call: Call) -> Result:
-    """Set the speed of the playback. A paused playback stays paused."""
+    """Set the speed at which recorded market data is played back. A paused playback stays paused."""
     return await _submit(call, SetPace(speed=speed_units(call.body.speed), by=call.principal.user_id))
 
 
 async def step(call: Call) -> Result:
-    """Play some seconds of the recording as fast as possible, then pause.
+    """Play the next few seconds of recorded market data as fast as possible, then pause.
 
     The response waits up to two seconds for the step to end. If its state is still `playing`, poll the status.
     """

@@ -1,4 +1,4 @@
-"""Routes for positions."""
+"""Routes that list the positions of a user or an account."""
 
 from __future__ import annotations
 

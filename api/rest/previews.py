@@ -52,7 +52,10 @@ def _check_not_settling(machine: Machine, trading_day: int) -> None:
 
 
 async def _scan(call: Call, visit: Callable[[Account], None]) -> None:
-    """Visit every account that has a position record. Raises Refused if a settlement interferes."""
+    """Call `visit` on every account that holds or has held a position.
+
+    Raises Refused if a settlement runs during the scan.
+    """
     machine, scanner = call.context.machine, call.services.scanner
     trading_day = machine.trading_day
 
@@ -193,7 +196,7 @@ async def set_risk_parameters(call: Call) -> Result:
 
 
 async def _crossings(call: Call, scenario: Scenario, changed: Instrument | None) -> dict[str, Any]:
-    """Find the accounts whose risk level would change in `scenario`.
+    """Find the accounts whose risk level would change after the hypothetical change `scenario`.
 
     If `changed` is an instrument, only its position holders are checked. Otherwise all accounts are.
     """

@@ -1,5 +1,6 @@
-"""The route that ranks accounts by profit or activity. Settled days come from the history, the current day from
-memory.
+"""The route that ranks accounts by profit or trading activity.
+
+Results of past trading days come from the history database, and those of the current day from memory.
 """
 
 from __future__ import annotations

@@ -69,7 +69,7 @@ class Call:
 
     @property
     def principal(self) -> Principal:
-        """The authenticated caller. Raises Unauthenticated on a public route."""
+        """The authenticated caller of this request. Raises Unauthenticated if the route is public and has no caller."""
         if self.maybe_principal is None:
             raise Unauthenticated
         return self.maybe_principal
@@ -79,11 +79,11 @@ class Call:
         return self.services.context
 
     def encode(self, value: Any) -> bytes:
-        """Encode part of the response in the client's `big_integers` format."""
+        """Encode part of the response as JSON, with large integers as numbers or strings, as the client requested."""
         return big_integers.encode(value) if self.query.big_integers == "text" else encode(value)
 
     async def written(self, items: Iterable[T], body: Callable[[T], Any]) -> msgspec.Raw:
-        """Encode a possibly long list in batches, yielding to other tasks in between."""
+        """Encode a possibly long list as a JSON array in batches, letting other tasks run in between."""
         return await chunking.encode_in_chunks(items, body, self.encode)
 
     async def of_instruments(self, listed: Iterable[Instrument], body: Callable[[Instrument], Any]) -> tuple[Any, int]:

@@ -1,4 +1,7 @@
-"""The route that raises the rules level, which is permanent and needs every member to support the new level."""
+"""The route that upgrades the cluster to a newer version of the trading rules (rules level).
+
+The upgrade is permanent, and every member must support the new version.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,7 @@ class SetRules(Body, frozen=True, kw_only=True):
 
 
 def shown(context: ApiContext) -> dict[str, Any]:
-    """Return the `rules` object of `GET /api/cluster`."""
+    """Describe the version of the trading rules in use, and any available upgrade, for `GET /api/cluster`."""
     level = context.machine.rules.level
     following = "the cluster is at the newest rules level that this release supports"
     if level < NEWEST.level:
@@ -42,7 +45,10 @@ def shown(context: ApiContext) -> dict[str, Any]:
 
 
 async def raise_rules(call: Call) -> Result:
-    """Raise the rules level, one level at a time, if every member supports it. This cannot be undone."""
+    """Upgrade the cluster to a newer version of the trading rules (rules level).
+
+    Every member must support it. Versions are activated one at a time, and this cannot be undone.
+    """
     body: SetRules = call.body
     context = call.context
     level = body.level or NEWEST.level
@@ -66,7 +72,7 @@ async def raise_rules(call: Call) -> Result:
             # The exchange would reject the command, and an older release could never get past that log entry.
             raise Refused(
                 rejects.SETTLEMENT_IN_PROGRESS,
-                "raise the rules level after the settlement has finished",
+                "the rules level cannot be raised during a settlement; retry when it has finished",
                 zh="请在结算完成后再提升规则级别",
             )
     for rules in following:
@@ -77,20 +83,23 @@ async def raise_rules(call: Call) -> Result:
 
 
 def check(rules: Rules, members: Sequence[MemberRules]) -> None:
-    """Raise ApiError naming every member that does not support these rules or did not reply."""
+    """Raise ApiError if any cluster member does not support the given version of the rules, or did not reply.
+
+    The error names all such members.
+    """
     behind = [member for member in members if member.known < rules.level]
     if behind:
-        troubles = "; ".join(map(_trouble, behind))
+        problems = "; ".join(map(_describe_problem, behind))
         raise ApiError(
             RULES_UNKNOWN,
-            f"level {rules.level} needs qaexchange {rules.release} on every member: {troubles}. Upgrade them, or "
+            f"level {rules.level} needs qaexchange {rules.release} on every member: {problems}. Upgrade them, or "
             "remove them from the cluster",
             details={"level": rules.level, "release": rules.release, "members": [member.name for member in behind]},
             zh=f"请先将 {'、'.join(member.name for member in behind)} 升级到 {rules.release} 或移出集群",
         )
 
 
-def _trouble(member: MemberRules) -> str:
+def _describe_problem(member: MemberRules) -> str:
     if member.known:
         return f"{member.name} runs {member.release}, which supports up to level {member.known}"
     return f"{member.name} {member.problem}"

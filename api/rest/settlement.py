@@ -25,7 +25,7 @@ SHANGHAI: Final = timezone(timedelta(hours=8))
 
 
 async def prices(call: Call) -> Result:
-    """List the price at which each instrument would settle now, and the rule that produces it."""
+    """List the settlement price that each instrument would get now, and the pricing rule that determines it."""
     machine = call.context.machine
     computed = computed_prices(machine)
     listed = [
@@ -73,7 +73,7 @@ async def execute(call: Call) -> Result:
 
 
 def _day_at(time_ns: int) -> int:
-    """Return the date in Shanghai as YYYYMMDD."""
+    """Return the date of a timestamp in Shanghai, as the integer YYYYMMDD."""
     return int(datetime.fromtimestamp(time_ns // 10**9, SHANGHAI).strftime("%Y%m%d"))
 
 

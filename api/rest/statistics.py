@@ -67,7 +67,10 @@ class PnlQuery(ReadQuery, frozen=True, kw_only=True):
 
 
 def _scope(call: Call, account_id: str) -> Scope:
-    """Return the history rows that the caller's statistics may include. Raises Refused (404) for a hidden account."""
+    """Return the accounts and days of history that the caller's statistics may cover.
+
+    Raises Refused (404) if the caller asks for an account that they may not see.
+    """
     if not account_id:
         return scope_of(call.context.machine, call.principal)
     found = call.principal.account_of(call.context.machine, account_id, P.VIEW_STATISTICS)
@@ -79,10 +82,10 @@ def within(query: TimesQuery) -> str:
 
 
 async def trades(call: Call) -> Result:
-    """Get trade statistics for one account, or for all accounts that you may see. A trade counts once per visible side.
+    """Get trade statistics for one account, or for all accounts that you may see.
 
-    Wins and losses compare the closing price with the opening price. Positions that expired with their instrument count
-    too.
+    A trade counts twice if you may see both its buyer and its seller. Wins and losses compare the closing price with
+    the opening price. Positions that expired with their instrument count too.
     """
     query: TradeStatisticsQuery = call.query
     accounts = _scope(call, query.account_id)["fills"]
@@ -152,8 +155,9 @@ async def _grouped(rows: list[Row], name: str, key: Callable[[Row], Any]) -> lis
 
 
 def _period(row: Row, group_by: str) -> Any:
-    """Return the period that a row is grouped into: the start of its hour in nanoseconds, or the ISO 8601 day, week or
-    month of its trading day.
+    """Return the time period under which a trade is counted in the statistics.
+
+    That is the start of its hour in nanoseconds, or the ISO 8601 day, week or month of its trading day.
     """
     if group_by == "hour":
         return row["hour"]
@@ -278,7 +282,7 @@ async def risk(call: Call) -> Result:
 
 
 async def position_analysis(call: Call) -> Result:
-    """Analyze an account's positions, with the weight of each and the concentration by exchange."""
+    """Analyze an account's positions: each one's share of the margin, and the concentration by exchange."""
     machine = call.context.machine
     found = call.principal.account_of(machine, call.path["account_id"], P.VIEW_ALL_POSITIONS)
     request_cost.count(request_cost.POSITION * len(found.positions))

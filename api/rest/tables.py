@@ -22,20 +22,26 @@ BYTES_PER_ROW: Final = 4  # bytes of a table that count as one row of request co
 
 
 class TableSource(Body, frozen=True, kw_only=True):
-    """A table, either as `text` or as the bytes of a `file` in base64."""
+    """An uploaded table, either as `text` or as the bytes of a CSV `file` in base64."""
 
     text: str = ""
     file: bytes = b""
 
 
 class OrderTableSource(TableSource, frozen=True, kw_only=True):
-    """A table, either as `text` or as the bytes of a `file` in base64. `ignore_columns`: unknown columns to skip."""
+    """An uploaded table of orders, either as `text` or as the bytes of a CSV `file` in base64.
+
+    `ignore_columns` names unknown columns to skip.
+    """
 
     ignore_columns: Annotated[list[str], Meta(max_length=COLUMNS_MAX)] = []  # noqa: RUF012 (msgspec copies it)
 
 
 async def orders(call: Call) -> Result:
-    """Read a table of orders without placing them. Bad cells and unknown columns are listed in `problems`."""
+    """Parse an uploaded table of orders without placing them.
+
+    Invalid cells and unknown columns are listed in `problems`.
+    """
     source = source_of(call.body)
     listed = call.context.machine.instruments
     request_cost.count(len(listed))
@@ -44,7 +50,7 @@ async def orders(call: Call) -> Result:
 
 
 async def holidays(call: Call) -> Result:
-    """Read a table of holidays without adding them. Lines that cannot be read are listed in `problems`."""
+    """Parse an uploaded table of holidays without adding them. Invalid lines are listed in `problems`."""
     return Result(await trio.to_thread.run_sync(read_holidays, source_of(call.body)))
 
 

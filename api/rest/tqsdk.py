@@ -1,4 +1,4 @@
-"""The HTTP routes that TqSdk for Python calls: its login, the contract list, the holidays and the main contracts.
+"""The HTTP routes that the Python trading library TqSdk calls: login, contracts, holidays and main contracts.
 
 Paths and responses imitate the service that TqSdk uses by default. The token that it receives is valid only for
 `/ws/diff` (`api.identity.tickets`).
@@ -61,13 +61,16 @@ class FormReader(BodyReader):
 
 
 class FollowedQuery(WriteQuery, frozen=True, kw_only=True):
-    """Query options for TqSdk's routes. A follower redirects by default, as TqSdk cannot otherwise find the leader."""
+    """Query parameters of the routes for the TqSdk trading library.
+
+    A follower redirects these requests to the leader by default, because TqSdk cannot otherwise find the leader.
+    """
 
     redirect: bool = True
 
 
 async def token(call: Call) -> Result:
-    """Log in from TqSdk, or refresh its token. The token is valid only for `/ws/diff`."""
+    """Log in from the TqSdk trading library, or refresh its token. The token is valid only for `/ws/diff`."""
     body: TokenRequest = call.body
     services = call.services
     tickets = Tickets(services)
@@ -94,7 +97,7 @@ async def token(call: Call) -> Result:
 
 
 async def grant(call: Call) -> Result:
-    """Get the lifetime of a TqSdk login."""
+    """Tell the TqSdk trading library how long a login lasts."""
     life_s = _life_s(call)
     expires_s = call.context.clock.wall_ns() // 10**9 + life_s
     return _plain({"exp": expires_s, "daysleft": life_s // 86_400, "account_type": call.context.cluster})
@@ -106,23 +109,29 @@ def _life_s(call: Call) -> int:
 
 
 async def add_account(call: Call) -> Result:
-    """Acknowledge an account for TqSdk, which calls this before logging in to it. Nothing is stored."""
+    """Acknowledge the TqSdk trading library's request to register an account.
+
+    TqSdk sends it before logging in to the account. Nothing is stored.
+    """
     return _plain({"accounts": [call.path["account_id"]]})
 
 
 async def contracts(call: Call) -> Result:
-    """Get all instruments in one file, for TqSdk's `TQ_INS_URL` with `_stock=False`."""
+    """Get all instruments in one file, for the TqSdk trading library.
+
+    Point its `TQ_INS_URL` here, and pass `_stock=False`.
+    """
     answered = _plain(msgspec.Raw(await call.services.contracts_file.get()))
     answered.headers["Access-Control-Allow-Origin"] = "*"  # pages that use TqSdk for JavaScript can have any origin
     return answered
 
 
 async def holidays(call: Call) -> Result:
-    """Get the weekdays without trading, for TqSdk's `TQ_CHINESE_HOLIDAY_URL`.
+    """Get the weekdays without trading, for the TqSdk trading library (`TQ_CHINESE_HOLIDAY_URL`).
 
     Days before this exchange started follow the published holidays. Without a session calendar, every later weekday is
-    a trading day. TqSdk knows only the years from the first date to the last, so Saturdays of last year and next
-    year are added.
+    a trading day. TqSdk knows only the years from the first date to the last, so Saturdays of last year and next year
+    are added.
     """
     machine = call.context.machine
     closed = [set(calendar.holidays) for calendar in machine.calendars.values()]
@@ -138,7 +147,10 @@ async def holidays(call: Call) -> Result:
 
 
 async def main_contracts(call: Call) -> Result:
-    """Get each product's main contracts with their first trading days, for TqSdk's `TQ_CONT_TABLE_URL`."""
+    """Get the history of each product's main (most active) contract, for the TqSdk trading library.
+
+    Each contract is listed with its first trading day as the main contract. Point TqSdk's `TQ_CONT_TABLE_URL` here.
+    """
     machine = call.context.machine
 
     @cache
@@ -162,7 +174,7 @@ def _date(day: int) -> date:
 
 
 def _plain(data: Any) -> Result:
-    """Return a JSON response without the API envelope."""
+    """Return a JSON response without the API's usual `success`, `data` and `error` wrapper."""
     return Result(None, document=encode(data), headers={"Cache-Control": "no-store"})
 
 

@@ -48,7 +48,8 @@ async def bust(call: Call) -> Result:
 async def correct_settlement(call: Call) -> Result:
     """Correct prices of the last settlement, for instruments that have not traded since.
 
-    Balances, margins, statements and price limits follow, and liquidations that a wrong price started are called off.
+    Balances, margins, statements and price limits are recalculated, and liquidations that a wrong price started are
+    stopped.
     """
     body: schemas.CorrectSettlement = call.body
     machine = call.context.machine

@@ -102,7 +102,7 @@ async def reset_password(call: Call) -> Result:
 
 
 async def lift_delays(call: Call) -> Result:
-    """Lift the delay that failed logins have imposed on a user."""
+    """Clear the waiting time that failed logins have imposed on a user."""
     return await call.submit(LiftDelays(_named(call).user_id, call.principal.user_id))
 
 

@@ -94,7 +94,10 @@ class ChooseForgotten(Body, frozen=True, kw_only=True):
 
 
 class ConfirmFactor(Body, frozen=True, kw_only=True):
-    """The `setup` value from the previous response, and the current `code` from the authenticator app."""
+    """A request to finish setting up two-factor authentication.
+
+    It has the `setup` value returned when the setup began, and the current `code` from the authenticator app.
+    """
 
     setup: Annotated[str, Meta(max_length=512)]
     code: Code
@@ -124,8 +127,10 @@ class UserQuery(PageQuery, frozen=True, kw_only=True):
 
 
 class FreezeAccount(Body, frozen=True, kw_only=True):
-    """An account freeze. `trading` blocks opening and modifying orders, and closing unless `allow_close` is set.
-    `withdraw` blocks withdrawals. `full` does both.
+    """A request to freeze an account.
+
+    A `trading` freeze blocks opening orders and modifications, and also closing orders unless `allow_close` is set. A
+    `withdraw` freeze blocks withdrawals. A `full` freeze does both.
     """
 
     freeze_type: FreezeName
@@ -134,7 +139,7 @@ class FreezeAccount(Body, frozen=True, kw_only=True):
 
 
 class MoveFundsFor(MoveFunds, frozen=True, kw_only=True):
-    """A deposit or withdrawal by an administrator. `bank` and `remark` are only recorded."""
+    """A deposit or withdrawal made by an administrator. `bank` and `remark` are stored but have no other effect."""
 
     bank: Text = ""
     remark: Annotated[str, Meta(max_length=200)] = ""
@@ -149,10 +154,11 @@ class AccountQuery(PageQuery, frozen=True, kw_only=True):
 
 
 class InstrumentTerms(Body, frozen=True, kw_only=True):
-    """The terms of an instrument. Omitted terms keep their current value, or come from the product table.
+    """The contract terms of an instrument. Omitted terms keep their current value, or use the product's defaults.
 
     `instrument_name`, `instrument_type`, `contract_multiplier`, `margin_rate`, `commission_rate`, `list_date` and
-    `expire_date` are the names used by qaexchange-rs. `margin_rate` sets both sides, and `commission_rate` all offsets.
+    `expire_date` are the names used by qaexchange-rs. `margin_rate` applies to long and short positions, and
+    `commission_rate` to opening and closing trades.
     """
 
     name: Id | None = None
@@ -222,7 +228,10 @@ class SetSession(Body, frozen=True, kw_only=True):
 
 
 class PhaseTimes(Body, frozen=True, kw_only=True):
-    """A session phase, in seconds since midnight in Asia/Shanghai. Night sessions may pass midnight: 25:00 is 90000."""
+    """One phase of a trading session, such as an auction, with times in seconds since midnight in Asia/Shanghai.
+
+    Night sessions may pass midnight: 01:00 on the next day is 90000.
+    """
 
     start: Seconds
     end: Seconds
@@ -247,7 +256,7 @@ class AddHolidays(Body, frozen=True, kw_only=True):
 
 
 class SetPositionLimit(Body, frozen=True, kw_only=True):
-    """The most lots per side that one account may hold. 0 restores the instrument's limit."""
+    """The maximum long or short position, in lots, that one account may hold. 0 restores the instrument's limit."""
 
     account_id: Id
     instrument_id: Id
@@ -263,7 +272,10 @@ class SetAccountLimits(Body, frozen=True, kw_only=True):
 
 
 class SetRiskParameters(Body, frozen=True, kw_only=True):
-    """Risk parameters. Thresholds are whole percentages of margin / balance. Omitted fields keep their value."""
+    """Changes to the exchange's risk parameters. Omitted fields keep their value.
+
+    Thresholds are an account's margin as a whole percentage of its balance.
+    """
 
     elevated_percent: Percent | None = None
     high_percent: Percent | None = None

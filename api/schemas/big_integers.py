@@ -17,12 +17,18 @@ EXACT_MAX: Final = 2**53 - 1  # Number.MAX_SAFE_INTEGER
 
 
 def encode(value: Any) -> bytes:
-    """Encode like `encoding.encode`, with big integers as strings. `msgspec.Raw` values are left unchanged."""
+    """Encode a value as JSON, writing integers that are too large for JavaScript as strings.
+
+    `msgspec.Raw` values are left unchanged.
+    """
     return encode_numbers(_written(msgspec.to_builtins(value, builtin_types=(Decimal, bytes), enc_hook=bytes)))
 
 
 def rewritten(rows: bytes) -> bytes:
-    """Re-encode a run of JSON array elements, which may start with a comma, with big integers as strings."""
+    """Re-encode a fragment of a JSON array so that integers too large for JavaScript become strings.
+
+    The fragment may start with a comma.
+    """
     comma = rows[:1] if rows[:1] == b"," else b""
     return comma + encode_numbers(_written(_decode(b"[%b]" % rows[len(comma) :])))[1:-1]
 

@@ -8,9 +8,10 @@ from api.schemas.trading import Body, Id, Lots, Number, OrderTerms, Text, Units
 
 
 class BracketOrder(OrderTerms, frozen=True, kw_only=True):
-    """An opening order with a stop loss, a take profit or both. They protect the lots that the order fills.
+    """An opening order with a stop loss, a take profit or both, which protect the position that it opens.
 
-    Both are trigger prices: when a trade reaches one, the lots are closed at market and the other is cancelled.
+    Both are trigger prices: when a trade reaches one, the filled lots are closed at market and the other trigger is
+    cancelled.
     """
 
     account_id: Id
@@ -20,10 +21,11 @@ class BracketOrder(OrderTerms, frozen=True, kw_only=True):
 
 
 class AttachBracket(Body, frozen=True, kw_only=True):
-    """A stop loss, a take profit or both, for an opening order (`order_id`) or a position (`instrument_id`, `side`).
+    """A request to add a stop loss, a take profit or both to an opening order or to a position.
 
-    `volume` is the number of the position's lots to protect; the default is all. With `replace`, the brackets that the
-    order or the position already has are cancelled in the same step.
+    Name the order by `order_id`, or the position by `instrument_id` and `side`. `volume` is the number of the
+    position's lots to protect; the default is all. With `replace`, its existing stop losses and take profits are
+    cancelled in the same step.
     """
 
     account_id: Id

@@ -64,10 +64,10 @@ def _field(name: str, value: Any, fields: dict[str, inspect.Type], unknown: list
 
 
 def _read_any(value: Any, shapes: tuple[inspect.Type, ...], unknown: list[str]) -> Any:
-    """Coerce a value of a union type.
+    """Convert an alternative spelling of a request value whose declared type is a union.
 
-    Structs are chosen by their tag. Of the other members, at most one is a list, an integer or an enum. A string is
-    left alone if the union allows strings.
+    Structs are chosen by their tag. Of the union's other types, at most one is a list, an integer or an enum. A string
+    is left alone if the union allows strings.
     """
     if isinstance(value, str) and any(isinstance(shape, inspect.StrType) for shape in shapes):
         return value
@@ -86,7 +86,7 @@ def _read_any(value: Any, shapes: tuple[inspect.Type, ...], unknown: list[str]) 
 
 
 def _plain(word: Any) -> str:
-    """Normalize an enum value, so that the history's PARTIALLY_FILLED matches PartiallyFilled."""
+    """Normalize an enum value for comparison, so that PARTIALLY_FILLED matches PartiallyFilled."""
     return str(word).replace("_", "").casefold()
 
 

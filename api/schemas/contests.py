@@ -14,9 +14,9 @@ Round = Annotated[int, Meta(ge=1, le=ROUNDS_MAX)]
 
 
 class CreateContest(Body, frozen=True, kw_only=True):
-    """A new contest. `instruments` names contracts (`cu2701`) or whole products (`cu`); empty means all.
+    """A new trading contest. `instruments` names contracts (`cu2701`) or whole products (`cu`); empty means all.
 
-    Without `start_ns` or `end_ns`, the organiser opens or finishes it.
+    If `start_ns` or `end_ns` is omitted, the organiser starts or ends the contest manually.
     """
 
     name: Id
@@ -29,7 +29,10 @@ class CreateContest(Body, frozen=True, kw_only=True):
 
 
 class ModifyContest(Body, frozen=True, kw_only=True):
-    """Changes to a contest. A start or end time of 0 removes it. The capital and the scoring rule cannot change."""
+    """Changes to a trading contest. A start or end time of 0 removes that time.
+
+    The starting capital and the scoring rule cannot change.
+    """
 
     name: Id | None = None
     instruments: Instruments | None = None
@@ -38,7 +41,10 @@ class ModifyContest(Body, frozen=True, kw_only=True):
 
 
 class ContestRound(Body, frozen=True, kw_only=True):
-    """A request about a contest's current round. If `round` is given and is not that round, it is rejected."""
+    """A request that acts on the current round of a trading contest.
+
+    If `round` is given and is not the current round's number, the request is rejected.
+    """
 
     round: Round | None = None
 
@@ -50,13 +56,16 @@ class PauseContest(ContestRound, frozen=True, kw_only=True):
 
 
 class ResetContest(Body, frozen=True, kw_only=True):
-    """A request to start a contest's next round. `round` is the one to end, so that a retry cannot end two."""
+    """A request to end a contest's current round and start the next.
+
+    `round` is the number of the round to end, so that a retry does not end the next round too.
+    """
 
     round: Round
 
 
 class AddEntrant(Body, frozen=True, kw_only=True):
-    """A user to add to a contest. With a `password`, the user is created first; without one, it must exist."""
+    """A user to add to a contest. With a `password`, the user is created first; otherwise the user must exist."""
 
     username: Id
     name: Id
@@ -66,7 +75,10 @@ class AddEntrant(Body, frozen=True, kw_only=True):
 
 
 class LeaderboardQuery(ReadQuery, frozen=True, kw_only=True):
-    """A leaderboard query. `day` selects a settled day of the current round, and `round` a finished round."""
+    """Query parameters for a contest's leaderboard.
+
+    `day` selects a settled trading day of the contest's current round, and `round` selects a finished round.
+    """
 
     day: Day | None = None
     round: Round | None = None
@@ -79,6 +91,6 @@ class ResultQuery(LeaderboardQuery, frozen=True, kw_only=True):
 
 
 class PairsQuery(ReadQuery, frozen=True, kw_only=True):
-    """A query for pairs of entrants whose mutual trades make up at least `percent` of either one's volume."""
+    """A query for pairs of contest entrants whose trades with each other are at least `percent` of either's volume."""
 
     percent: Annotated[int, Meta(ge=1, le=100)] = 50

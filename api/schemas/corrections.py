@@ -11,7 +11,10 @@ from node.exchange.texts import REASON_MAX
 
 
 class Correction(Body, frozen=True, kw_only=True):
-    """The fields that all corrections share. With `dry_run`, the response is a preview and nothing changes."""
+    """The fields shared by all requests in which an administrator corrects a mistake.
+
+    With `dry_run`, the response is a preview and nothing changes.
+    """
 
     reason: Annotated[str, Meta(min_length=1, max_length=REASON_MAX)]
     request_id: Text = ""

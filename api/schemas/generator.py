@@ -1,4 +1,4 @@
-"""Request bodies of the routes that control the generated market. The docstrings appear in OpenAPI."""
+"""Request bodies of the routes that control the simulated market. The docstrings appear in OpenAPI."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class SetScenario(Body, frozen=True, kw_only=True):
 
 
 class SetGeneratorProfile(Body, frozen=True, kw_only=True):
-    """The trading profile of a product's nearest month in the simulated market. Omitted values stay unchanged.
+    """How the simulated market trades a futures product's nearest contract. Omitted values stay unchanged.
 
     `volatility` is the standard deviation of one-minute returns, as a fraction of the price. `spread` is the mean in
     ticks, `depth` the median number of lots at the best price, and `volume` the lots per minute. `clustering` sets how

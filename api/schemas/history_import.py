@@ -11,7 +11,10 @@ from node.exchange.history_import import BARS_MAX, LEVELS_MAX, TICKS_MAX, TRADES
 
 
 class PastBar(Body, frozen=True, kw_only=True):
-    """A bar to import. `start_ns` is a multiple of the bar interval, or midnight in Shanghai for a daily bar."""
+    """A historical candlestick bar to import.
+
+    `start_ns` must be a multiple of the bar interval, or midnight in Shanghai for a daily bar.
+    """
 
     trading_day: Day
     start_ns: Nanoseconds
@@ -25,7 +28,10 @@ class PastBar(Body, frozen=True, kw_only=True):
 
 
 class ImportBars(Body, frozen=True, kw_only=True):
-    """The bars of whole trading days, oldest first. Set `simulated` if they were not recorded from a real market."""
+    """A request to import the candlestick bars of whole trading days, oldest first.
+
+    Set `simulated` if they were not recorded from a real market.
+    """
 
     instrument_id: Id
     period: Period
@@ -45,7 +51,7 @@ class PastTrade(PastLevel, frozen=True, kw_only=True):
 
 
 class PastTick(Body, frozen=True, kw_only=True):
-    """An order book, the trades since the previous tick, and the statistics of the trading day so far."""
+    """A historical tick to import: the order book, the trades since the previous tick, and the day's statistics."""
 
     time_ns: Nanoseconds
     bids: Annotated[tuple[PastLevel, ...], Meta(max_length=LEVELS_MAX)] = ()

@@ -27,12 +27,15 @@ class PreviewSettlement(Body, frozen=True, kw_only=True):
 
 
 class PreviewInstrument(ModifyInstrument, frozen=True, kw_only=True):
-    """The terms to change, as for `PUT /admin/instrument/{instrument_id}`."""
+    """A request to preview a change of an instrument's terms.
+
+    It has the same fields as `PUT /admin/instrument/{instrument_id}`.
+    """
 
     limit: Limit = ACCOUNTS_DEFAULT
 
 
 class PreviewRiskParameters(SetRiskParameters, frozen=True, kw_only=True):
-    """The parameters to change, as for `PUT /admin/risk/parameters`."""
+    """A request to preview a change of the risk parameters. It has the fields of `PUT /admin/risk/parameters`."""
 
     limit: Limit = ACCOUNTS_DEFAULT

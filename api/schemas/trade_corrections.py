@@ -1,4 +1,4 @@
-"""Request bodies of trade busts and settlement corrections. The docstrings appear in OpenAPI."""
+"""Request bodies for cancelling a trade and correcting settlement prices. The docstrings appear in OpenAPI."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ Reason = Annotated[str, Meta(min_length=1, max_length=REASON_MAX)]
 
 
 class BustTrade(Body, frozen=True, kw_only=True):
-    """A trade of the current trading day. Trade ids are unique per exchange, so the instrument is required too."""
+    """A request to cancel (bust) a trade of the current trading day.
+
+    Trade ids are unique only within one exchange, such as SHFE, so the instrument is required too.
+    """
 
     instrument_id: Id
     trade_id: Id
@@ -23,7 +26,7 @@ class BustTrade(Body, frozen=True, kw_only=True):
 
 
 class CorrectSettlement(Body, frozen=True, kw_only=True):
-    """New prices for the last settlement. `trading_day`, if given, must be the last settled day."""
+    """A request to correct prices of the last settlement. `trading_day`, if given, must be the last settled day."""
 
     prices: Annotated[list[SettlementPrice], Meta(min_length=1, max_length=BATCH_MAX)]
     reason: Reason

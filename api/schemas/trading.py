@@ -62,7 +62,7 @@ BigIntegers = Annotated[
 
 
 def day_number(day: str | int) -> int:
-    """Convert a date to the form YYYYMMDD; return 0 if it has no known format.
+    """Convert a date to the integer YYYYMMDD. Return 0 if the date's format is not recognized.
 
     >>> day_number("2026-11-23"), day_number("2026/11/23"), day_number(20261123), day_number("yesterday")
     (20261123, 20261123, 20261123, 0)
@@ -78,7 +78,10 @@ class Units(int):
 
 
 def read_number(kind: type, value: Any) -> Any:
-    """Decode a `Units` or `Exact` value for msgspec. Raises ValueError, to which msgspec adds the field's path."""
+    """Decode a JSON number exactly, as a `Units` or `Exact` value, for msgspec.
+
+    Raises ValueError, to which msgspec adds the field's path.
+    """
     if kind is Exact:
         return Exact.of(value)
     assert kind is Units, kind
@@ -86,7 +89,7 @@ def read_number(kind: type, value: Any) -> Any:
         units = value * MONEY_SCALE
     elif type(value) is Decimal:
         if value and abs(value.adjusted()) >= NUMBER_DIGITS_MAX:
-            raise ValueError(f"{value} is too large or too small")
+            raise ValueError(f"the number {value} is too large or too close to zero")
         scaled = value.scaleb(4)
         units = int(scaled)
         if units != scaled:
@@ -94,7 +97,9 @@ def read_number(kind: type, value: Any) -> Any:
     else:
         raise ValueError(f"Expected `number`, got `{_json_name(value)}`")
     if not -UNITS_MAX <= units <= UNITS_MAX:
-        raise ValueError(f"{str(value)[:NUMBER_DIGITS_MAX]} is outside ±{UNITS_MAX // MONEY_SCALE}")
+        raise ValueError(
+            f"{str(value)[:NUMBER_DIGITS_MAX]} is outside the allowed range of ±{UNITS_MAX // MONEY_SCALE}"
+        )
     return Units(units)
 
 
@@ -106,7 +111,7 @@ def read_decimal(text: str) -> Decimal:
     try:
         return Decimal(text)
     except InvalidOperation:
-        raise ValueError(f"{text} is out of range") from None
+        raise ValueError(f"the number {text} is out of range") from None
 
 
 def _json_name(value: Any) -> str:
@@ -177,7 +182,7 @@ class BankTransfer(Body, frozen=True, kw_only=True):
 
 
 class OrderTerms(Body, frozen=True, kw_only=True):
-    """An order without its account."""
+    """The fields of a new order, such as instrument, side, volume and price, except for the account."""
 
     instrument_id: Id
     direction: Direction
@@ -213,7 +218,7 @@ class CancelOrder(Body, frozen=True, kw_only=True):
 
 
 class ModifyOrder(Body, frozen=True, kw_only=True):
-    """A change to the order named in the path. `volume` is the new total, including the filled part."""
+    """A new price or volume for the order named in the URL. `volume` is the new total, including the filled part."""
 
     account_id: Id
     price: Units | None = None
@@ -243,10 +248,10 @@ class PlaceConditional(Body, frozen=True, kw_only=True):
     """An order that is placed when the last price reaches `trigger_price`: at or above it (GE), or at or below it (LE).
 
     `offset` CLOSEANY closes whichever lots the account holds at that time, today's or older, with a CLOSE order. The
-    response has a `warning` if the order would be rejected were it triggered now.
+    response has a `warning` if the order would be rejected if it triggered now.
 
-    With `close_all`, CLOSEANY closes all lots that are free at that time. `volume` then applies only on a cluster below
-    rules level 7.
+    With `close_all`, CLOSEANY closes all lots that no other order has reserved at that time. `volume` then applies only
+    if the cluster's rules are older than version 7.
     """
 
     account_id: Id
@@ -293,13 +298,13 @@ class SetSettlementPrices(Body, frozen=True, kw_only=True):
 
 
 class ExecuteSettlement(Body, frozen=True, kw_only=True):
-    """The trading day to settle. Retrying is safe: a settled day returns its original result."""
+    """A request to settle a trading day. Retrying is safe: a day that is already settled returns the same result."""
 
     trading_day: Day
 
 
 class MemberNode(Body, frozen=True, kw_only=True):
-    """A node, as created by `qaexchange init --node NAME` and described in its `cluster.toml`."""
+    """A node to add to the cluster, as created by `qaexchange init --node NAME` and described in its `cluster.toml`."""
 
     name: Id
     host: Id
@@ -309,7 +314,10 @@ class MemberNode(Body, frozen=True, kw_only=True):
 
 
 class ChangeMembers(Body, frozen=True, kw_only=True):
-    """A membership change. `node` joins (add, replace), and `name` leaves (remove, replace)."""
+    """A request to add, remove or replace a cluster member.
+
+    `node` describes the node that joins, and `name` names the one that leaves.
+    """
 
     action: Literal["add", "remove", "replace"]
     name: Id | None = None
@@ -324,7 +332,7 @@ class TransferLeadership(Body, frozen=True, kw_only=True):
 
 
 class Query(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Base class of query strings. Routes about the node itself accept only these parameters."""
+    """Base class of query strings. Routes about the node itself, such as health checks, accept no other parameters."""
 
     big_integers: BigIntegers = "number"
 
@@ -370,10 +378,10 @@ class PastQuery(PageQuery, frozen=True, kw_only=True):
 
 
 class TradeQuery(PastQuery, frozen=True, kw_only=True):
-    """A page request for orders or trades.
+    """A request for one page of orders or trades.
 
-    With `past` or a cursor it reads the full history. Otherwise it reads memory, which is faster and holds an account's
-    open orders, its newest 10,000 finished orders and its newest 1,000 trades.
+    With `past` or a cursor, the page is read from the full history database. Otherwise it is read from memory, which is
+    faster and holds an account's open orders, its newest 10,000 finished orders and its newest 1,000 trades.
     """
 
     past: bool = False

@@ -1,7 +1,7 @@
-"""Publishes the public channels to shared memory. Every node, including followers, publishes what it applies.
+"""Publishes market data to shared memory. Every node, including followers, does so as it applies log entries.
 
-While the file has readers, the publisher subscribes to every instrument like a socket, and shares encoded messages with
-the sockets.
+While the shared-memory file has readers, the publisher subscribes to every instrument as a WebSocket client would, and
+reuses the messages that are encoded for WebSockets.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ BARS: Final[FeedKey] = ("kline", PERIODS[KLINE_PERIOD])
 
 
 class ShmSubscriber:
-    """A `feed.Subscriber` that writes one channel of one instrument to the file."""
+    """A market data subscriber that writes one channel of one instrument to the shared-memory file."""
 
     congested = False
 
@@ -56,15 +56,16 @@ class ShmSubscriber:
         """Do nothing: announcements are not published in shared memory."""
 
     def left_out(self, feed: Feed) -> None:
-        """Do nothing: this subscriber is never congested."""
+        """Ignore the notice of a skipped update. The shared-memory writer never falls behind, so none is skipped."""
 
     def broken(self) -> None:
         self._file.mark_gap()
 
 
 class BarSubscriber(ShmSubscriber):
-    """Writes K-line bars to shared memory. Bars are sent on a timer, not per log entry, so it wakes the readers
-    itself.
+    """Writes candlestick bars to shared memory.
+
+    Bars are sent on a timer, not after each log entry, so this class wakes the readers itself.
     """
 
     def send(self, message: Broadcast) -> None:
@@ -73,7 +74,7 @@ class BarSubscriber(ShmSubscriber):
 
 
 class Publisher:
-    """Publishes market data in the directory of `[api] shared_memory`."""
+    """Publishes market data to a shared-memory file in the directory set by `[api] shared_memory`."""
 
     _file: MarketFile  # set while running
 
@@ -86,29 +87,32 @@ class Publisher:
         context.hub.on_published(context.supervisor.guard(TASK, self._published))
 
     async def run(self) -> None:
-        """Publish until cancelled. After a failure, readers use their sockets until a new file has been created."""
+        """Publish market data to shared memory until cancelled.
+
+        After a failure, readers fall back on their WebSockets until a new shared-memory file has been created.
+        """
         await self._services.context.supervisor.run(TASK, self._publish)
 
     async def _publish(self) -> None:
         try:
             self._file = MarketFile(Path(self._directory), self._services.context.node)
         except OSError as error:
-            said = f"[api] shared_memory = {self._directory!r}: {error.strerror}"
-            raise OSError(error.errno, said, error.filename) from None
+            detail = f"[api] shared_memory = {self._directory!r}: {error.strerror}"
+            raise OSError(error.errno, detail, error.filename) from None
         try:
             log.info("publishing market data to shared memory in %s", self._file.path)
             while not self._has_caught_up():  # noqa: ASYNC110 (no event signals it)
                 await trio.sleep(BEAT_S)
             for beat in count():
                 self._beat()
-                look = beat % SCAN_EVERY == 0
-                if look:
+                scan_due = beat % SCAN_EVERY == 0
+                if scan_due:
                     self._file.keep()
                 if not self._file.is_read():
-                    await self._in_turns(self._leave, list(self._lines))
-                elif look or not self._lines:
+                    await self._in_batches(self._leave, list(self._lines))
+                elif scan_due or not self._lines:
                     listed = self._services.backend.ask(AllListed()).instrument_ids
-                    await self._in_turns(self._enter, [name for name in listed if name not in self._lines])
+                    await self._in_batches(self._enter, [name for name in listed if name not in self._lines])
                 await trio.sleep(BEAT_S)
         finally:
             for instrument_id in list(self._lines):
@@ -116,7 +120,7 @@ class Publisher:
             self._file.close()
 
     def _published(self, whole: bool) -> None:
-        """Wake the readers once for all records of an entry."""
+        """Wake the shared-memory readers once, after all market data of a log entry has been written."""
         if self._lines:
             if not whole:
                 self._file.mark_gap()
@@ -131,7 +135,7 @@ class Publisher:
         if self._services.leadership.leader is not None:
             self._file.beat()
 
-    async def _in_turns(self, change: Callable[[str], None], instrument_ids: Sequence[str]) -> None:
+    async def _in_batches(self, change: Callable[[str], None], instrument_ids: Sequence[str]) -> None:
         for number, instrument_id in enumerate(instrument_ids, 1):
             change(instrument_id)
             if number % BATCH_SIZE == 0:

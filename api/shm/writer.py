@@ -33,23 +33,29 @@ DIRECTORY_MODE: Final = 0o750  # used if the directory is created here
 
 
 class MarketFile:
-    """The market data file of one node. Creating it replaces any leftover file, and raises OSError on failure."""
+    """The shared-memory file in which a node publishes market data.
+
+    Creating it replaces any leftover file, and raises OSError on failure.
+    """
 
     def __init__(self, directory: Path, node: str) -> None:
         self.path = directory / f"{node}{SUFFIX}"
         self._end = 0
         self._published_end = 0
-        self._fd, self._map = _made(self.path)
+        self._fd, self._map = _create_file(self.path)
 
     def keep(self) -> None:
-        """Recreate the file if it was deleted, which some systems do at logout. Raises OSError."""
+        """Recreate the shared-memory file if it was deleted, which some systems do at logout. Raises OSError."""
         if not os.fstat(self._fd).st_nlink:
             self._retire()
-            self._fd, self._map = _made(self.path)
+            self._fd, self._map = _create_file(self.path)
             self._end = self._published_end = 0
 
     def is_read(self) -> bool:
-        """Return True if the file has readers. Each holds a lock, which the kernel releases when it exits."""
+        """Return True if any process is reading the shared-memory file.
+
+        Each reader holds a lock, which the kernel releases when the reader exits.
+        """
         try:
             fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
@@ -58,7 +64,10 @@ class MarketFile:
         return False
 
     def append(self, topic: bytes, message: bytes) -> None:
-        """Append a record, which readers see after `publish`. An oversized record is replaced by a gap marker."""
+        """Append a market data record to shared memory. Readers see it after the next call of `publish`.
+
+        A record that is too large is replaced by a marker for lost data.
+        """
         length = len(topic) + len(message)
         if length > RECORD_BYTES_MAX - RECORD.size:
             self.mark_gap()
@@ -85,7 +94,7 @@ class MarketFile:
         NUMBER.pack_into(self._map, BEAT_AT, time.monotonic_ns())
 
     def close(self) -> None:
-        """Delete the file, and signal readers to stop using it."""
+        """Delete the shared-memory file, and signal its readers to stop using it."""
         self.path.unlink(missing_ok=True)
         self._retire()
 
@@ -96,13 +105,13 @@ class MarketFile:
         os.close(self._fd)
 
 
-def _made(path: Path) -> tuple[int, mmap.mmap]:
+def _create_file(path: Path) -> tuple[int, mmap.mmap]:
     """Create and allocate an empty file under a temporary name, then rename it into place."""
     try:
         path.parent.mkdir()
         path.parent.chmod(DIRECTORY_MODE)  # regardless of the umask
     except FileExistsError:
-        _require_ended(path)
+        _require_no_writer(path)
     new = path.with_suffix(".new")
     new.unlink(missing_ok=True)
     fd = os.open(new, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC)
@@ -120,8 +129,8 @@ def _made(path: Path) -> tuple[int, mmap.mmap]:
     return fd, records
 
 
-def _require_ended(path: Path) -> None:
-    """Raise BlockingIOError if a running node is writing the file."""
+def _require_no_writer(path: Path) -> None:
+    """Raise BlockingIOError if another running node is writing the shared-memory file."""
     try:
         with path.open("r+b") as left:
             fcntl.lockf(left, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -30,7 +30,7 @@ _RETRIES: Final[dict[ErrorCode, tuple[Retry, ...]]] = {
 
 
 def retries(code: ErrorCode) -> tuple[Retry, ...]:
-    """Return the values that `retry` can have in an error with this code."""
+    """Return the possible values of the `retry` field, which tells clients how to retry, for an error code."""
     return _RETRIES.get(code, ("after_ms",) if code.code in errors.RETRY_MS_OF_REJECT else ("no",))
 
 

@@ -66,7 +66,10 @@ class Values:
 
 @dataclass(frozen=True, slots=True)
 class LimitSpec:
-    """One limit. `most` is a number, the path of a setting in `Values` (where 0 means unlimited), or a quota."""
+    """The definition of one limit that users can reach, such as the number of open orders per account.
+
+    `most` is its value: a number, the name of a setting in `Values` (where 0 means unlimited), or a per-user quota.
+    """
 
     name: str
     what: str
@@ -79,7 +82,7 @@ class LimitSpec:
     times: int = 1  # multiplies a configured value
 
     def number(self, values: Values) -> int | None:
-        """Return the limit, or None if it is unlimited."""
+        """Return the limit's value under the given settings, or None if it is unlimited."""
         if isinstance(self.most, quotas.Quota):
             return self.most.plenty
         return self.most if isinstance(self.most, int) else int(attrgetter(self.most)(values) * self.times) or None

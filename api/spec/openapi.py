@@ -68,7 +68,7 @@ def rest_document(routes: tuple[Route, ...]) -> bytes:
     kinds += [route.read_body.kind for route in routes if route.read_body is not None]
     kinds += [route.query for route in routes if route.access is not Access.NODE]
     components = _components(kinds)
-    answered = _answers(components)
+    answered = _response_schemas(components)
     paths: dict[str, dict[str, Any]] = {}
     for route in routes:
         path = _PATH_PARAMETER.sub(r"{\1}", route.path)
@@ -144,12 +144,15 @@ def socket_document(url: str | None) -> bytes:
     return msgspec.json.encode(document)
 
 
-def _answers(components: dict[str, Any]) -> dict[tuple[str, str], dict[str, Any]]:
-    """Return the schema of `data` by method and path, and add the schemas that they refer to to `components`."""
+def _response_schemas(components: dict[str, Any]) -> dict[tuple[str, str], dict[str, Any]]:
+    """Return the JSON schema of each route's response data, keyed by method and path.
+
+    Schemas that these refer to are added to `components`.
+    """
     declared = response_types()
     kinds = [kind for kinds in declared.values() for kind in kinds]
     schemas, described = msgspec.json.schema_components(kinds, schema_hook=_schema_of, ref_template=REFERENCE)
-    _as_written(described, kinds)
+    _mark_required(described, kinds)
     described = {name: _as_numbers(schema) for name, schema in described.items()}
     taken = {name: f"{name}Answer" for name, schema in described.items() if components.get(name, schema) != schema}
     renamed = {REFERENCE.format(name=name): REFERENCE.format(name=new) for name, new in taken.items()}
@@ -202,12 +205,12 @@ def _group(path: str) -> str:
 
 
 def _text(route: Route) -> str:
-    """Return the handler's docstring, or its name if it has none."""
+    """Return a route's description for OpenAPI: its handler's docstring, or else the handler's name."""
     return inspect.getdoc(route.handler) or route.handler.__name__.replace("_", " ").capitalize()
 
 
 def _first_sentence(text: str) -> str:
-    """Return the first sentence without backticks, since summaries do not render Markdown."""
+    """Return a text's first sentence for an OpenAPI summary. Backticks are removed, as summaries are not Markdown."""
     return re.split(r"(?<=[a-z0-9`])[.;:](?:\s|$)", " ".join(text.partition("\n\n")[0].split()))[0].replace("`", "")
 
 
@@ -366,7 +369,7 @@ def _components(kinds: Sequence[Any], data: Sequence[Any] = ()) -> dict[str, Any
     _, components = msgspec.json.schema_components(
         list(dict.fromkeys([*kinds, *data])), schema_hook=_schema_of, ref_template=REFERENCE
     )
-    _as_written(components, data)
+    _mark_required(components, data)
     for schema in components.values():
         for name, property_ in schema.get("properties", {}).items():
             if name in _EXAMPLES and not (property_.get("type") == "integer" and isinstance(_EXAMPLES[name], str)):
@@ -377,10 +380,10 @@ def _components(kinds: Sequence[Any], data: Sequence[Any] = ()) -> dict[str, Any
     return {name: _as_numbers(schema) for name, schema in components.items()}
 
 
-def _as_written(components: dict[str, Any], data: Sequence[Any]) -> None:
+def _mark_required(components: dict[str, Any], data: Sequence[Any]) -> None:
     """Edit the response schemas to mark the fields that a node always sends as required, and remove their defaults.
 
-    Also remove the receipt field from the schemas of the types in `data`.
+    Also remove the `receipt` field from the schemas of the types in `data`, because responses carry it separately.
     """
     for kind in data:
         components.get(getattr(kind, "__name__", ""), {}).get("properties", {}).pop(RECEIPT, None)
@@ -393,10 +396,10 @@ def _as_written(components: dict[str, Any], data: Sequence[Any]) -> None:
 
 
 def _as_numbers(schema: Any) -> Any:
-    """Describe decimals as numbers, which is how the API encodes them, and pairs as arrays of two.
+    """Adjust a JSON schema so that decimals are numbers, as the API encodes them, and pairs are arrays of two items.
 
     msgspec would describe decimals as strings. Client generators do not support `prefixItems`, and always need `items`.
-    Only the packed rows of `/ws` keep it, because their values differ in type.
+    Only the compact (packed) WebSocket messages keep `prefixItems`, because their values differ in type.
     """
     if isinstance(schema, dict):
         if schema.get("format") == "decimal":

@@ -37,7 +37,7 @@ OPTIONAL: Final[dict[type[Any], set[str]]] = {orders.CancelAllResult: {"instrume
 
 
 def always(kind: type[Any]) -> set[str]:
-    """Return the names of a Struct's fields that are always sent."""
+    """Return the names of the fields of a response type that a node always sends."""
     whole = {field.encode_name for base in WHOLE if issubclass(kind, base) for field in fields(base)}
     whole -= OPTIONAL.get(kind, set())
     return whole - {RECEIPT} | {field.encode_name for field in fields(kind) if field.required}

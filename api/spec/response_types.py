@@ -39,7 +39,7 @@ from api.errors import ErrorBody
 
 
 class BatchRow(msgspec.Struct):
-    """The result of one item of a batch."""
+    """The result of one order or cancel in a batch request."""
 
     index: int
     success: bool
@@ -166,7 +166,7 @@ _NAMED: Final[dict[tuple[str, str], tuple[Any, ...]]] = {
 
 
 def response_types() -> dict[tuple[str, str], tuple[Any, ...]]:
-    """Return the possible types of `data` by method and path."""
+    """Return the possible types of each route's response data, keyed by HTTP method and path."""
     found: dict[tuple[str, str], tuple[Any, ...]] = {}
     for call in vars(Calls).values():
         if isinstance(call, Operation) and isinstance(call.start, Endpoint):

@@ -51,7 +51,7 @@ def not_a_date() -> Unreadable:
 
 
 def _readings(text: str) -> dict[str, date]:
-    """Return the valid dates that a text can mean, keyed by field order."""
+    """Return every valid date that a text could mean, keyed by the order of day, month and year that it assumes."""
     parts = re.findall(r"\d+", text)
     if month := re.search(_MONTH, text, re.IGNORECASE):
         fields = {"named": (parts[1], str(_MONTHS.index(month[0][:3].casefold()) + 1), parts[0])}

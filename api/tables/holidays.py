@@ -86,7 +86,7 @@ def read_holidays(source: bytes | str) -> HolidayTable:
 
 
 def _body(text: str, result: HolidayTable) -> list[Record]:
-    """Return the table's data rows, each of which must hold a date.
+    """Return the rows of a holiday table that should hold dates, leaving out titles and the header.
 
     Skipped title rows and unknown columns are reported in `result`.
     """
@@ -128,7 +128,7 @@ def _has_date(cell: str) -> bool:
 
 
 def _entries(record: Record, dates: Dates, result: HolidayTable) -> list[_Entry]:
-    """Return the days on one line, and add its problems to `result`."""
+    """Parse the dates on one line of a holiday table. Errors and warnings are added to `result`."""
     try:
         texts, remarks = _split(record.cells)
     except Unreadable as error:
@@ -145,14 +145,14 @@ def _entries(record: Record, dates: Dates, result: HolidayTable) -> list[_Entry]
         except Unreadable as error:
             result.problems.append(error.at(record.line, "date", text))
     if entries and entries[0].day.weekday() < 5 and any(map(_MARKET_IS_OPEN.fullmatch, remarks)):
-        message = "this says that the market is open; remove the line, or the remark if it is a holiday"
+        message = "the remark says that the market is open; remove the line, or only the remark if the day is a holiday"
         message_zh = "备注表明当天开市；请删除本行，若确为休市日则删除备注"
         result.problems.append(problem(record.line, "remark", remark, message, message_zh))
     return entries
 
 
 def _split(cells: list[str]) -> tuple[list[str], list[str]]:
-    """Separate the dates of a line from its remarks. Raises Unreadable."""
+    """Separate the dates on one line of a holiday table from the remarks. Raises Unreadable."""
     texts, remarks, date_cells = [], [], 0
     for cell in filter(None, cells):
         rest = DATE.sub("", cell).strip(" ,;、\t")
@@ -180,7 +180,10 @@ def _not_one_date() -> Unreadable:
 
 
 def _closed_days(entries: list[_Entry], result: HolidayTable) -> set[date]:
-    """Return the holidays among `entries`, leaving out days on which only the night session is cancelled."""
+    """Return the dates of a holiday table that are full holidays.
+
+    Days on which only the night trading session is cancelled are left out.
+    """
     days, unclear = set(), []
     for entry in entries:
         if entry.day.weekday() >= 5 or not _NIGHT.search(entry.remark) or _ABOUT_THE_NIGHT_BEFORE.search(entry.remark):

@@ -37,13 +37,13 @@ _GROUPED_BY_WAN: Final = re.compile(r"[1-9]\d{0,3},\d{4}")  # 100,0000 is a mill
 
 
 class NumberColumn:
-    """The numbers of one column of a table."""
+    """Parses the numbers in one column of a table, using all its cells to tell the decimal mark from separators."""
 
     def __init__(self, table: Table, name: str) -> None:
         self._separator = table.separator
         self._unit = annotation(table.titles.get(name, ""))
         readings = (_readings(_bare(row.cells.get(name, ""))[0]) for row in table.rows)
-        self._marks = {next(iter(one)) for one in readings if len(one) == 1}  # decimal marks that cells prove
+        self._marks = {next(iter(one)) for one in readings if len(one) == 1}  # from unambiguous cells
 
     def read(self, cell: str, plausible: Callable[[Decimal], bool] | None = None) -> Decimal:
         """Parse a cell as an exact number. Raises Unreadable.
@@ -53,7 +53,7 @@ class NumberColumn:
         text, scale = _bare(cell)
         if _SCIENTIFIC.fullmatch(text):
             raise Unreadable(
-                "the spreadsheet may have rounded it; format the column as a number",
+                "the spreadsheet may have rounded this value in scientific notation; format the column as a number",
                 "科学计数法可能已被舍入，请将该列设为数值格式",
             )
         readings = _readings(text)

@@ -1,4 +1,7 @@
-"""Reads a table of orders. An unknown column is an error here: it may hold the price or the offset."""
+"""Parses an uploaded table of orders.
+
+An unknown column is an error, because it might hold the price or say whether to open or close a position.
+"""
 
 from __future__ import annotations
 
@@ -99,7 +102,7 @@ def read_orders(
 
 
 class _RowReader:
-    """Turns rows into orders, and notes every bad cell in `result`."""
+    """Converts the rows of an uploaded table to orders, and records every invalid cell in `result`."""
 
     def __init__(self, table: Table, instruments: Mapping[str, Decimal], result: OrderTable) -> None:
         self._titles = table.titles
@@ -130,7 +133,7 @@ class _RowReader:
         if instrument_id is None or direction is None or offset is None or volume is None:
             return None
         if "offset" in self._titles and "offset" not in row.cells and implied is None:
-            message, message_zh = "empty, so the order opens a position", "未填写，按开仓处理"
+            message, message_zh = "the offset is empty, so the order opens a position", "未填写，按开仓处理"
             self._result.warnings.append(problem(row.line, self._titles["offset"], "", message, message_zh))
         missing = "price" not in row.cells and price_type != "MARKET"
         return TableOrder(row.line, instrument_id, direction, offset, volume, price, missing)

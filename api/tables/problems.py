@@ -19,7 +19,7 @@ class Unreadable(ValueError):
         self.line = line
 
     def at(self, line: int = 0, column: str = "", value: str = "") -> TableProblem:
-        """Convert this error to a problem in the given cell."""
+        """Convert this parse error to an error report (`TableProblem`) for the given line and column of a table."""
         return problem(line or self.line, column, value, self.message, self.message_zh)
 
 

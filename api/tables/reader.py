@@ -24,7 +24,7 @@ _NEXT_GROUP: Final = re.compile(r"\d{3}(\.\d+)?")
 
 @dataclass(frozen=True, slots=True)
 class Column:
-    """A column that a table may have."""
+    """The definition of a column that an uploaded table may have: its accepted titles, and whether it is required."""
 
     titles: Collection[str]
     fallbacks: Collection[str] = ()  # titles that count only if the header has none of `titles`
@@ -34,7 +34,7 @@ class Column:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A row below the header: its non-empty cells by column name."""
+    """A data row of an uploaded table, with its non-empty cells keyed by column name."""
 
     line: int  # where it starts in the file
     cells: Mapping[str, str]
@@ -85,7 +85,10 @@ def read_table(
 
 
 def find_header(text: str, columns: Mapping[str, Column]) -> Header | None:
-    """Find the header: the row and separator that match the most known column titles, counting required ones first."""
+    """Find a table's header row and its cell separator.
+
+    The combination that matches the most known column titles is chosen, counting required columns first.
+    """
     tiers = [
         {title_key(title): name for name, column in columns.items() for title in column.titles},
         {title_key(title): name for name, column in columns.items() for title in column.fallbacks},
@@ -142,7 +145,7 @@ def _match(cells: list[str], tiers: list[dict[str, str]]) -> dict[str, list[int]
 
 
 def _checked(header: Header | None, columns: Mapping[str, Column]) -> Header:
-    """Return the header. Raises Unreadable if a required column is missing or a column appears twice."""
+    """Validate and return a table's header. Raises Unreadable if a required column is missing or one appears twice."""
     found = header.positions if header else {}
     missing = {name: column for name, column in columns.items() if column.required and name not in found}
     if missing or header is None:

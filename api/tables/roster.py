@@ -1,4 +1,4 @@
-"""Reads a class roster: names and, optionally, student numbers. The header row may be missing."""
+"""Parses a list of students (a roster): names and, optionally, student numbers. The header row may be missing."""
 
 from __future__ import annotations
 
@@ -44,7 +44,10 @@ _NUMBER_IN_TEXT: Final = re.compile(r"[A-Za-z]{0,4}\d[\dA-Za-z-]{2,}")
 
 
 def read_roster(source: bytes | str) -> Roster:
-    """Read a roster and choose a user name for each person: the one given, else the student number, else the name."""
+    """Parse a list of students, and choose a user name for each.
+
+    That is the user name in the list if there is one, else the student number, else the person's name.
+    """
     try:
         text, encoding = decode(source, BYTES_MAX)
         roster = Roster(encoding=encoding)

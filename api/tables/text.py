@@ -1,4 +1,4 @@
-"""Decodes a table and splits it into records."""
+"""Decodes the bytes of a CSV file or pasted table, and splits the text into rows of cells."""
 
 from __future__ import annotations
 
@@ -38,15 +38,17 @@ class Record(NamedTuple):
 
 
 def decode(source: bytes | str, bytes_max: int) -> tuple[str, str]:
-    """Return the text of a file or a paste, and its encoding. Raises Unreadable."""
+    """Decode an uploaded file or pasted table, and return the text and its encoding. Raises Unreadable."""
     data = source.encode(errors="replace") if isinstance(source, str) else source
     if len(data) > bytes_max:
         raise Unreadable(
-            f"larger than {bytes_max} bytes; split it into several tables", f"超过 {bytes_max} 字节，请拆分表格"
+            f"the table is larger than {bytes_max} bytes; split it into several tables",
+            f"超过 {bytes_max} 字节，请拆分表格",
         )
     if data.startswith(_WORKBOOKS):
         raise Unreadable(
-            "this is a workbook; save the sheet as CSV (UTF-8)", "这是工作簿文件，请将工作表另存为 CSV (UTF-8)"
+            "the file is a workbook; save the sheet as CSV (UTF-8)",
+            "这是工作簿文件，请将工作表另存为 CSV (UTF-8)",
         )
     if marked := next((name for mark, name in _BYTE_ORDER_MARKS if data.startswith(mark)), ""):
         encodings = [marked]
@@ -65,7 +67,9 @@ def decode(source: bytes | str, bytes_max: int) -> tuple[str, str]:
         if _END not in text and (encoding != "gb18030" or _CHINESE.search(data)):
             return text.lstrip("\ufeff"), encoding.removesuffix("-sig")
     names = " or ".join(map(str.upper, encodings))
-    raise Unreadable(f"not text in {names}; save it as CSV (UTF-8)", "无法识别文件编码，请另存为 CSV (UTF-8)")
+    raise Unreadable(
+        f"the file is not text in {names}; save it as CSV (UTF-8)", "无法识别文件编码，请另存为 CSV (UTF-8)"
+    )
 
 
 def records(text: str, separator: str) -> Iterator[Record]:

@@ -16,7 +16,7 @@ _CONVERTED: Final = re.compile(r"[0-9][0-9.:/\- ]*([eE][0-9]+)?")  # read as a n
 
 
 def write_csv(rows: Iterable[Iterable[str | int | Decimal | None]]) -> bytes:
-    """Return the rows as UTF-8 with a byte order mark, which Excel needs to show Chinese correctly."""
+    """Encode rows as a CSV file in UTF-8, with the byte order mark that Excel needs to show Chinese correctly."""
     text = io.StringIO()
     csv.writer(text).writerows([_cell(value) for value in row] for row in rows)
     return codecs.BOM_UTF8 + text.getvalue().encode()
