@@ -20,7 +20,7 @@ def readiness(status: ReplicaStatus) -> list[str]:
     reasons = quorum_reasons(status)
     if status.role == "leader":
         if not reasons:
-            reasons.append(f"this node leads term {status.term}, but has not applied a log entry of this term yet")
+            reasons.append(f"the new leader has not applied a log entry of its term ({status.term}) yet")
     elif status.leader is not None:
         reasons += [f"follower of {status.leader}", *being_installed(status)]
     else:

@@ -39,7 +39,7 @@ def test_dates_are_read(text, days):
         ("2026-12-31T16:00:00Z", "without a range or a time"),
         ("2027-04-05,无夜盘", "is 2027-04-05 a holiday?"),
         ("2027-02-08,春节(无夜盘)\n2027-02-09,春节", "is 2027-02-08 a holiday?"),
-        ("2027-02-12,春节\n2027-02-15,照常开市", "line 2, remark '照常开市': this says that the market is open"),
+        ("2027-02-12,春节\n2027-02-15,照常开市", "line 2, remark '照常开市': the remark says that the market is open"),
         ("date,is_open\n2027-01-04,1", "line 1: the column 'is_open' suggests"),
         ("9999-12-31,no night session", "is 9999-12-31 a holiday?"),
         ("", "there are no dates"),
