@@ -21,15 +21,25 @@ app = typer.Typer(
 )
 
 
-Target = Annotated[Path, typer.Argument(metavar="DIR", help="Directory of one run, or a directory of runs.")]
+Target = Annotated[
+    Path,
+    typer.Argument(
+        metavar="DIR", help="Directory with the results of one chaos run, or with several such directories."
+    ),
+]
 
 
 @app.command()
 def run(
     scenarios: Annotated[
-        list[str] | None, typer.Argument(metavar="SCENARIO", help="Scenario ids, such as S05 or random; default: all.")
+        list[str] | None,
+        typer.Argument(
+            metavar="SCENARIO", help="Ids of the fault scenarios to run, such as S05 or random; default: all scenarios."
+        ),
     ] = None,
-    seed: Annotated[int, typer.Option(min=0, help="Seed for the clients' requests and the choice of faults.")] = 1,
+    seed: Annotated[
+        int, typer.Option(min=0, help="Random seed for the clients' requests and the choice of faults.")
+    ] = 1,
     duration: Annotated[
         float,
         typer.Option(
@@ -70,8 +80,10 @@ def attach(
     config: Annotated[
         Path, typer.Option("--config", metavar="FILE", help="The cluster.toml of the running cluster.")
     ] = Path("cluster.toml"),
-    seed: Annotated[int, typer.Option(min=0, help="Seed for the clients' requests.")] = 1,
-    duration: Annotated[float, typer.Option(min=1, max=86_400, metavar="S", help="Number of seconds to trade.")] = 30,
+    seed: Annotated[int, typer.Option(min=0, help="Random seed for the test clients' requests.")] = 1,
+    duration: Annotated[
+        float, typer.Option(min=1, max=86_400, metavar="S", help="Number of seconds for which the test clients trade.")
+    ] = 30,
     report: Annotated[
         Path | None, typer.Option(metavar="DIR", help="New directory for the results; default: chaos-TIME.")
     ] = None,
@@ -143,11 +155,11 @@ def failover(
         str,
         typer.Option(
             metavar="KIND",
-            help="How to take the leader out: SIGKILL, SIGSTOP, SIGTERM or transfer (a planned handover).",
+            help="How to force each failover: SIGKILL, SIGSTOP, SIGTERM or transfer (a planned handover).",
         ),
     ] = "SIGKILL",
     traders: Annotated[int, typer.Option(min=1, max=50, help="Number of clients that trade during the run.")] = 4,
-    seed: Annotated[int, typer.Option(min=0, help="Seed for the traders' orders.")] = 1,
+    seed: Annotated[int, typer.Option(min=0, help="Random seed for the test clients' orders.")] = 1,
     report: Annotated[
         Path | None, typer.Option(metavar="DIR", help="New directory for the results; default: chaos-TIME.")
     ] = None,

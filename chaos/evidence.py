@@ -187,7 +187,7 @@ class Evidence:
 
     def _present(self, step: Step, claims: Sequence[int], text: mmap.mmap) -> Step:
         told: list[Observation] = []
-        glimpses: list[Observation] = []
+        unindexed_reads: list[Observation] = []
         pushed: list[tuple[int, Pushed]] = []
         seen: list[tuple[int, Seen]] = []
         index = step.entry.index
@@ -203,14 +203,14 @@ class Evidence:
                 invoke = self._read(asked, text)
                 assert isinstance(invoke, Invoke)
                 if invoke.action.startswith("read_") and not record.applied_index:
-                    glimpses.append(Observation(invoke, record, (asked, line), self._after[record.op]))
+                    unindexed_reads.append(Observation(invoke, record, (asked, line), self._after[record.op]))
                     continue
                 told += [
                     Observation(one, done, (asked, line))
                     for one, done in parts(invoke, record)
                     if (done.log_index or done.applied_index) == index
                 ]
-        return replace(step, told=told, unindexed_reads=glimpses, pushed=pushed, seen=seen)
+        return replace(step, told=told, unindexed_reads=unindexed_reads, pushed=pushed, seen=seen)
 
     def _read(self, line: int, text: mmap.mmap) -> AnyRecord:
         return decode(text[self._offsets[line - 1] : self._offsets[line]])

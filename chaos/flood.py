@@ -153,7 +153,7 @@ class Flood:
         try:
             sock = socket.create_connection((host, port), timeout=1.0)
         except OSError:
-            self._elsewhere(line)
+            self._try_next_node(line)
             return
         sock.setblocking(False)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -168,7 +168,7 @@ class Flood:
         )
         self._send(line, head.encode())
 
-    def _elsewhere(self, line: _Connection) -> None:
+    def _try_next_node(self, line: _Connection) -> None:
         """Reconnect a WebSocket to the next node, after a short delay."""
         self._target = self._addresses[(self._addresses.index(self._target) + 1) % len(self._addresses)]
         line.redial_at = time.perf_counter() + REDIAL_S
@@ -221,7 +221,7 @@ class Flood:
             del line.received[: end + 4]
             if not accepted:
                 self._hang_up(line)
-                self._elsewhere(line)
+                self._try_next_node(line)
                 return
             self._send(line, _QUIET)
         now, seen, buffer, sent = time.perf_counter(), self._seen, line.received, line.sent
@@ -250,7 +250,7 @@ class Flood:
                 if found is not None:
                     self._target = _address(found[1].decode())
                 else:
-                    self._elsewhere(line)
+                    self._try_next_node(line)
         del buffer[:end]
 
 

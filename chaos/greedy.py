@@ -68,7 +68,7 @@ _LISTS: Final = (
     "/api/order/account/{account}", "/api/trades/account/{account}", "/api/account/{account}/transactions",
     "/api/order/user/{user}", "/api/trades/user/{user}", "/api/position/{user}", "/api/user/{user}/accounts",
 )  # fmt: skip
-_QUESTION: Final = {"query_type": {"Sql": {"query": "SELECT event, count(*) FROM orders GROUP BY event"}}}
+_QUERY: Final = {"query_type": {"Sql": {"query": "SELECT event, count(*) FROM orders GROUP BY event"}}}
 
 
 class Greedy:
@@ -100,7 +100,7 @@ class Greedy:
         ]
 
     async def take(self, seconds: float) -> None:
-        async with self._at_it(seconds) as nursery:
+        async with self._session(seconds) as nursery:
             self._user_id = (await self._http.get("/api/auth/me")).json()["data"]["user_id"]
             for _ in range(OPENING):
                 nursery.start_soon(self._open_accounts)
@@ -108,11 +108,11 @@ class Greedy:
             for _ in range(ASKING):
                 nursery.start_soon(self._read_lists)
                 nursery.start_soon(self._ask_history)
-            for deed in (self._submit, self._rest_everywhere, self._rest_and_cancel):
-                nursery.start_soon(self._trade, deed)
+            for action in (self._submit, self._rest_everywhere, self._rest_and_cancel):
+                nursery.start_soon(self._trade, action)
 
     async def listen(self, seconds: float) -> None:
-        async with self._at_it(seconds) as nursery:
+        async with self._session(seconds) as nursery:
             listed = (await self._http.get("/api/market/instruments")).json()["data"]["instruments"]
             wanted = _subscriptions([one["instrument_id"] for one in listed])
             await trio.sleep(TRADERS_FIRST_S)
@@ -120,7 +120,7 @@ class Greedy:
                 nursery.start_soon(self._open_sockets, wanted)
 
     @asynccontextmanager
-    async def _at_it(self, seconds: float) -> AsyncIterator[trio.Nursery]:
+    async def _session(self, seconds: float) -> AsyncIterator[trio.Nursery]:
         headers = {"Authorization": self._authorization}
         async with httpx.AsyncClient(base_url=self._url, headers=headers, trust_env=False, timeout=ANSWER_S) as http:
             self._http = http
@@ -214,7 +214,7 @@ class Greedy:
 
     async def _ask_history(self) -> None:
         while True:
-            await self._request(QUESTIONS, "POST", "/api/data/query", json=_QUESTION)
+            await self._request(QUESTIONS, "POST", "/api/data/query", json=_QUERY)
 
     async def _submit(self, connection: Connection) -> None:
         while True:
@@ -240,14 +240,14 @@ class Greedy:
         await trio.sleep(wait_s)
         return body.get("data") or {}
 
-    async def _trade(self, deed: Callable[[Connection], Awaitable[None]]) -> None:
+    async def _trade(self, action: Callable[[Connection], Awaitable[None]]) -> None:
         """Run the coroutine function `action` on a WebSocket that receives no account events, reconnecting if it
         closes.
         """
         while True:
             async with self._socket() as connection:
                 await connection.send_message(_NO_EVENTS)
-                await deed(connection)
+                await action(connection)
                 return
             await trio.sleep(PAUSE_S)
 

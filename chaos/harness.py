@@ -102,20 +102,20 @@ class Harness:
             if "fuse" in needs:
                 rig.disks = await surroundings.enter_async_context(_mounted(rig.config, directory))
             library = await trio.to_thread.run_sync(clocks.build, directory) if "clocks" in needs else None
-            steered = bool(bug) or "failpoints" in needs
-            rig.launches = {name: rig._launch(name, steered=steered, bug=bug, library=library) for name in names}
+            hooked = bool(bug) or "failpoints" in needs
+            rig.launches = {name: rig._launch(name, hooked=hooked, bug=bug, library=library) for name in names}
             for name in names:
                 rig.runs(name, next(iter(earlier), ""))
             async with rig.cluster:
                 yield rig
 
-    def _launch(self, name: str, *, steered: bool, bug: str, library: Path | None) -> Launch:
+    def _launch(self, name: str, *, hooked: bool, bug: str, library: Path | None) -> Launch:
         """Return the settings with which to start a node process so that the requested kinds of fault can be injected
         into it.
         """
         within = nullcontext if self.network is None else partial(self.network.inside, name)
         environ = {} if library is None else clocks.wrong_clock(library, self.clock_path(name))
-        if not (steered or self.wires):
+        if not (hooked or self.wires):
             return Launch(environ=environ, within=within)
         steering = NodeControl(
             dial={

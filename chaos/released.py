@@ -37,12 +37,12 @@ def why_not() -> str:
     """
     known = versions()
     if not known:
-        return "an installed package has no history to take earlier releases from; a checkout has"
+        return "earlier releases come from git history, so this needs a git checkout, not an installed package"
     try:
         for version in known:
             _git("cat-file", "-e", f"{_commit(version)}^{{commit}}")
     except NoRelease as error:
-        return f"{error}; `git fetch --unshallow` brings the whole history"
+        return f"{error}; run `git fetch --unshallow` to get the whole history"
     return ""
 
 

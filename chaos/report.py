@@ -149,9 +149,9 @@ def silences(timelines: Iterable[Timeline | None]) -> list[Outages]:
     """Group the outage durations of all runs by the kind of fault that caused them."""
     found: dict[str, list[float]] = {name: [] for name in GATES}
     for made in timelines:
-        for blow in made.blows if made else ():
-            if blow.silence_s is not None:
-                found.setdefault(blow.kind, []).append(blow.silence_s)
+        for fault in made.blows if made else ():
+            if fault.silence_s is not None:
+                found.setdefault(fault.kind, []).append(fault.silence_s)
     return [Outages(name, sorted(seconds)) for name, seconds in found.items() if seconds]
 
 

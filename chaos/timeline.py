@@ -93,7 +93,7 @@ def timeline(records: Iterable[AnyRecord]) -> Timeline:
     made = Timeline()
     asked: dict[int, float] = {}  # open operations
     answered, latencies, counts = array("d"), array("d"), array("L")
-    open_blows: dict[tuple[str, str], FaultSpan] = {}
+    open_faults: dict[tuple[str, str], FaultSpan] = {}
     for record in records:
         made.seconds = record.at_s
         match record:
@@ -115,7 +115,7 @@ def timeline(records: Iterable[AnyRecord]) -> Timeline:
                 made.begin_s = made.begin_s or record.at_s
                 _add_status(made.nodes.setdefault(record.node, []), record)
             case Fault():
-                _add_fault(made, open_blows, record)
+                _add_fault(made, open_faults, record)
             case Note() if len(made.notes) < NOTES_MAX:
                 made.notes.append((record.at_s, record.text))
             case _:
@@ -125,28 +125,28 @@ def timeline(records: Iterable[AnyRecord]) -> Timeline:
     return made
 
 
-def _add_status(stretches: list[RoleSpan], seen: Seen) -> None:
+def _add_status(spans: list[RoleSpan], seen: Seen) -> None:
     """Add a node's reported role and term to the chart: extend its last period if they are unchanged, or start a new
     one.
     """
-    if stretches:
-        stretches[-1].to_s = seen.at_s
-    if not stretches or (stretches[-1].role, stretches[-1].term) != (seen.role, seen.term):
-        stretches.append(RoleSpan(seen.at_s, seen.at_s, seen.role, seen.term))
+    if spans:
+        spans[-1].to_s = seen.at_s
+    if not spans or (spans[-1].role, spans[-1].term) != (seen.role, seen.term):
+        spans.append(RoleSpan(seen.at_s, seen.at_s, seen.role, seen.term))
 
 
-def _add_fault(made: Timeline, open_blows: dict[tuple[str, str], FaultSpan], fault: Fault) -> None:
+def _add_fault(made: Timeline, open_faults: dict[tuple[str, str], FaultSpan], fault: Fault) -> None:
     key = (fault.name, fault.target)
-    span = open_blows.get(key)
+    span = open_faults.get(key)
     if span is None or fault.phase == "injected":
-        span = open_blows[key] = FaultSpan(fault.name, fault.target, fault.at_s)
+        span = open_faults[key] = FaultSpan(fault.name, fault.target, fault.at_s)
         # This also matches a leader that is alone on its side of a partition.
         span.leader = _healthy(made) and leader(made.nodes) in fault.target.split(" | ")
         made.blows.append(span)
     if fault.phase == "verified":
         span.evidence = fault.detail
     elif fault.phase == "failed":
-        span.failure = fault.detail or "left no evidence that it happened"
+        span.failure = fault.detail or "there is no evidence that the fault took effect"
     elif fault.phase == "healed":
         span.to_s = fault.at_s
 
@@ -156,13 +156,13 @@ def _healthy(made: Timeline) -> bool:
 
     Otherwise the next fault may cost the quorum, and the outage would not measure an election.
     """
-    followed = all(stretches[-1].role in ("leader", "follower") for stretches in made.nodes.values())
+    followed = all(spans[-1].role in ("leader", "follower") for spans in made.nodes.values())
     return followed and all(span.to_s is not None or span.failure for span in made.blows)
 
 
 def leader(nodes: dict[str, list[RoleSpan]]) -> str:
     """Return the leader of the highest term seen, even if it is down, or an empty string."""
-    led = [(one.term, name) for name, stretches in nodes.items() for one in stretches if one.role == "leader"]
+    led = [(one.term, name) for name, spans in nodes.items() for one in spans if one.role == "leader"]
     return max(led, default=(0, ""))[1]
 
 

@@ -77,7 +77,7 @@ async def converged(config: ClusterConfig, history: History) -> None:
     async with StatusPoller(config) as observer:
         with trio.move_on_after(CONVERGE_S):
             while True:
-                last = [seen(history.now(), sighting) for sighting in (await observer.look()).results]
+                last = [seen(history.now(), result) for result in (await observer.look()).results]
                 if not any(one.problem for one in last) and len({one.applied_index for one in last}) == 1:
                     for one in last:
                         history.write(one)

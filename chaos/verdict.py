@@ -111,7 +111,7 @@ def judge(directory: Path) -> Verdict:
         except AssertionError as error:  # raised by the exchange; a correct leader never writes such an entry
             witness.report(f"the log holds an entry that cannot be applied: {error}")
     else:
-        notes.append("no log was kept: only the history of clients and nodes was checked")
+        notes.append("no Raft log was collected, so only the clients' responses and the nodes' status were checked")
     _dispatch(following, "finish")
     notes += [f"{note}; its other entries and those of the other nodes were checked" for note in evidence.log.damage]
     if search.inconclusive:
@@ -218,8 +218,8 @@ def _greedy(seen: Greedy) -> dict[str, Figure]:
     before, during = (one.answered / one.seconds if one.seconds else 0.0 for one in (seen.without, seen.during))
     share = round(during / before, 2) if before else 0.0
     figures["greedy user: answers to the others per second, of those without them"] = Figure(share)
-    for spell, when in ((seen.without, "without them"), (seen.during, "meanwhile")):
-        for name, value in _percentiles(sorted(spell.waits_s)) if spell.waits_s else ():
+    for stats, when in ((seen.without, "without them"), (seen.during, "meanwhile")):
+        for name, value in _percentiles(sorted(stats.waits_s)) if stats.waits_s else ():
             figures[f"greedy user: an answer to the others {when}, {name}"] = Figure(round(value * 1000, 1), "ms")
     figures["greedy user: consensus waited for its turn, at most"] = Figure(round(seen.during.turn_wait_ms, 1), "ms")
     return figures

@@ -26,5 +26,5 @@ def seen(at_s: float, sighting: PollResult) -> Seen:
     view = sighting.view
     if view is None:
         return Seen(at_s, sighting.node.name, problem=sighting.problem)
-    stands = view.role, view.term, view.commit_index, view.applied_index, view.state_hash
-    return Seen(at_s, view.node, *stands, turn_wait_ms=view.loop_lag_ms or 0.0)
+    status = view.role, view.term, view.commit_index, view.applied_index, view.state_hash
+    return Seen(at_s, view.node, *status, turn_wait_ms=view.loop_lag_ms or 0.0)

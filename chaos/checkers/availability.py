@@ -73,4 +73,6 @@ class Availability(Checker):
         for op, (line, invoke) in self._open.items():
             self.report(f"{invoke.client} never got a result for request {op} ({invoke.action})", line)
         if self._healed is not None and self._asked_s - self._healed[1] > BACK_WITHIN_S:
-            self.report(f"nothing was acknowledged within {BACK_WITHIN_S:g} s of the last healing", self._healed[0])
+            self.report(
+                f"nothing was acknowledged within {BACK_WITHIN_S:g} s after the last fault was healed", self._healed[0]
+            )

@@ -102,10 +102,16 @@ class Book(Checker):
             for direction, side in self._book(instrument_id).items():
                 shown = {price: lots for price, lots, _ in instrument.book.depth(direction, 1_000_000)}
                 if side.depth != shown:
-                    self._wrong(f"{instrument_id}: the depth is {side.depth}, and {shown} is shown", step)
+                    self._wrong(
+                        f"{instrument_id}: the exchange shows the depth {shown}, but its resting orders sum "
+                        f"to {side.depth}",
+                        step,
+                    )
             bid, ask = (self._book(instrument_id)[direction].first() for direction in _SIDES)
             if instrument.phase == Phase.CONTINUOUS and bid and ask and bid.price >= ask.price:
-                self._wrong(f"{instrument_id} is crossed: {bid.price} is bid, {ask.price} is asked", step)
+                self._wrong(
+                    f"the order book of {instrument_id} is crossed: best bid {bid.price}, best ask {ask.price}", step
+                )
 
     def _wrong(self, what: str, step: Step) -> None:
         self.report(f"entry {step.entry.index}: {what}", *self._lines)
@@ -163,7 +169,7 @@ class Book(Checker):
             return
         if order.left != event.volume_left:
             self._report_entry(
-                f"order {order.number} ended with {event.volume_left} lots left, and {order.left} were not traded"
+                f"order {order.number} ended with {event.volume_left} lots left, but its trades leave {order.left}"
             )
         if order is self._taker:
             self._taker = None
@@ -178,7 +184,7 @@ class Book(Checker):
         for direction, (number, left) in sides.items():
             order = self._orders.get(number)
             if order is None:
-                self._report_entry(f"trade {event.trade_id}: order {number} is not alive")
+                self._report_entry(f"trade {event.trade_id}: order {number} traded but was not live")
                 continue
             if order is self._taker:
                 order.left -= event.volume
@@ -187,7 +193,7 @@ class Book(Checker):
             order.filled += event.volume
             if order.left != left or left < 0:
                 self._report_entry(
-                    f"trade {event.trade_id}: {left} lots of order {number} are left, and should be {order.left}"
+                    f"trade {event.trade_id}: order {number} has {left} lots left, but should have {order.left}"
                 )
             if order is self._taker:
                 if order.terms is not None and order.terms.price_type == PriceType.FIVELEVEL:
@@ -202,11 +208,11 @@ class Book(Checker):
         if first is None or first.number != maker:
             due = "no order" if first is None else f"order {first.number} at {first.price}"
             self._report_entry(
-                f"trade {event.trade_id}: with order {maker} at {event.price_ticks}, and {due} was first"
+                f"trade {event.trade_id} filled order {maker} at {event.price_ticks}, but {due} had priority"
             )
         elif first.price != event.price_ticks:
             self._report_entry(
-                f"trade {event.trade_id}: at {event.price_ticks}, and order {maker} rests at {first.price}"
+                f"trade {event.trade_id} was priced at {event.price_ticks}, but order {maker} rests at {first.price}"
             )
         order = self._taker
         if order is None or order.number != taker:
@@ -215,7 +221,8 @@ class Book(Checker):
         limited = order.terms is None or order.terms.price_type in (PriceType.LIMIT, PriceType.BEST)
         if limited and order.direction * (order.price - event.price_ticks) < 0:
             self._report_entry(
-                f"trade {event.trade_id}: at {event.price_ticks}, beyond the limit {order.price} of order {taker}"
+                f"trade {event.trade_id} was priced at {event.price_ticks}, beyond the limit price {order.price} "
+                f"of order {taker}"
             )
         if order.post_only:
             self._report_entry(f"trade {event.trade_id}: order {taker} is post-only but took liquidity")
@@ -231,7 +238,9 @@ class Book(Checker):
             if terms is not None and (
                 terms.price_type == PriceType.MARKET or terms.time_condition == TimeCondition.IOC
             ):
-                self._report_entry(f"order {order.number} rests with {order.left} lots, which its terms forbid")
+                self._report_entry(
+                    f"order {order.number} rests with {order.left} lots, but a market or IOC order must never rest"
+                )
             self._book(order.instrument_id)[order.direction].enter(order)
         order.terms = None
         order.filled = 0

@@ -88,13 +88,19 @@ class BookFeed(Checker):
         if self._late and mirror.seq < 0 and message["type"] == "orderbook_delta":
             return
         if message["type"] == "orderbook_delta" and message["prev_seq"] != mirror.seq:
-            self.report(f"{client}: a delta of {instrument_id} follows {message['prev_seq']}, not {mirror.seq}", line)
+            self.report(
+                f"{client}: an order book delta for {instrument_id} has prev_seq {message['prev_seq']}, "
+                f"not {mirror.seq}",
+                line,
+            )
         mirror.take(line, message)
         wrong = mirror.difference(step.machine.instruments[instrument_id], self._depths.get(client, 0))
         if not wrong and message["checksum"] != mirror.checksum():
             wrong = f"the checksum {message['checksum']}, not {mirror.checksum()}"
         if wrong:
-            self.report(f"{client}: {instrument_id} at {step.entry.index} has {wrong}", line)
+            self.report(
+                f"{client}: its copy of the {instrument_id} book at log index {step.entry.index} has {wrong}", line
+            )
 
     def finish(self) -> None:
         for instrument_id, mirrors in self._mirrors.items():

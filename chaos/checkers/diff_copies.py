@@ -71,7 +71,7 @@ class DiffCopies(Checker):
         elif message["type"] == "rtn_data":
             client = self._clients[record.client]
             for problem in client.copy.take(message["data"]):
-                self.report(f"the copy of {record.client} does not balance: {problem}", line)
+                self.report(f"the account data that {record.client} received does not balance: {problem}", line)
             funds = client.funds()
             if funds and funds != client.newest[1]:
                 client.newest = line, funds

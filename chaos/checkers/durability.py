@@ -59,7 +59,9 @@ class Durability(Checker):
             if observation.done.outcome == "ok" and observation.done.log_index:
                 holding = ", ".join(step.entry.nodes)
                 self.report(
-                    f"acknowledged at {step.entry.index}, which only {holding} has in its log", *observation.lines
+                    f"entry {step.entry.index} was acknowledged, but no majority has it: it is only in the "
+                    f"log of {holding}",
+                    *observation.lines,
                 )
 
     def finish(self) -> None:
@@ -73,14 +75,20 @@ class Durability(Checker):
             for at in range(0, len(known), 2):
                 displaced = full and (self._end is None or known[at] not in self._end.orders)
                 if known[at] not in shown.numbers and not displaced:
-                    self.report(f"order {known[at]} of {account_id} was acknowledged but is missing", known[at + 1])
+                    self.report(
+                        f"order {known[at]} of {account_id} was acknowledged but is missing from the final order list",
+                        known[at + 1],
+                    )
 
         if self._end is None:
             return  # there was no log
         for account_id, shown in self._shown.items():
             acknowledged = self._orders.get(account_id, array("Q"))[::2]
             for order_id in self._end.accounts[account_id].orders.keys() - shown.numbers - set(acknowledged):
-                self.report(f"order {order_id} of {account_id} is in the log but is missing", shown.line)
+                self.report(
+                    f"order {order_id} of {account_id} is in the log but is missing from the final order list",
+                    shown.line,
+                )
 
     def _show(self, line: int, held: Held) -> None:
         shown = self._shown.setdefault(held.account_id, _Shown())
@@ -94,6 +102,8 @@ class Durability(Checker):
             if self._end is None:
                 continue
             expected = self._end.accounts[held.account_id].orders.get(order_id)
-            wrong = reads.of_order(order, expected) if expected is not None else "an id that it never had"
+            wrong = (
+                reads.of_order(order, expected) if expected is not None else "an order id that this account never had"
+            )
             if wrong:
                 self.report(f"order {order_id} of {held.account_id} is shown with {wrong}", line)

@@ -55,7 +55,9 @@ class FixReports(Checker):
                         line, report = received.popleft()
                         if report != expected:
                             self.report(
-                                f"a FIX client got {report}, but {expected} at {step.entry.index} was next", line
+                                f"a FIX client got {report}, but the next report should be {expected}, from log index "
+                                f"{step.entry.index}",
+                                line,
                             )
                             received.clear()
 

@@ -37,12 +37,12 @@ NINE_TENTHS: Final = 9
 _LATER: Final = frozenset((429, 503))  # these always include a retry delay
 _RETRY_DELAY: Final = re.compile("retry delay|time to come back")  # the second is in runs saved by 0.9.0
 # Not rejections: a leader change, which the election check covers, or a missed ping.
-_NO_REFUSAL: Final = frozenset(("NOT_LEADER", 4421, 4410))
+_NOT_REJECTIONS: Final = frozenset(("NOT_LEADER", 4421, 4410))
 
 
 def undocumented(refusal: Refusal, beyond: Sequence[str]) -> str:
     """Describe how a rejection departs from the documented limit behaviour, or return an empty string."""
-    if _NO_REFUSAL & {refusal.name, refusal.closed}:
+    if _NOT_REJECTIONS & {refusal.name, refusal.closed}:
         return ""
     said = {refusal.name, str(refusal.status), str(refusal.closed)} - {"", "0"}
     promised = [words for words in beyond if said & set(_words(words))]
@@ -88,12 +88,12 @@ class Greedy(Checker):
         self._began_s = 0.0
         self._line = 0  # history line of the last phase marker
         self._term = 0
-        self._asking: dict[int, tuple[PeriodStats, float]] = {}  # operation → phase and start time
+        self._in_flight: dict[int, tuple[PeriodStats, float]] = {}  # operation → phase and start time
         self._served: dict[str, tuple[int, str]] = {}
 
     def record(self, line: int, record: AnyRecord) -> None:
         if isinstance(record, Greed):
-            self._turn(line, record)
+            self._start_phase(line, record)
         elif isinstance(record, Seen):
             if self._now is not None:
                 self._now.elections += max(0, record.term - self._term)
@@ -102,13 +102,13 @@ class Greedy(Checker):
             self._term = max(self._term, record.term)
         elif isinstance(record, Invoke):
             if self._now is not None and has_idempotency_key(record.arguments):
-                self._asking[record.op] = self._now, record.at_s
+                self._in_flight[record.op] = self._now, record.at_s
                 self._now.asked += 1
         elif isinstance(record, Done):
-            spell, asked_s = self._asking.pop(record.op, (None, 0.0))
-            if spell is not None and is_exchange_result(record):
-                spell.answered += 1
-                spell.waits_s.append(record.at_s - asked_s)
+            stats, asked_s = self._in_flight.pop(record.op, (None, 0.0))
+            if stats is not None and is_exchange_result(record):
+                stats.answered += 1
+                stats.waits_s.append(record.at_s - asked_s)
         elif isinstance(record, Taken):
             self.taken[record.what] = record
             for refusal, count in record.refusals:
@@ -118,7 +118,7 @@ class Greedy(Checker):
         elif isinstance(record, Served):
             self._served[record.what] = line, record.problem
 
-    def _turn(self, line: int, record: Greed) -> None:
+    def _start_phase(self, line: int, record: Greed) -> None:
         if self._now is not None:
             self._now.seconds += record.at_s - self._began_s
         self._now = {"without": self.without, "with": self.during}.get(record.phase)
@@ -129,16 +129,19 @@ class Greedy(Checker):
         if not self.over:
             return
         for what in DUE:
-            line, problem = self._served.get(what, (self._line, "it was never asked for"))
+            line, problem = self._served.get(what, (self._line, "the scenario never made this request"))
             if problem:
                 self.report(f"{what}: {problem}", line)
         if self.during.elections:
-            self.report(f"{self.during.elections} elections without a fault", self._line)
+            self.report(
+                f"{self.during.elections} elections without a fault, while one user was exhausting every limit",
+                self._line,
+            )
         before, during = self.without, self.during
         if not during.answered or during.answered * before.asked * 10 < before.answered * during.asked * NINE_TENTHS:
             self.report(
-                f"of {during.asked} requests of the others {during.answered} were answered, and of {before.asked} "
-                f"before the greedy user came {before.answered}",
+                f"while one user was exhausting every limit, {during.answered} of the other users' {during.asked} "
+                f"requests were answered, compared with {before.answered} of {before.asked} before",
                 self._line,
             )
 

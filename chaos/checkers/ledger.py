@@ -68,7 +68,11 @@ class Ledger(Checker):
                     self.report(f"entry {index}: {what}", *lines)
                     self._lots[account_id, instrument_id] = lots  # report it only once
         if held != self._external:
-            self.report(f"entry {index}: the accounts hold {held} units, and {self._external} came in", *lines)
+            self.report(
+                f"entry {index}: money is not conserved: balances and fees sum to {held} units, but net deposits are "
+                f"{self._external}",
+                *lines,
+            )
             self._external = held  # report it only once
         for account_id in touched:
             # Check accounts with many orders less often, to keep the cost per entry constant.
@@ -106,8 +110,8 @@ class Ledger(Checker):
         fee = sum(order.frozen_fee for order in account.live.values())
         if (account.frozen_margin, account.frozen_fee) != (margin, fee):
             self.report(
-                f"entry {step.entry.index}: {account_id} has {account.frozen_margin} and {account.frozen_fee} units "
-                f"frozen, and its orders need {margin} and {fee}",
+                f"entry {step.entry.index}: {account_id} has {account.frozen_margin} units of frozen margin and "
+                f"{account.frozen_fee} of frozen fees, but its live orders need {margin} and {fee}",
                 *lines,
             )
         if account.available() < 0:
@@ -127,11 +131,11 @@ class Ledger(Checker):
         for line, held in self._held:
             account = machine.accounts.get(held.account_id)
             if account is None:
-                self.report(f"{held.account_id} is shown, and the log knows no such account", line)
+                self.report(f"the API shows account {held.account_id}, but the log never opened it", line)
                 continue
             shown: Any = held.items
             wrong = (
                 reads.of_account(shown[0], account) if held.what == "account" else reads.of_positions(shown, account)
             )
             if wrong:
-                self.report(f"at the end {held.account_id} is shown with {wrong}", line)
+                self.report(f"at the end of the run, the API shows {held.account_id} with {wrong}", line)

@@ -66,7 +66,10 @@ class Linearizability(Checker):
             index = done.applied_index
             if index and invoke.level != "stale" and index < floor:
                 self.report(
-                    f"a read was answered at {index}, and {floor} was known before it began", observation, *lines
+                    f"stale read: it was served at log index {index}, but a client had seen index {floor} "
+                    "before it began",
+                    observation,
+                    *lines,
                 )
         else:
             if index and index <= floor and not sought:
@@ -114,7 +117,8 @@ class Linearizability(Checker):
         for observation in step.told:
             if observation.done.state_hash and observation.done.state_hash != step.state_hash:
                 self.report(
-                    f"acknowledged with the state {observation.done.state_hash[:16]} at {entry.index}; it is "
+                    f"entry {entry.index} was acknowledged with the state hash {observation.done.state_hash[:16]}, but "
+                    "replaying the log gives "
                     f"{step.state_hash[:16]}",
                     *observation.lines,
                 )
@@ -131,7 +135,7 @@ class Linearizability(Checker):
         if is_exchange_result(told.done):
             wrong = reads.difference(told.invoke, told.done, step.machine)
             if wrong:
-                self.report(f"a read at {step.entry.index} showed {wrong}", *told.lines)
+                self.report(f"a read served at log index {step.entry.index} showed {wrong}", *told.lines)
 
     def _explain(self, step: Step) -> None:
         """Check the reads whose response named no log index. Each must match the exchange's state at some moment
@@ -140,8 +144,10 @@ class Linearizability(Checker):
         waiting, self._unmatched_reads = self._unmatched_reads, []
         for observation, wrong in (*waiting, *((observation, "") for observation in step.unindexed_reads)):
             if 0 < observation.before <= step.entry.index:
-                what = f"a read that was answered before {observation.before} showed {wrong}"
-                self.report(f"{what}, and nothing in the log since it began explains that", *observation.lines)
+                what = f"a read that was answered before log index {observation.before} showed {wrong}"
+                self.report(
+                    f"{what}, which matches no state of the exchange while the read was in flight", *observation.lines
+                )
                 continue
             still = reads.difference(observation.invoke, observation.done, step.machine)
             if still:
@@ -157,7 +163,9 @@ class Linearizability(Checker):
             found = []
         place = next((place for place in found if place not in claimed), None)
         if place is None:
-            self.report(f"{invoke.action} was answered at {index} but is missing", *told.lines)
+            self.report(
+                f"{invoke.action} was answered at log index {index} but is missing from that entry", *told.lines
+            )
             return
         claimed.add(place)
         events = step.results[place]
@@ -166,7 +174,7 @@ class Linearizability(Checker):
         else:
             wrong = wrongly_refused(done.code, events[0])
         if wrong:
-            self.report(f"{invoke.action} at {index} was answered with {wrong}", *told.lines)
+            self.report(f"{invoke.action} at log index {index} was answered with {wrong}", *told.lines)
 
     def _check_unclaimed(self, step: Step, claimed: set[int]) -> None:
         """Check the executed commands in a log entry that no client saw acknowledged. Each must come from a request
@@ -180,15 +188,22 @@ class Linearizability(Checker):
                 continue
             what = f"{key[1]} {' '.join(key[2:])} of {key[0]}".replace("  ", " ")
             if key not in self._unindexed:
-                self.report(f"{what} was done at {step.entry.index}: a duplicate, or never requested")
+                self.report(
+                    f"{what} was executed at log index {step.entry.index}, but it is a duplicate or was never requested"
+                )
                 continue
             outcome, lines, invoke = self._unindexed[key]
             if outcome == "fail":
-                self.report(f"{what} was done at {step.entry.index}, and its client received a failure", *lines)
+                self.report(
+                    f"{what} was executed at log index {step.entry.index}, but its client received a failure", *lines
+                )
             elif key[1] in _ONCE:
                 del self._unindexed[key]  # it may be executed only once
                 if as_asked(command) != command_of(invoke, step.machine):
-                    self.report(f"{what} was done at {step.entry.index} with different terms than requested", *lines)
+                    self.report(
+                        f"{what} was executed at log index {step.entry.index} with different arguments than requested",
+                        *lines,
+                    )
 
     def unfounded(self, index: int, line: int) -> None:
-        self.report(f"a client or a node was at {index}, and no log reaches that far", line)
+        self.report(f"a client or a node reported log index {index}, but no log reaches that far", line)

@@ -35,7 +35,7 @@ class Market(Checker):
         self._connections = Connections()
         self._entries: dict[str, int] = {}  # instrument → number of entries with trades so far
         # (client, instrument) → last such entry pushed, and its line
-        self._told: dict[tuple[str, str], tuple[int, int]] = {}
+        self._last_pushed: dict[tuple[str, str], tuple[int, int]] = {}
         self._days = 0  # settlements so far
         self._opened_ns = 0  # start of the trading day, if the rules align bars with it
         self._bars: dict[tuple[str, int], dict[int, dict[str, Any]]] = {}  # instrument and begin → day → the bar
@@ -101,14 +101,16 @@ class Market(Checker):
             for trade in executed
         ]
         if len(expected) != len(message["trades"]) or any(map(mismatches, message["trades"], expected)):
-            self.report(f"{client} received {len(message['trades'])} trades at {index} that differ from the log", line)
+            self.report(
+                f"{client} received {len(message['trades'])} trades at log index {index} that differ from the log", line
+            )
         key, number = (client, instrument.instrument_id), self._entries.get(instrument.instrument_id, 0)
-        before, since = self._told.get(key, (number - 1, line))
+        before, since = self._last_pushed.get(key, (number - 1, line))
         missing = number - before - 1
         if missing and self._connections.lasted(client, since, line):
             what = f"but missed {missing} earlier entries" if missing > 0 else "again"
-            self.report(f"{client} received the trades of {key[1]} at {index}, {what}", since, line)
-        self._told[key] = (number, line)
+            self.report(f"{client} received the trades of {key[1]} at log index {index}, {what}", since, line)
+        self._last_pushed[key] = (number, line)
 
     def finish(self) -> None:
         if self._end is None:
@@ -142,4 +144,4 @@ class Market(Checker):
             if wrong:
                 self.report(f"trade {shown['trade_id']} of {account_id}: {wrong}", line)
         if due:
-            self.report(f"{len(due)} trades of {account_id} are not shown at the end", line)
+            self.report(f"{len(due)} trades of {account_id} are missing from its final trade list", line)

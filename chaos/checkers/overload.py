@@ -45,6 +45,8 @@ class Overload(Checker):
         for account_id, (line, offered) in self.offered.items():
             done, observation = self._done[account_id], offered.done + offered.done_before
             if done < observation:
-                self.report(f"{observation} orders of {account_id} were acknowledged, and the log has {done}", line)
+                self.report(
+                    f"{observation} orders of {account_id} were acknowledged, but the log has only {done}", line
+                )
             if done > offered.sent:
-                self.report(f"{offered.sent} orders of {account_id} were sent, and the log has {done}", line)
+                self.report(f"{offered.sent} orders of {account_id} were sent, but the log has {done}", line)

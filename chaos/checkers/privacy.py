@@ -36,13 +36,15 @@ class Privacy(Checker):
             if record.outcome == "ok":
                 what = "saw" if invoke.action == "spy" else "took money from"
                 self.report(
-                    f"{invoke.client} {what} {invoke.arguments['account_id']}, which is not theirs", asked, line
+                    f"{invoke.client} {what} {invoke.arguments['account_id']}, which belongs to another user",
+                    asked,
+                    line,
                 )
         elif isinstance(record, Pushed) and "user_id" in record.message:
             user_id = record.message["user_id"]
             own, since = self._users.setdefault(record.client, (user_id, line))
             if own != user_id:
-                self.report(f"{record.client}, who is {own}, was sent an event of {user_id}", since, line)
+                self.report(f"{record.client}, logged in as {own}, was sent an event of user {user_id}", since, line)
         elif isinstance(record, Held) and record.what == "account":
             self._owners[record.account_id] = record.items[0]["user_id"]
 
@@ -50,4 +52,4 @@ class Privacy(Checker):
         for client, (user_id, since) in self._users.items():
             own = self._owners.get(self._accounts.get(client, ""), user_id)
             if own != user_id:
-                self.report(f"{client}, who is {own}, was sent the events of {user_id}", since)
+                self.report(f"{client}, logged in as {own}, was sent the events of user {user_id}", since)

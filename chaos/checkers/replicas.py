@@ -32,12 +32,18 @@ class Replicas(Checker):
     def _compare(self, index: int, state_hash: str, node: str, line: int) -> None:
         first, who, before = self._first.setdefault(index, (state_hash, node, line))
         if first != state_hash:
-            self.report(f"at {index} {who} has {first[:16]}, {node} has {state_hash[:16]}", before, line)
+            self.report(
+                f"the state hashes differ at log index {index}: {who} has {first[:16]}, {node} has {state_hash[:16]}",
+                before,
+                line,
+            )
 
     def step(self, step: Step) -> None:
         for line, seen in step.seen:
             if seen.state_hash and seen.state_hash != step.state_hash:
                 expected = step.state_hash[:16]
                 self.report(
-                    f"at {step.entry.index} {seen.node} has {seen.state_hash[:16]}; the log gives {expected}", line
+                    f"at log index {step.entry.index}, {seen.node} has the state hash {seen.state_hash[:16]}, but "
+                    f"replaying the log gives {expected}",
+                    line,
                 )

@@ -137,7 +137,7 @@ def wrongly_refused(code: int, first: Event) -> str:
     empty string.
     """
     expected = first.code if isinstance(first, CommandRejected | RequestRepeated) else 0
-    return "" if code == expected else f"error {code}, and the exchange said {expected or 'that it was done'}"
+    return "" if code == expected else f"error {code}, but its result in the log is {expected or 'success'}"
 
 
 def difference(result: Any, events: Sequence[Event], machine: Machine) -> str:
@@ -146,9 +146,9 @@ def difference(result: Any, events: Sequence[Event], machine: Machine) -> str:
     """
     first = events[0]
     if isinstance(first, CommandRejected):
-        return f"the exchange refused it with {first.code}"
+        return f"success, but the exchange rejected it with error {first.code}"
     if isinstance(first, RequestRepeated):
-        return f"success, and it was done before, at {first.first_index}"
+        return f"success, but it is a duplicate of the command at log index {first.first_index}"
     if result is None:  # this client records only the receipt
         return ""
     if isinstance(first, FundsMoved):

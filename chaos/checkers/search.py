@@ -21,12 +21,12 @@ from chaos.checkers.base import Checker
 from chaos.checkers.privacy import UNAUTHORIZED_ACTIONS
 from chaos.history import AnyRecord, Done, Invoke
 
-OPERATIONS_MAX: Final = 4_000  # per purse (20 clients with 200 each); later operations are not checked
+OPERATIONS_MAX: Final = 4_000  # per account (20 clients with 200 each); later operations are not checked
 CONFIGURATIONS_MAX: Final = 500_000  # tried before the search gives up
 UNKNOWN_MAX: Final = 14  # operations with an unknown outcome
 NEVER: Final = float("inf")
 _MONEY: Final = frozenset(("deposit", "withdraw"))
-_TOO_MUCH: Final = 2004  # error code for insufficient funds
+_INSUFFICIENT_FUNDS: Final = 2004  # error code
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,9 +160,9 @@ class Search(Checker):
     def __init__(self) -> None:
         super().__init__()
         self._open: dict[int, tuple[int, Invoke]] = {}
-        self._purses: dict[str, list[Operation]] = {}
+        self._shared_accounts: dict[str, list[Operation]] = {}
         self._traded: set[str] = set()  # accounts excluded because they trade
-        self.inconclusive = ""  # why a purse was not checked
+        self.inconclusive = ""  # why an account was not checked
 
     def record(self, line: int, record: AnyRecord) -> None:
         if isinstance(record, Invoke):
@@ -172,35 +172,38 @@ class Search(Checker):
                     self._open[record.op] = (line, record)
             elif record.action not in UNAUTHORIZED_ACTIONS:
                 self._traded.add(account_id)
-                self._purses.pop(account_id, None)
+                self._shared_accounts.pop(account_id, None)
         elif isinstance(record, Done) and record.op in self._open:
             asked, invoke = self._open.pop(record.op)
             account_id = invoke.arguments["account_id"]
             if account_id not in self._traded:
-                self._add(self._purses.setdefault(account_id, []), invoke, record, (asked, line))
+                self._add(self._shared_accounts.setdefault(account_id, []), invoke, record, (asked, line))
 
-    def _add(self, purse: list[Operation], invoke: Invoke, done: Done, lines: tuple[int, int]) -> None:
-        late = len(purse) >= OPERATIONS_MAX
-        if late and lines[0] > purse[OPERATIONS_MAX - 1].lines[1]:
+    def _add(self, operations: list[Operation], invoke: Invoke, done: Done, lines: tuple[int, int]) -> None:
+        late = len(operations) >= OPERATIONS_MAX
+        if late and lines[0] > operations[OPERATIONS_MAX - 1].lines[1]:
             return
         amount = units(invoke.arguments.get("amount", 0)) * (-1 if invoke.action == "withdraw" else 1)
-        refused = done.code == _TOO_MUCH
+        refused = done.code == _INSUFFICIENT_FUNDS
         if done.outcome == "fail" and not refused:
             return  # it had no effect
         if late or done.outcome == "unknown":  # its effect may have been observed, so keep it without an end time
             if amount and not refused:
-                purse.append(Operation(invoke.at_s, NEVER, amount, lines=lines))
+                operations.append(Operation(invoke.at_s, NEVER, amount, lines=lines))
             return
         result = done.result if isinstance(done.result, dict) else {}  # a repeated response has no balance
         balance = units(result["balance"]) if "balance" in result else None
-        purse.append(Operation(invoke.at_s, done.at_s, amount, balance, refused, lines))
+        operations.append(Operation(invoke.at_s, done.at_s, amount, balance, refused, lines))
 
     def finish(self) -> None:
-        for account_id, purse in self._purses.items():
+        for account_id, operations in self._shared_accounts.items():
             try:
-                lines = unexplained(purse)
+                lines = unexplained(operations)
             except SearchTooLong as error:
                 self.inconclusive = f"{account_id}: {error}"
                 continue
             if lines is not None:
-                self.report(f"no order of the requests to {account_id} explains their answers", *lines)
+                self.report(
+                    f"the requests to {account_id} are not linearizable: no ordering of them explains their responses",
+                    *lines,
+                )

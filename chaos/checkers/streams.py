@@ -72,14 +72,21 @@ class Streams(Checker):
             seq, before = self._newest.get(record.client, (0, line))
             if record.event_seq < seq:
                 self.report(
-                    f"{record.client} had event {seq}, and then the newest was {record.event_seq}", before, line
+                    f"{record.client} had received event {seq}, but a later reset named {record.event_seq} as "
+                    "the newest event",
+                    before,
+                    line,
                 )
             self._newest[record.client] = (record.event_seq, line)
         elif record.event_seq:
             seq, before = self._newest.get(record.client, (record.prev_seq, line))
             if (record.prev_seq, record.event_seq) != (seq, seq + 1):
-                what = "again" if record.event_seq <= seq else f"behind {record.prev_seq}"
-                self.report(f"{record.client} was sent event {record.event_seq} {what}, and had {seq}", before, line)
+                what = "again" if record.event_seq <= seq else f"with prev_seq {record.prev_seq}"
+                self.report(
+                    f"{record.client} was sent event {record.event_seq} {what}, but its last event was {seq}",
+                    before,
+                    line,
+                )
             self._newest[record.client] = (record.event_seq, line)
 
     # ------------------------------------------------------------ content
@@ -88,19 +95,19 @@ class Streams(Checker):
         self._numbers = dict(begin.event_seqs)
 
     def step(self, step: Step) -> None:
-        news = self._news(step) if step.commands else {}
+        expected = self._expected_events(step) if step.commands else {}
         for line, pushed in step.pushed:
             kind = pushed.message["type"]
             if kind == "reset":
                 self._check_reset(line, pushed, step)
             elif kind in ("trade", "order_status", "account_update"):
-                self._check_event(line, pushed, step, news)
-        for client, (seq, _) in self._newest.items() if news and step.observed_s else ():
+                self._check_event(line, pushed, step, expected)
+        for client, (seq, _) in self._newest.items() if expected and step.observed_s else ():
             account = step.machine.accounts.get(self._accounts.get(client, ""))
             if account is not None and self._numbers.get(account.user.user_id, 0) > seq:
                 self._behind.setdefault(client, step.observed_s)
 
-    def _news(self, step: Step) -> dict[str, list[_Subject]]:
+    def _expected_events(self, step: Step) -> dict[str, list[_Subject]]:
         """Return the private events that each user should receive for a log entry, in order, and advance their sequence
         numbers.
         """
@@ -129,25 +136,26 @@ class Streams(Checker):
             if order_id in machine.orders  # otherwise it finished and was evicted at once
         ]
         subjects += [(account_id, machine.accounts[account_id]) for account_id in accounts]
-        news: dict[str, list[_Subject]] = {}
+        expected: dict[str, list[_Subject]] = {}
         for account_id, subject in subjects:
-            news.setdefault(machine.accounts[account_id].user.user_id, []).append(subject)
-        for user_id, observation in news.items():
+            expected.setdefault(machine.accounts[account_id].user.user_id, []).append(subject)
+        for user_id, observation in expected.items():
             self._numbers[user_id] = self._numbers.get(user_id, 0) + len(observation)
-        return news
+        return expected
 
-    def _check_event(self, line: int, pushed: Pushed, step: Step, news: Mapping[str, list[_Subject]]) -> None:
+    def _check_event(self, line: int, pushed: Pushed, step: Step, expected: Mapping[str, list[_Subject]]) -> None:
         message, machine, index = pushed.message, step.machine, step.entry.index
         user_id = machine.accounts[message["account_id"]].user.user_id
-        subjects, last = news.get(user_id, []), self._numbers.get(user_id, 0)
+        subjects, last = expected.get(user_id, []), self._numbers.get(user_id, 0)
         first = last - len(subjects) + 1
         if not first <= pushed.event_seq <= last:
             self.report(
-                f"{pushed.client} was sent event {pushed.event_seq} of entry {index}, which has {first} to {last}",
+                f"{pushed.client} was sent event {pushed.event_seq} for log entry {index}, which produced only events "
+                f"{first} to {last}",
                 line,
             )
             return
-        wrong = _unlike(message, subjects[pushed.event_seq - first], step)
+        wrong = _event_mismatch(message, subjects[pushed.event_seq - first], step)
         if wrong:
             self.report(f"{pushed.client} received a wrong event for entry {index}: {wrong}", line)
 
@@ -169,7 +177,7 @@ class Streams(Checker):
             wrong.append(f"{len(shown)} live orders of {len(alive)}")
         if any(wrong):
             said = "; ".join(filter(None, wrong))
-            self.report(f"{pushed.client} received a reset at {step.entry.index} with {said}", line)
+            self.report(f"{pushed.client} received a reset at log index {step.entry.index} with {said}", line)
 
     def finish(self) -> None:
         for client, since_s in self._behind.items():
@@ -178,12 +186,12 @@ class Streams(Checker):
                 self.report(f"{client} was not sent event {seq + 1} within {PUSH_TIMEOUT_S:g} s", line)
 
 
-def _unlike(message: Mapping[str, Any], subject: _Subject, step: Step) -> str:
+def _event_mismatch(message: Mapping[str, Any], subject: _Subject, step: Step) -> str:
     """Describe how a pushed trade, order or account event differs from the expected one, or return an empty string."""
     if isinstance(subject, Order):
         due, wrong = "order_status", reads.of_order(message, subject)
     elif isinstance(subject, Account):
-        due, wrong = "account_update", reads.of_account(message, subject) or _unlike_traded(message, subject, step)
+        due, wrong = "account_update", reads.of_account(message, subject) or _position_mismatch(message, subject, step)
     else:
         trade, direction = subject
         instrument = step.machine.instruments[trade.instrument_id]
@@ -191,7 +199,7 @@ def _unlike(message: Mapping[str, Any], subject: _Subject, step: Step) -> str:
     return wrong if message["type"] == due else f"{message['type']}, not {due}"
 
 
-def _unlike_traded(message: Mapping[str, Any], account: Account, step: Step) -> str:
+def _position_mismatch(message: Mapping[str, Any], account: Account, step: Step) -> str:
     """Describe how the positions in a pushed account update differ from the expected ones, for the instruments that
     just traded. Extra positions are allowed.
     """
@@ -203,5 +211,5 @@ def _unlike_traded(message: Mapping[str, Any], account: Account, step: Step) -> 
     }
     shown = {position["instrument_id"]: position for position in message["positions"]}
     if not traded <= shown.keys():
-        return f"positions in {sorted(shown)}, and it traded {sorted(traded)}"
+        return f"positions in {sorted(shown)}, but the account traded {sorted(traded)}"
     return "; ".join(filter(None, (reads.of_position(shown[name], account, name) for name in sorted(traded))))

@@ -32,7 +32,7 @@ def why_not() -> str:
     if importlib.util.find_spec("mfusepy") is None:
         return "the package mfusepy is missing: pip install -c constraints.txt -e '.[chaos]'"
     if not os.access("/dev/fuse", os.R_OK | os.W_OK):
-        return "/dev/fuse may not be opened"
+        return "this process has no permission to open /dev/fuse"
     if shutil.which("fusermount3") is None:
         return "`fusermount3` is missing: apt-get install fuse3"
     capabilities = re.search(r"^CapEff:\s*(\w+)", Path("/proc/self/status").read_text("ascii", "replace"), re.M)

@@ -42,7 +42,7 @@ class ClockJump:
                     date = parsedate_to_datetime((await client.get(url)).headers["date"])
                     off = (date - datetime.now(UTC)).total_seconds()
                     if abs(off - self.offset_s) < _RIGHT_S:
-                        return f"{self.target} says that it is {date:%H:%M:%S}, {off:+.0f} s"
+                        return f"{self.target} reports the time {date:%H:%M:%S}, which is off by {off:+.0f} s"
                     await trio.sleep(0.1)
         raise NotInjected(
             f"the clock jump did not take effect: the clock of {self.target} is off by {off:+.0f} s, not "

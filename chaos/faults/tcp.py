@@ -53,7 +53,7 @@ class Delay:
                 f"the delay is shorter than configured: a chunk was delayed by only {1000 * least:.1f} ms"
             )
         carried = sum(way.carried for way in ways)
-        return f"{carried} pieces between the nodes took {1000 * least:.0f} to {1000 * greatest:.0f} ms"
+        return f"{carried} chunks of data between the nodes took {1000 * least:.0f} to {1000 * greatest:.0f} ms"
 
     async def heal(self, rig: Harness) -> None:
         for wire in rig.wires.values():

@@ -47,17 +47,17 @@ async def a_greedy_user(stage: ScenarioContext, seconds: float = GREED_S) -> Non
     """
     token, _, message = await register_trader(stage.rig.urls())
     order = msgspec.json.decode(message)
-    async with _client(stage) as office:
+    async with _client(stage) as admin:
         password = stage.rig.cluster.administrator_password
         assert password is not None
-        await office.login(ADMIN_USERNAME, password)
+        await admin.login(ADMIN_USERNAME, password)
         if stage.smoke:
-            await office.set_risk_parameters(orders_alive_max=LIVE_ORDERS)
-        await _compare(stage, token, order, office, seconds)
+            await admin.set_risk_parameters(orders_alive_max=LIVE_ORDERS)
+        await _compare(stage, token, order, admin, seconds)
 
 
 async def _compare(
-    stage: ScenarioContext, token: str, order: Mapping[str, Any], office: TrioClient, seconds: float
+    stage: ScenarioContext, token: str, order: Mapping[str, Any], admin: TrioClient, seconds: float
 ) -> None:
     """Measure and record the ordinary users' requests, first alone and then while one user tries to exhaust every
     limit.
@@ -82,7 +82,7 @@ async def _compare(
         nursery.start_soon(grab, greedy.listen)
         await trio.sleep(seconds / 3)
         nursery.start_soon(_until_failure, _newcomer, stage, order["instrument_id"])
-        nursery.start_soon(_until_failure, _administrator, stage, office)
+        nursery.start_soon(_until_failure, _administrator, stage, admin)
     await stage.trade()
     _mark(stage, "over")
     for what, count, refusals, beyond in hauls:
@@ -96,9 +96,9 @@ async def _compare(
         )
 
 
-async def _until_failure(somebody: Callable[..., Awaitable[None]], *arguments: object) -> None:
+async def _until_failure(client_task: Callable[..., Awaitable[None]], *arguments: object) -> None:
     try:
-        await somebody(*arguments)
+        await client_task(*arguments)
     except* (ClientError, Unserved):  # the checker reports the skipped steps
         pass
 
@@ -132,9 +132,9 @@ async def _newcomer(stage: ScenarioContext, instrument_id: str) -> None:
                         break
 
 
-async def _administrator(stage: ScenarioContext, office: TrioClient) -> None:
+async def _administrator(stage: ScenarioContext, admin: TrioClient) -> None:
     with _served(stage, judged.AUDIT):
-        found = await office.audit_logs()
+        found = await admin.audit_logs()
         if not found["total"]:
             raise Unserved("the audit trail query returned no rows")
 

@@ -188,7 +188,7 @@ SCENARIOS = (
     Scenario(
         "S19",
         "change the members while nodes fail",
-        "A node is taken back with a new disk while the leader is cut off, and the next leader dies.",
+        "A node rejoins with an empty disk while the leader is cut off; then the next leader dies.",
         change_members_while_nodes_fail,
         needs=frozenset({"namespaces"}),
     ),

@@ -42,10 +42,10 @@ async def pause_the_leader(stage: ScenarioContext) -> None:
 
 async def lose_unreplicated_entries(stage: ScenarioContext) -> None:
     leader, *followers = await stage.nodes()
-    async with AsyncExitStack() as buried:
+    async with AsyncExitStack() as leader_down:
         async with stage.fault(Pause(followers[0])), stage.fault(Pause(followers[1])):
             await trio.sleep(1)  # entries appended now exist only on the leader
-            await buried.enter_async_context(stage.fault(Kill(leader)))
+            await leader_down.enter_async_context(stage.fault(Kill(leader)))
         await stage.trade()  # the followers elect a new leader before the old one returns
     await stage.settle()
 

@@ -177,7 +177,7 @@ class Checks:
         """Check that a command which a node rejected as "not logged" was never executed."""
         if command in self._done:
             raise Violation(
-                "a command was executed, and its client received a not-logged error, which promises that it had "
+                "a command was executed, but its client received a not-logged error, which promises that it had "
                 "no effect"
             )
 
@@ -188,7 +188,8 @@ class Checks:
         self.reads += 1
         if index < floor:
             raise Violation(
-                f"stale read: a read on {node} was answered at index {index}, and {floor} was acknowledged before it",
+                f"stale read: a read on {node} was answered at index {index}, but index {floor} had already "
+                "been acknowledged",
                 floor,
             )
         self.acknowledged_index = max(self.acknowledged_index, index)
@@ -214,7 +215,7 @@ class Checks:
         for index, seen in self.applied.items():
             if index > last:
                 raise Violation(
-                    f"an applied entry was lost: entry {index} was applied, and the logs end at {last}", index
+                    f"an applied entry was lost: entry {index} was applied, but the logs end at {last}", index
                 )
             for node, held in logs.items():
                 if index in held and not _is(held[index], seen):
@@ -231,7 +232,8 @@ class Checks:
             )
             if holding < quorum:
                 raise Violation(
-                    f"what was acknowledged at index {index} is in only {holding} logs, which is fewer than a majority",
+                    f"the commands acknowledged at index {index} are in only {holding} logs, which is fewer "
+                    "than a majority",
                     index,
                 )
 

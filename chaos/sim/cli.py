@@ -50,7 +50,7 @@ def run(seeds: range, settings: Settings, trace: bool, mutation: str | None) -> 
                 _print_failure(verdict, settings, mutation)
             elif not verdict.valid:
                 invalid += 1
-                typer.echo(f"seed {seed} INVALID: in {settings.seconds:g} s no fault fired")
+                typer.echo(f"seed {seed} INVALID: no fault was injected in {settings.seconds:g} s")
             if time.monotonic() - said > _PROGRESS_S:
                 said = time.monotonic()
                 typer.echo(f"{done} of {len(seeds)} seeds, {failed} failed, {totals['reads']} reads", err=True)

@@ -78,7 +78,7 @@ class Disk:
 
     def open(self, path: Path, flags: int, mode: int = 0o777) -> int:
         if flags & os.O_CREAT:
-            self._burn(Path(path))
+            self._count_down_to_power_loss(Path(path))
         fd = os.open(path, flags, mode)
         number = 0 if flags & os.O_DIRECTORY else os.fstat(fd).st_ino
         self._open[fd] = _Open(Path(path), number)
@@ -100,7 +100,7 @@ class Disk:
         self._sync(fd)
 
     def ftruncate(self, fd: int, size: int) -> None:
-        self._burn(self._open[fd].path)
+        self._count_down_to_power_loss(self._open[fd].path)
         os.ftruncate(fd, size)
         inode = self._inodes[self._open[fd].number]
         inode.written, inode.synced = min(inode.written, size), min(inode.synced, size)
@@ -113,7 +113,7 @@ class Disk:
         unchanged.
         """
         handle = self._open[fd]
-        self._burn(handle.path)
+        self._count_down_to_power_loss(handle.path)
         inode = self._inodes[handle.number]
         if offset < inode.synced:
             end = min(inode.synced, offset + len(data))
@@ -129,7 +129,7 @@ class Disk:
 
     def _sync(self, fd: int) -> None:
         handle = self._open[fd]
-        self._burn(handle.path)
+        self._count_down_to_power_loss(handle.path)
         if not handle.number:
             self._sync_names(handle.path)
             return
@@ -157,7 +157,7 @@ class Disk:
             if int(link.name) not in names.values():
                 link.unlink()
 
-    def _burn(self, path: Path) -> None:
+    def _count_down_to_power_loss(self, path: Path) -> None:
         for root in self._fuses:
             if root == path or root in path.parents:
                 self._fuses[root] -= 1

@@ -60,7 +60,7 @@ class Nemesis:
         self._back_s = rng.choice((0.01, 0.1, 0.6))  # typical downtime of a crashed node
         kinds: dict[Callable[[], bool], tuple[str, float]] = {
             self._kill: ("kill", 2),
-            self._leave: ("long absence", 1),
+            self._long_outage: ("long absence", 1),
             self._crash_in_turn: ("crash in a turn", 2),
             self._power_loss: ("power loss", 2),
             self._power_loss_of_all: ("power loss of all", 1),
@@ -75,11 +75,11 @@ class Nemesis:
             self._fail_sync: ("failed sync", 0.5),
             self._flip_bit: ("flipped bit", 0.2),
             self._transfer: ("transfer", 1),
-            self._scatter: ("power loss behind a cut", 2),
-            self._contest: ("contested election", 2),
-            self._fuse: ("power loss between two disk operations", 2),
-            self._spoil_snapshot: ("flipped bit in a snapshot", 0.5),
-            self._rot: ("flipped bit in a snapshot that is in use", 0.5),
+            self._power_loss_in_partition: ("power loss behind a cut", 2),
+            self._disrupt_election: ("contested election", 2),
+            self._schedule_power_loss: ("power loss between two disk operations", 2),
+            self._damage_snapshot: ("flipped bit in a snapshot", 0.5),
+            self._damage_running_snapshot: ("flipped bit in a snapshot that is in use", 0.5),
             self._traps.second_ballot: (TRAP + "second ballot", 1),
             self._traps.split_vote: (TRAP + "split vote", 1),
             self._traps.false_alarm: (TRAP + "false alarm", 1),
@@ -103,7 +103,14 @@ class Nemesis:
             self._weights = [weight if name.startswith(TRAP) else 0 for name, weight in kinds.values()]
             self._every_s = 1.0
         if len(processes) == 1:
-            pairs = (self._reset, self._isolate, self._cut_pair, self._cut_one_way, self._transfer, self._scatter)
+            pairs = (
+                self._reset,
+                self._isolate,
+                self._cut_pair,
+                self._cut_one_way,
+                self._transfer,
+                self._power_loss_in_partition,
+            )
             self._weights = [0 if kind in pairs else 1 for kind in self._kinds]
         for process in processes:
             process.on_death = self._restart_later
@@ -189,7 +196,7 @@ class Nemesis:
         self._restart_later(process)
         return True
 
-    def _leave(self) -> bool:
+    def _long_outage(self) -> bool:
         """Stop a node for so long that the others compact away the log entries that it lacks, so that it needs a
         snapshot.
         """
@@ -220,7 +227,7 @@ class Nemesis:
             self._restart_later(process)
         return True
 
-    def _scatter(self) -> bool:
+    def _power_loss_in_partition(self) -> bool:
         """Power off one node while another is isolated, so that the remaining nodes alone must hold every committed
         entry.
         """
@@ -235,7 +242,7 @@ class Nemesis:
         self._restart_later(process)
         return True
 
-    def _contest(self) -> bool:
+    def _disrupt_election(self) -> bool:
         """Power off a node to cause an election, then briefly power off other voters while that election runs."""
         if (process := self._pick_target()) is None:
             return False
@@ -304,13 +311,13 @@ class Nemesis:
         process.start() if process.ruined else self._restart_later(process)
         return True
 
-    def _fuse(self) -> bool:
+    def _schedule_power_loss(self) -> bool:
         """Schedule a power loss between two disk operations, possibly during recovery."""
         process = self._rng.choice(self._processes)
         self._disk.light_fuse(process.root, int(self._rng.expovariate(1 / 6)))
         return True
 
-    def _spoil_snapshot(self) -> bool:
+    def _damage_snapshot(self) -> bool:
         """Flip a bit in the newest snapshot and restart, forcing a fallback to the previous one."""
         process = self._pick_target()
         if process is None or process.node is None:
@@ -324,7 +331,7 @@ class Nemesis:
         self._restart_later(process)
         return True
 
-    def _rot(self) -> bool:
+    def _damage_running_snapshot(self) -> bool:
         """Flip a bit in a running node's newest snapshot, to be noticed at the next start or transfer."""
         process = self._pick_target()
         if process is None or len(kept := _kept(process)) < 2 or self._corrupted & set(kept):

@@ -115,11 +115,11 @@ class Operator:
         node = leader.node
         assert node is not None
         try:
-            node.core.change_members(_change(plan), self._told, _ASK_S)
+            node.core.change_members(_change(plan), self._log_outcome, _ASK_S)
         except ConsensusError as error:
-            self._told(error)
+            self._log_outcome(error)
 
-    def _told(self, outcome: object) -> None:
+    def _log_outcome(self, outcome: object) -> None:
         if isinstance(outcome, ConsensusError):
             self._log(f"receives {type(outcome).__name__}: {outcome}")
 

@@ -20,7 +20,7 @@ from consensus import wire
 from consensus.errors import ConsensusError
 
 _SLOW = Conditions(delay_s=0.015, jitter_s=0.015)  # slow enough for elections to overlap
-_BLINK_S = 0.002  # downtime of a brief power loss
+_POWER_CYCLE_S = 0.002  # downtime of a brief power loss
 _VOTE_WITHHELD_S = 0.06  # longer than a restarted node withholds its vote
 _BURSTS = 8  # enough bursts to trigger compaction
 _BURST = 32  # commands per burst: more entries than a leader keeps in flight
@@ -45,7 +45,7 @@ class Traps:
         self._rng = rng
         self._start = start
         self._set = 0  # trap counter, which invalidates the events of earlier traps
-        self._weather: Conditions | None = None  # to be restored
+        self._saved_conditions: Conditions | None = None  # to be restored
 
     # Shared helpers.
 
@@ -62,12 +62,12 @@ class Traps:
         self._set += 1
         self._network.tap = None
         self._network.heal()
-        if self._weather is not None:
-            self._network.weather, self._weather = self._weather, None
+        if self._saved_conditions is not None:
+            self._network.weather, self._saved_conditions = self._saved_conditions, None
 
     def _slow_down(self) -> None:
-        if self._weather is None:
-            self._weather = self._network.weather
+        if self._saved_conditions is None:
+            self._saved_conditions = self._network.weather
         self._network.weather = _SLOW
 
     def _then(self, delay_s: float, action: Callable[[], None]) -> None:
@@ -82,14 +82,14 @@ class Traps:
     def _others(self, *processes: Process) -> list[Process]:
         return [p for p in self._processes if p not in processes]
 
-    def _part(self, one: Sequence[Process], other: Sequence[Process]) -> None:
+    def _partition(self, one: Sequence[Process], other: Sequence[Process]) -> None:
         self._network.cut(
             *((x.name, y.name) for x in one for y in other), *((y.name, x.name) for x in one for y in other)
         )
 
-    def _blink(self, process: Process) -> None:
+    def _power_cycle(self, process: Process) -> None:
         process.power_off(self._rng)
-        self._timeline.after(_BLINK_S, partial(self._start, process))
+        self._timeline.after(_POWER_CYCLE_S, partial(self._start, process))
 
     # The traps. Each returns whether it could be set.
 
@@ -104,7 +104,7 @@ class Traps:
             return False
         self._begin(1.0)
         self._slow_down()
-        self._part([leader], self._others(leader)[:1])
+        self._partition([leader], self._others(leader)[:1])
         requests: list[tuple[str, str, bytes]] = []  # source, target
         votes = 0
 
@@ -121,8 +121,8 @@ class Traps:
             self._network.cut((elected, voter))  # its vote still arrives
             for process in self._processes:
                 if process.name == voter:
-                    self._blink(process)
-            self._then(_BLINK_S + _VOTE_WITHHELD_S, partial(ask_again, voter, elected))
+                    self._power_cycle(process)
+            self._then(_POWER_CYCLE_S + _VOTE_WITHHELD_S, partial(ask_again, voter, elected))
 
         def ask_again(voter: str, elected: str) -> None:
             for source, target, frame in requests:
@@ -130,7 +130,7 @@ class Traps:
                     self._network.repeat(source, target, frame, 0.0)
 
         self._network.tap = tap
-        self._blink(leader)
+        self._power_cycle(leader)
         return True
 
     def split_vote(self) -> bool:
@@ -143,7 +143,7 @@ class Traps:
         self._begin(0.6)
         self._slow_down()
         *_, one, other = self._others(leader)  # with equal logs, the last names win
-        self._part([one], [other])
+        self._partition([one], [other])
 
         def tap(source: str, target: str, frame: bytes) -> None:
             if wire.decode(frame).message["type"] == "response_vote":
@@ -165,7 +165,7 @@ class Traps:
         others = self._others(leader)
         for other in others:
             self._network.reset(leader.name, other.name)
-        self._then(0.001 + 3 * self._network.weather.delay_s, partial(self._part, [leader], others))
+        self._then(0.001 + 3 * self._network.weather.delay_s, partial(self._partition, [leader], others))
         return True
 
     def late_acknowledgement(self) -> bool:
@@ -190,7 +190,7 @@ class Traps:
         def rejoin() -> None:
             self._network.tap = None
             self._network.heal()
-            self._part([follower], self._others(follower))
+            self._partition([follower], self._others(follower))
             self._then(0.05, elect)
 
         def elect() -> None:
@@ -205,7 +205,7 @@ class Traps:
             self._then(0.05, elect)
 
         def mislead() -> None:
-            self._part([leader, friend], rest)
+            self._partition([leader, friend], rest)
             self._burst(leader)
             for frame in late[-3:]:
                 self._network.repeat(follower.name, leader.name, frame, 0.01)
@@ -213,7 +213,7 @@ class Traps:
             self._then(0.4, self.release)
 
         self._network.tap = tap
-        self._part([leader, follower], [friend, *rest])
+        self._partition([leader, follower], [friend, *rest])
         self._burst(leader)
         for client in self._clients:
             client.hush(2.0)
@@ -239,14 +239,14 @@ class Traps:
             self._start(away)
             for process, chance in ((away, 0.6), (leader, 0.2)):
                 if self._rng.random() < chance:
-                    self._light(process)
+                    self._schedule_power_loss(process)
             if self._rng.random() < 0.5:
                 self._then(self._rng.uniform(0.05, 0.3), partial(self._network.reset, leader.name, away.name))
 
         self._then(0.04 * _BURSTS + self._rng.uniform(0.1, 0.4), come_back)
         return True
 
-    def _light(self, process: Process) -> None:
+    def _schedule_power_loss(self, process: Process) -> None:
         disk.installed().light_fuse(process.root, self._rng.randint(0, 60))
 
     def _burst(self, process: Process) -> None:

@@ -247,7 +247,7 @@ class World:
                 process.start()
         first, *others = self.clients
         first.begin(self._requests.prologue())
-        self._until(lambda: first.idle, PROLOGUE_S, "the prologue was not committed")
+        self._until(lambda: first.idle, PROLOGUE_S, "the setup commands were not committed")
         for client in others:
             client.begin()
         self.auditor.look()

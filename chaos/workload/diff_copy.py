@@ -73,11 +73,11 @@ def _unbalanced(user: str, trade: Mapping[str, Any]) -> Iterator[str]:
     ]
     for name, said, computed in equations:
         if said != computed:
-            yield f"{user}: {name} is {said}, and comes to {computed}"
+            yield f"{user}: {name} is {said}, but its parts add up to {computed}"
     filled: Counter[str] = Counter()
     for one in trades.values():
         filled[one["order_id"]] += one["volume"]
     for order_id, order in orders.items():
         if order.get("volume_orign", 0) - order.get("volume_left", 0) != filled[order_id]:
             gone = order["volume_orign"] - order["volume_left"]
-            yield f"{user}: {gone} lots of order {order_id} are gone, and its trades have {filled[order_id]}"
+            yield f"{user}: order {order_id} shows {gone} lots filled, but its trades sum to {filled[order_id]}"

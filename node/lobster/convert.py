@@ -113,7 +113,8 @@ class _Converter:
         self._start = next((row for row, m in enumerate(messages) if m.time_ns >= START_NS), len(messages))
         if self._start == 0:
             raise LobsterError(
-                f"{name}: no row before {START_NS // 10**9} s gives the book to begin with; the recording must "
+                f"{name}: there is no row before {START_NS // 10**9} s from which to take the initial order book; the "
+                "recording must "
                 "start before that time of day (seconds after midnight)"
             )
         self._lives: list[_OrderLifetime | None] = []  # by row
@@ -159,7 +160,7 @@ class _Converter:
                     self._unannounced.setdefault((m.direction, m.price_ticks), []).append(life)
                 elif (life.direction, life.price_ticks) != (m.direction, m.price_ticks):
                     raise LobsterError(
-                        f"{self._name} row {row} column 4: order {m.order_id} stands at {life.direction:+d} "
+                        f"{self._name} row {row} column 4: order {m.order_id} has been at {life.direction:+d} "
                         f"{life.price_ticks} ticks since row {life.first_row}, not at {m.direction:+d} {m.price_ticks}"
                     )
                 life.named += m.size
@@ -213,7 +214,7 @@ class _Converter:
             visible = now
             row = last + 1
         if end == len(messages) and next(books, None) is not None:
-            raise LobsterError(f"{book_file.name} goes on after row {len(messages) - 1}, where {self._name} ends")
+            raise LobsterError(f"{book_file.name} continues after row {len(messages) - 1}, where {self._name} ends")
 
     # Events
 

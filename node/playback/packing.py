@@ -66,7 +66,7 @@ class Packer:
         contracts = {day.contract.instrument_id for day in days}
         if len(contracts) > INSTRUMENTS_MAX:
             raise OperatorError(
-                f"the files have {len(contracts)} contracts, and at most {INSTRUMENTS_MAX} can be played together"
+                f"the files have {len(contracts)} contracts, but at most {INSTRUMENTS_MAX} can be played together"
             )
         by_date = {(day.contract.instrument_id, day.trading_day): day for day in days}
         for trading_day, together in groupby(days, key=lambda day: _weekday_from(day.trading_day)):

@@ -94,6 +94,6 @@ class SharedFiles:
                 response = await http.post(member.api_url + path, content=msgspec.json.encode(body), headers=headers)
         except httpx.HTTPError as error:
             self._failed_at[member.name] = trio.current_time()
-            log.debug("cannot exchange a recording with %s: %r", member.name, error)
+            log.debug("cannot copy recorded market data to or from %s: %r", member.name, error)
             return None
         return response if response.is_success else None

@@ -122,7 +122,7 @@ class Player:
         self._manifest: tuple[str, Manifest] | None = None
         self._part: tuple[str, list[Moment]] = ("", [])
         self._prepared = ""  # the recording whose history this node has imported
-        self.problem = ""  # why the playback cannot go on
+        self.problem = ""  # why the playback cannot continue
 
     # --- the API's side ----------------------------------------------------------------------------------------------
 
@@ -181,7 +181,7 @@ class Player:
             try:
                 manifest = await self._complete(digest)
             except BadFile as error:
-                log.info("cannot fetch the recording yet: %s", error)
+                log.info("cannot fetch the recorded market data from other nodes yet: %s", error)
                 await trio.sleep(PROBLEM_RETRY_S)
             else:
                 kept = digest
@@ -218,7 +218,7 @@ class Player:
             await trio.sleep(RETRY_S)
         except (BadFile, Stuck) as error:
             if str(error) != self.problem:
-                log.warning("the playback cannot go on: %s", error)
+                log.warning("the playback of recorded market data cannot continue: %s", error)
             self.problem = str(error)
             self._pacer.forget()
             request_id = playback.request_id

@@ -227,7 +227,7 @@ class Recording:
                 frames.append(rows.with_columns(pl.lit(file).alias(FILE)))
             else:
                 report.leave_out(
-                    "another file has the day in more detail", count, self._tables[file].name, rows[LINE][0]
+                    "another file has the same day at a finer resolution", count, self._tables[file].name, rows[LINE][0]
                 )
         even = not any((file, name) in self._odd for file in periods)
         twice = options.counted == "twice" if options.counted else even and contracts.counted_twice(symbol, trading_day)

@@ -102,7 +102,7 @@ class TickDay:
         rows = rows.sort(_time, _volume, maintain_order=True)
         rising = rows.select(forward=_volume >= _volume.cum_max(), backward=_volume <= _volume.cum_min(reverse=True))
         best = max(rising.get_columns(), key=lambda kept: kept.sum())  # one stale row must not hide all later ones
-        rows = source.keep(rows, best, "the day's volume runs backwards")
+        rows = source.keep(rows, best, "the day's cumulative volume decreases")
         sides = [
             (price, price.replace(price[:3], f"{price[:3]}_volume"))
             for price in BOOK_PRICES

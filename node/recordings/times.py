@@ -176,7 +176,7 @@ class Times:
         if self._night_date is None:
             self._night_date = "trading" if _night_precedes_its_day(rows) else "calendar"
             if self._night_date == "trading":
-                self._report.note("night rows are dated by their trading day", self._table.name)
+                self._report.note("night session rows are dated by their trading day", self._table.name)
         if not (rows["clock"] > 0).any():  # daily bars
             return rows
         by_trading_day = pl.lit(self._night_date == "trading")
@@ -215,7 +215,7 @@ class Times:
             else:
                 raise ValueError(expected)
         except Unreadable as error:
-            ambiguous = "the day or the month may come first; give --date-format %d/%m/%Y or %m/%d/%Y"
+            ambiguous = "cannot tell whether the day or the month comes first; give --date-format %d/%m/%Y or %m/%d/%Y"
             raise ValueError(ambiguous if "ambiguous" in str(error) else expected) from None
         except (ValueError, re.error):
             raise ValueError(expected) from None

@@ -55,7 +55,7 @@ class AccountAllocator:
 
     def __init__(self, accounts: int) -> None:
         if not ACCOUNTS_MIN <= accounts <= ACCOUNTS_MAX:
-            raise ValueError(f"accounts = {accounts}: a replay needs {ACCOUNTS_MIN} to {ACCOUNTS_MAX}")
+            raise ValueError(f"accounts = {accounts}: a replay needs {ACCOUNTS_MIN} to {ACCOUNTS_MAX} accounts")
         self.accounts = accounts
         self.players: list[ReplayUser] = []
         taking = accounts * 3 // 10
@@ -90,7 +90,8 @@ class AccountAllocator:
                 self._posting[place.order] = owner.player
                 return owner
         raise NoAccountError(
-            f"row {place.row}: no account can place this order without a self-trade: every poster owns an order "
+            f"row {place.row}: no account can place this order without a self-trade: every candidate user "
+            "owns an order "
             "that this one will hit"
         )
 

@@ -58,14 +58,31 @@ def lobster(
     ] = False,
     config: Annotated[
         Path | None,
-        typer.Option("--config", metavar="FILE", help="Path to cluster.toml (a template, with --start-cluster)."),
+        typer.Option(
+            "--config",
+            metavar="FILE",
+            help="Path to cluster.toml; with --start-cluster, it is the template for the temporary cluster.",
+        ),
     ] = None,
     accounts: Annotated[
         int,
-        typer.Option("--accounts", min=ACCOUNTS_MIN, max=ACCOUNTS_MAX, metavar="N", help="Number of accounts to use."),
+        typer.Option(
+            "--accounts",
+            min=ACCOUNTS_MIN,
+            max=ACCOUNTS_MAX,
+            metavar="N",
+            help="Number of accounts among which the recorded orders are distributed.",
+        ),
     ] = 100,
     batch: Annotated[
-        int, typer.Option("--batch", min=1, max=BATCH_MAX, metavar="N", help="Maximum commands per WebSocket frame.")
+        int,
+        typer.Option(
+            "--batch",
+            min=1,
+            max=BATCH_MAX,
+            metavar="N",
+            help="Maximum number of orders and cancels to send in one WebSocket frame.",
+        ),
     ] = BATCH_MAX,
     json: Annotated[bool, typer.Option("--json", help="Print the result as JSON.")] = False,
 ) -> None:

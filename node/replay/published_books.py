@@ -77,7 +77,7 @@ class PublishedBookChecker:
             log_index, book = waiting.popleft()
             place = bisect_right(self._indexes, log_index) - 1
             if place < self._first:
-                self._tally.differ(f"log index {log_index}: published too late to be compared")
+                self._tally.differ(f"log index {log_index}: the order book was published too late to be compared")
             elif book in self._books[place]:
                 self._tally.published_equal += 1
             else:

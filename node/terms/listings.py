@@ -167,7 +167,7 @@ class InstrumentConfig(TermsConfig, frozen=True, kw_only=True):
             raise TermError(
                 "volume_multiple",
                 volume_multiple,
-                f"one lot is worth more than an order may be ({limit:f}); lower the multiplier or the price",
+                f"one lot is worth more than the maximum order value ({limit:f}); lower the multiplier or the price",
             )
         margin_long_rate, margin_long_amount = self._charge("margin_long")
         margin_short_rate, margin_short_amount = self._charge("margin_short")
@@ -304,7 +304,7 @@ def _ticks(key: str, price: Decimal, price_tick: Decimal) -> int:
     if rest:
         below = EXACT.multiply(ticks, price_tick)
         above = EXACT.add(below, price_tick)
-        problem = f"not a multiple of price_tick = {price_tick}; its neighbours are {below} and {above}"
+        problem = f"not a multiple of price_tick = {price_tick}; the nearest valid prices are {below} and {above}"
         raise TermError(key, price, problem)
     if not 1 <= ticks <= PRICE_TICKS_MAX:
         raise TermError(key, price, f"must be 1 to {PRICE_TICKS_MAX} ticks of {price_tick}")

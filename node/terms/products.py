@@ -113,7 +113,7 @@ def parse(text: str) -> ProductTable:
             raise ValueError(f"calendar {table.id} is defined twice")
         for pattern in (table.day, table.night):
             if pattern and pattern not in patterns:
-                raise ValueError(f"calendar {table.id}: there is no pattern {pattern}")
+                raise ValueError(f"calendar {table.id}: the session pattern {pattern} is not defined")
         night = patterns[table.night] if table.night else []
         calendars[table.id] = SetCalendar(table.id, table.exchange, patterns[table.day], night)
     products: dict[str, Product] = {}
@@ -125,7 +125,7 @@ def parse(text: str) -> ProductTable:
         if product.calendar and (calendar is None or calendar.exchange != product.exchange):
             raise ValueError(f"product {key}: {product.calendar} is not a calendar of {product.exchange}")
         if product.months and product.months not in file.cycles:
-            raise ValueError(f"product {key}: there is no cycle {product.months!r}")
+            raise ValueError(f"product {key}: the cycle of contract months {product.months!r} is not defined")
         products[key] = product
     return ProductTable(products, calendars, file.cycles, file.holidays)
 

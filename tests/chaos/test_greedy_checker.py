@@ -93,10 +93,10 @@ def another_refusal(records: list[AnyRecord]) -> None:
 @pytest.mark.parametrize(
     ("spoil", "said"),
     [
-        (unanswered, ["of 2 requests of the others 1 were answered"]),
+        (unanswered, ["while one user was exhausting every limit, 1 of the other users' 2 requests were answered"]),
         (an_election, ["1 elections"]),
         (no_answer_for_an_administrator, [f"{AUDIT}: 9005"]),
-        (nobody_came, [f"{what}: it was never asked for" for what in DUE]),
+        (nobody_came, [f"{what}: the scenario never made this request" for what in DUE]),
         (another_refusal, ["orders: refused 2 times with 5000 INTERNAL_ERROR"]),
     ],
 )

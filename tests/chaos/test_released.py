@@ -12,7 +12,10 @@ from chaos import released
 
 def test_an_installed_package_has_no_history(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(released, "NAMED", tmp_path / "tests/released")
-    assert released.why_not() == "an installed package has no history to take earlier releases from; a checkout has"
+    assert (
+        released.why_not()
+        == "earlier releases come from git history, so this needs a git checkout, not an installed package"
+    )
 
 
 def test_shallow_clone_error_suggests_unshallow(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -21,6 +24,6 @@ def test_shallow_clone_error_suggests_unshallow(tmp_path: Path, monkeypatch: pyt
     clone = tmp_path / "clone"
     subprocess.run(["git", "clone", "-q", "--depth", "1", released.CHECKOUT.as_uri(), str(clone)], check=True)
     monkeypatch.setattr(released, "CHECKOUT", clone)
-    assert released.why_not().endswith("`git fetch --unshallow` brings the whole history")
+    assert released.why_not().endswith("run `git fetch --unshallow` to get the whole history")
     with pytest.raises(released.NoRelease):
         released.unpack(released.versions()[0], tmp_path)

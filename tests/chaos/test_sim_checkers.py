@@ -88,7 +88,7 @@ def test_diverging_applied_entries_are_rejected(seen: Applied, words: str) -> No
 
 
 def test_applied_entry_beyond_all_logs_is_rejected() -> None:
-    with pytest.raises(Violation, match="entry 6 was applied, and the logs end at 5"):
+    with pytest.raises(Violation, match="entry 6 was applied, but the logs end at 5"):
         history().logs({"n1": WHOLE, "n2": WHOLE, "n3": WHOLE}, 5, 2)
 
 
@@ -111,7 +111,7 @@ def test_acknowledged_entry_on_a_minority_is_rejected() -> None:
     checks = Checks()
     checks.acknowledged[5] = [b"x"]
     nothing = log((entry.NO_OP, 5, 2))
-    with pytest.raises(Violation, match="acknowledged at index 5 is in only 0 logs"):
+    with pytest.raises(Violation, match="acknowledged at index 5 are in only 0 logs"):
         checks.logs({"n1": nothing, "n2": nothing}, 5, 2)
 
 
@@ -149,7 +149,7 @@ def test_different_digest_for_the_same_entry_is_rejected() -> None:
     ("index", "floor"), [(4, 5), (5, 6), (0, 1)], ids=["behind a receipt", "behind a read", "before everything"]
 )
 def test_stale_read_is_rejected(index: int, floor: int) -> None:
-    with pytest.raises(Violation, match=f"answered at index {index}, and {floor} was acknowledged before it"):
+    with pytest.raises(Violation, match=f"answered at index {index}, but index {floor} had already been acknowledged"):
         history().read("n2", index, floor)
 
 

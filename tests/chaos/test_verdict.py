@@ -61,7 +61,9 @@ def test_history_alone_is_checked_without_a_log(run: Path, tmp_path: Path) -> No
     (tmp_path / LOG).unlink()
     verdict = judge(tmp_path)
     assert (verdict.violations, verdict.passed) == ([], True)
-    assert verdict.notes == ["no log was kept: only the history of clients and nodes was checked"]
+    assert verdict.notes == [
+        "no Raft log was collected, so only the clients' responses and the nodes' status were checked"
+    ]
 
 
 @pytest.mark.parametrize("opened", [False, True])
@@ -536,27 +538,27 @@ def done_in_other_terms(lines: list[Line]) -> None:
         (Linearizability, answered_with_other_lots, "was answered with volume_left"),
         (Linearizability, a_deposit_to_another_account, "was answered with account_id ACC_1"),
         (Linearizability, one_order_less_was_cancelled, "was answered with order_ids"),
-        (Linearizability, acknowledged_with_another_state, "acknowledged with the state 0000"),
+        (Linearizability, acknowledged_with_another_state, "acknowledged with the state hash 0000"),
         (Linearizability, executed_request_reported_as_failed, "its client received a failure"),
         (Linearizability, executed_modify_reported_as_failed, "its client received a failure"),
         (Linearizability, acknowledged_without_an_index, "without a log index"),
-        (Linearizability, refused_for_another_reason, "error 1001, and the exchange said"),
+        (Linearizability, refused_for_another_reason, "error 1001, but its result in the log is"),
         (Linearizability, asked_for_something_else, "but is missing"),
         (Linearizability, asked_after_a_later_one_was_known, "was logged earlier"),
-        (Linearizability, read_from_the_past, "was known before it began"),
+        (Linearizability, read_from_the_past, "stale read: it was served at log index"),
         (Linearizability, a_read_of_another_balance, "showed available"),
-        (Linearizability, a_read_on_a_socket_of_another_balance, "nothing in the log since it began explains"),
-        (Linearizability, a_read_on_a_socket_from_the_past, "nothing in the log since it began explains"),
+        (Linearizability, a_read_on_a_socket_of_another_balance, "matches no state of the exchange"),
+        (Linearizability, a_read_on_a_socket_from_the_past, "matches no state of the exchange"),
         (Linearizability, a_read_of_another_account, "showed account_id"),
         (Linearizability, a_read_of_another_order, "showed error 0, not 3001"),
         (Linearizability, answered_with_another_average, "was answered with average_price"),
-        (Linearizability, done_in_other_terms, "with different terms than requested"),
-        (Search, a_purse_with_more_in_it, "no order of the requests"),
-        (Search, a_deposit_that_came_to_nothing, "no order of the requests"),
-        (Search, a_withdrawal_that_was_refused_for_nothing, "no order of the requests"),
-        (Ledger, shown_with_other_money, "is shown with balance"),
-        (Ledger, shown_with_other_lots, "is shown with"),
-        (Ledger, shown_without_its_reserve, "is shown with frozen_margin"),
+        (Linearizability, done_in_other_terms, "with different arguments than requested"),
+        (Search, a_purse_with_more_in_it, "no ordering of them explains"),
+        (Search, a_deposit_that_came_to_nothing, "no ordering of them explains"),
+        (Search, a_withdrawal_that_was_refused_for_nothing, "no ordering of them explains"),
+        (Ledger, shown_with_other_money, " with balance"),
+        (Ledger, shown_with_other_lots, "at the end of the run, the API shows"),
+        (Ledger, shown_without_its_reserve, " with frozen_margin"),
         (Streams, an_event_is_missing, "was sent event"),
         (Streams, an_event_came_twice, "again"),
         (Streams, an_event_of_a_trade_that_never_was, "volume"),
@@ -564,8 +566,8 @@ def done_in_other_terms(lines: list[Line]) -> None:
         (Streams, an_event_with_another_position, "volume_long_today"),
         (Streams, an_event_in_place_of_the_next, "order_status, not account_update"),
         (Streams, reset_with_other_money, "received a reset at"),
-        (Streams, reset_in_the_past, "and then the newest was 1"),
-        (BookFeed, a_delta_is_missing, "follows"),
+        (Streams, reset_in_the_past, "a later reset named 1 as the newest"),
+        (BookFeed, a_delta_is_missing, "has prev_seq"),
         (BookFeed, a_level_of_more_lots, " has bids "),
         (BookFeed, a_book_with_another_checksum, "checksum"),
         (BookFeed, the_last_delta_never_came, "received no update within 5 s"),
@@ -579,7 +581,7 @@ def done_in_other_terms(lines: list[Line]) -> None:
         (Market, a_public_trade_came_twice, ", again"),
         (Market, a_public_trade_of_more_lots, "that differ from the log"),
         (Market, a_bar_of_trades_that_never_were, "closed with high 1, not"),
-        (Market, an_own_trade_is_lost, "are not shown at the end"),
+        (Market, an_own_trade_is_lost, "are missing from its final trade list"),
         (Market, an_own_trade_cost_more, "commission"),
         (Replicas, a_node_with_another_state, "the log gives"),
         (Replicas, a_second_node_with_another_state, "n2 has 0000"),
@@ -680,9 +682,9 @@ def a_fill_or_kill_order_in_part(events: list[Event], _: Step) -> list[Event] | 
     ("change", "words"),
     [
         (at_a_worse_price, "rests at"),
-        (with_a_younger_order, "was first"),
+        (with_a_younger_order, "had priority"),
         (an_ioc_order_that_stays, "rests with"),
-        (a_cancelled_order_that_stays, "were not traded"),
+        (a_cancelled_order_that_stays, "but its trades leave"),
         (a_fill_or_kill_order_in_part, "or none"),
     ],
     ids=lambda value: getattr(value, "__name__", ""),
@@ -731,10 +733,10 @@ def a_reserve_without_an_order(account: Any) -> None:
 @pytest.mark.parametrize(
     ("change", "words"),
     [
-        (money_from_nowhere, "came in"),
+        (money_from_nowhere, "but net deposits are"),
         (a_lot_from_nowhere, "but its trades sum to"),
         (lots_from_nowhere_on_both_sides, "but its trades sum to"),
-        (a_reserve_without_an_order, "and its orders need"),
+        (a_reserve_without_an_order, "but its live orders need"),
     ],
     ids=lambda value: getattr(value, "__name__", ""),
 )
@@ -763,9 +765,9 @@ def test_a_request_that_was_done_twice_is_rejected(run: Path) -> None:
         return step
 
     found = violations_of(Linearizability(), run, alter)
-    assert any("a duplicate, or never requested" in violation.message for violation in found), found
+    assert any("a duplicate or was never requested" in violation.message for violation in found), found
 
 
 def test_an_acknowledgement_that_a_minority_holds_is_rejected(run: Path) -> None:
     found = violations_of(Durability(), run, lambda step: replace(step, entry=replace(step.entry, quorum=2)))
-    assert found and all("which only n1 has in its log" in violation.message for violation in found)
+    assert found and all("it is only in the log of n1" in violation.message for violation in found)

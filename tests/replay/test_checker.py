@@ -86,7 +86,7 @@ def test_poster_never_hits_its_own_order_and_an_unassignable_order_raises() -> N
     hits = tuple(Fill(order, 1, 1) for order in range(3))
     assert allocator.assign(Place(0, 4, 0, SELL, 1, 9, False, hits)).player == owners[3]
     with pytest.raises(
-        NoAccountError, match="row 7: no account can place this order without a self-trade: every poster"
+        NoAccountError, match="row 7: no account can place this order without a self-trade: every candidate user"
     ):
         allocator.assign(Place(7, 5, 0, SELL, 1, 9, False, (*hits, Fill(3, 1, 1))))
 

@@ -167,7 +167,7 @@ GOOD = "34211.0,1,60,4,99800,1"
         (["34211.0,1,60,4,99800,2"], "row 1 column 5: 2 is neither 1 nor -1"),
         ([GOOD, "34212.0,3,60,5,99800,1"], "row 2 column 3: 5 is more than is left of order 60"),
         ([GOOD, "34212.0,3,60,3,99800,1"], "row 2 column 3: the size is 3, but the deleted order has 4 left"),
-        ([GOOD, "34212.0,3,60,4,99700,1"], "row 2 column 4: order 60 stands at"),
+        ([GOOD, "34212.0,3,60,4,99700,1"], "row 2 column 4: order 60 has been at"),
         (["34211.0,3,61,4,99800,1"], "row 1 column 2: order 61 is not in the book"),
     ],
 )
@@ -199,7 +199,7 @@ def test_a_malformed_book_names_file_row_column_and_value(tmp_path: Path, book: 
     assert "X_2020-01-02_1_2_orderbook_10.csv" in str(caught.value)
 
 
-@pytest.mark.parametrize(("books", "complaint"), [(1, "ends before row 1"), (3, "goes on after row 1")])
+@pytest.mark.parametrize(("books", "complaint"), [(1, "ends before row 1"), (3, "continues after row 1")])
 def test_files_of_different_length_are_rejected(tmp_path: Path, books: int, complaint: str) -> None:
     with pytest.raises(LobsterError, match=complaint):
         list(read_day(write(tmp_path, [BEFORE, GOOD], [book_line(ASKS, BIDS)] * books)))

@@ -453,7 +453,7 @@ HERE = "instruments[0] (SHFE.cu2701)."
     ("terms", "said"),
     [
         ({"pre_settlement": "70001"}, f"{HERE}pre_settlement = 70001: not a multiple of price_tick = 10"),
-        ({"pre_settlement": "70001"}, "its neighbours are 70000 and 70010"),
+        ({"pre_settlement": "70001"}, "the nearest valid prices are 70000 and 70010"),
         ({"pre_settlement": "70000.5"}, "not a multiple of price_tick = 10"),
         ({"pre_settlement": "0"}, f"{HERE}pre_settlement = 0: must be 1 to 1000000000 ticks"),
         ({"pre_settlement": "-10"}, f"{HERE}pre_settlement = -10: must be 1 to"),
@@ -503,7 +503,7 @@ def test_duplicate_instrument_is_rejected(refusal):
 
 def test_lot_above_the_maximum_order_value_is_rejected(refusal):
     terms = {"volume_multiple": "1000000", "pre_settlement": "1000000000", "price_tick": "10"}
-    assert "one lot is worth more than an order may be" in refusal(CLUSTER + NODE + instrument(**terms))
+    assert "one lot is worth more than the maximum order value" in refusal(CLUSTER + NODE + instrument(**terms))
 
 
 def test_decimals_are_exact(listed):

@@ -232,7 +232,7 @@ def test_faulty_rows_are_left_out_and_reported(read):
     assert left_out(found) == {
         "incomplete last line": (1, 8),
         "symbols that are not in the product table": (1, 2),
-        "the day's volume runs backwards": (1, 4),
+        "the day's cumulative volume decreases": (1, 4),
         "the bid is not below the ask": (1, 5),
     }
 

@@ -148,12 +148,18 @@ def test_the_wheel_ships_the_table():
     [
         (PATTERN + CALENDAR + CALENDAR + PRODUCT, "calendar A.day is defined twice"),
         (PATTERN + CALENDAR + PRODUCT + PRODUCT, "product AB.x is defined twice"),
-        (PATTERN + CALENDAR.replace('"day"', '"night"') + PRODUCT, "calendar A.day: there is no pattern night"),
+        (
+            PATTERN + CALENDAR.replace('"day"', '"night"') + PRODUCT,
+            "calendar A.day: the session pattern night is not defined",
+        ),
         (PATTERN + CALENDAR + PRODUCT + 'calendar = "B.day"\n', "product AB.x: B.day is not a calendar of AB"),
         (PATTERN + CALENDAR.replace('"AB"', '"CD"') + PRODUCT + 'calendar = "A.day"\n', "is not a calendar of AB"),
         (PATTERN.replace("09:00", "9:00") + CALENDAR + PRODUCT, "'9:00' is not a time in the form HH:MM"),
         (PATTERN + CALENDAR + PRODUCT + "tick = 1\n", "unknown field `tick`"),
-        (PATTERN + CALENDAR + PRODUCT + 'months = "odd"\n', "product AB.x: there is no cycle 'odd'"),
+        (
+            PATTERN + CALENDAR + PRODUCT + 'months = "odd"\n',
+            "product AB.x: the cycle of contract months 'odd' is not defined",
+        ),
     ],
 )
 def test_a_table_that_contradicts_itself_is_rejected(text, said):
