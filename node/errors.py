@@ -38,7 +38,7 @@ class IdentityError(OperatorError):
 
 
 class LifelineError(OperatorError):
-    """`serve --lifeline` watches a pipe from its parent process, but standard input is not a pipe."""
+    """Standard input is not a pipe. `serve --lifeline` needs one to detect that its parent process has exited."""
 
     exit_status = 2
 

@@ -80,10 +80,11 @@ def _has_given_roles(one: ImportUser, row: UserRow) -> bool:
 
 
 def _was_imported(client: SyncClient, one: ImportUser, secret: bytes) -> bool:
-    """Return True if an earlier import created this user. This is tested by resending the create-user request with the
-    same idempotency key.
+    """Return True if an earlier `user import` created this existing user.
 
-    The name is taken, so the request cannot create a user. It counts as a failed login, so use it as a last resort.
+    The check resends the create-user request with the import's idempotency key. The name is taken, so no user is
+    created, but the error shows whether the key was used before. The request counts as a failed login, so use this
+    check as a last resort.
     """
     if not secret:
         return False

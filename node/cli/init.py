@@ -90,7 +90,9 @@ def _certify(config: ClusterConfig) -> None:
 
 
 def _one(config: ClusterConfig, node: str) -> None:
-    """Create a node's disk identity if it has none, and issue or renew its certificate where possible."""
+    """Create a node's data directory and `identity.json` if they are missing, and issue or renew its certificate where
+    possible.
+    """
     table = next((known for known in config.nodes if known.name == node), None)
     joined = None
     if table is not None and not disk_identity.path_of(config, node).exists():
@@ -103,7 +105,7 @@ def _one(config: ClusterConfig, node: str) -> None:
     if certificates.needed(config) and (joined is None or certificates.authority_key_is_here(config)):
         _issue(config, node)
     elif joined is None:
-        raise IdentityError(f"{config.node_dir(node)}: {node} already has a disk identity; nothing was changed")
+        raise IdentityError(f"{config.node_dir(node)}: node {node} is already initialized; nothing was changed")
 
 
 def _issue(config: ClusterConfig, node: str) -> None:

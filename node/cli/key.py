@@ -24,7 +24,10 @@ def create(
     may: Annotated[
         list[str] | None,
         typer.Option(
-            "--scope", "--may", metavar="SCOPE", help=f"Scope to grant ({SCOPES}); repeatable. Default: read and trade."
+            "--scope",
+            "--may",
+            metavar="SCOPE",
+            help=f"What the API key may do ({SCOPES}); repeatable. Default: read and trade.",
         ),
     ] = None,
     days: Annotated[int, typer.Option(min=0, max=3_650, metavar="N", help="Days until the key expires; 0: never.")] = 0,

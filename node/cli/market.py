@@ -129,7 +129,7 @@ def klines(
 
 @subcommand(app, "calendar_id exchange_id phase next_change_ns last_holiday")
 def sessions(client: SyncClient) -> Any:
-    """Show each session calendar's current phase and last known holiday."""
+    """Show each trading calendar's current trading phase and the last holiday that it lists."""
     return client.session_state().calendars
 
 
@@ -152,7 +152,7 @@ def holidays(
         ),
     ] = None,
 ) -> Any:
-    """Add holidays to all session calendars."""
+    """Add holidays to all trading calendars."""
     try:
         days = holiday_files.read(file) if file is not None else shipped().holidays
     except ValueError as error:
@@ -164,11 +164,13 @@ def holidays(
 def force(
     client: SyncClient,
     exchange: Annotated[
-        str, typer.Argument(metavar="EXCHANGE", help="Exchange code, such as SHFE, or the id of one session calendar.")
+        str, typer.Argument(metavar="EXCHANGE", help="Exchange code, such as SHFE, or the id of one trading calendar.")
     ],
     phase: Annotated[Phase, typer.Argument(help="Trading phase to enter.")],
 ) -> Any:
-    """Force an exchange into a trading phase until the next scheduled phase change."""
+    """Force the instruments of one exchange, such as SHFE, into a trading phase until the next scheduled phase
+    change.
+    """
     return client.force_session(exchange, phase)
 
 
@@ -183,7 +185,10 @@ def resume(
     client: SyncClient,
     instrument: Annotated[
         str | None,
-        typer.Argument(metavar="[INSTRUMENT]", help="The suspended contract to resume; omit it to resume a playback."),
+        typer.Argument(
+            metavar="[INSTRUMENT]",
+            help="Suspended contract to resume; omit it to resume the playback of recorded market data.",
+        ),
     ] = None,
     reason: Reason = "",
 ) -> Any:

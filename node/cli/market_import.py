@@ -83,13 +83,17 @@ def import_(
 
 
 def _choose(days: Sequence[Day], listed: set[str], target: str | None, incomplete: bool) -> dict[str, list[Day]]:
-    """Return the days to import by instrument, and report those that are skipped. Raises RequestFailed."""
+    """Return the trading days of market data to import, grouped by instrument, and print what is skipped. Raises
+    RequestFailed.
+    """
     found: dict[str, list[Day]] = defaultdict(list)
     for day in days:
         found[day.contract.instrument_id].append(day)
     if target is not None:
         if len(found) > 1:
-            raise RequestFailed(f"--into takes one contract, but the files have {_names(found)}; add --instrument")
+            raise RequestFailed(
+                f"--into needs data of one contract, but the files have {_names(found)}; choose one with --instrument"
+            )
         found = {target: list(days)}
     if unlisted := [name for name in found if name not in listed]:
         if len(unlisted) == len(found):
@@ -171,8 +175,9 @@ class _Sender:
 
 
 def _stored_period(day: Day) -> Any:
-    """Return the bar period, such as `1m`, in which to store a day of imported data: the shortest one of a minute or
-    more that its ticks or bars can be merged into.
+    """Return the bar length, such as `1m`, at which a day of imported market data is stored.
+
+    This is the shortest length, of at least a minute, into which the day's ticks or bars can be merged.
     """
     fitting = [name for name, seconds in PERIODS.items() if seconds >= 60 and not seconds % (day.period or 1)]
     return min(fitting, key=PERIODS.__getitem__, default="1d")

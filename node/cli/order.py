@@ -170,8 +170,8 @@ def place(
         ConditionalOffset,
         typer.Option(
             "--offset",
-            help="Open or close a position. CLOSEANY closes today's or older lots, whichever are held when it "
-            "triggers.",
+            help="Open or close a position. CLOSEANY closes the lots held when the order triggers, whether they were "
+            "opened today or earlier.",
         ),
     ] = "CLOSE",
     kind: Annotated[
@@ -212,7 +212,9 @@ def modify_(
     lots: Annotated[int | None, typer.Option("--lots", min=1, help="New volume in lots.")] = None,
     when: Annotated[
         Literal["above", "below"] | None,
-        typer.Option("--when", metavar="above|below", help="Trigger above or below the trigger price from now on."),
+        typer.Option(
+            "--when", metavar="above|below", help="New condition: last price above or below the trigger price."
+        ),
     ] = None,
     trigger: Annotated[
         Decimal | None, typer.Option("--trigger", parser=decimal, metavar="PRICE", help="New trigger price.")

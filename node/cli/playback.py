@@ -76,7 +76,7 @@ def play(
         typer.Option(
             "--on",
             metavar="INSTRUMENT",
-            help="Play the recording on this listed instrument, with its prices shifted to match.",
+            help="Play the recorded market data on this listed instrument, shifting the prices to fit it.",
         ),
     ] = None,
     speed: Annotated[float, typer.Option("--speed", parser=parse_speed, metavar="N", help=SPEED_HELP)] = 1.0,
@@ -89,7 +89,9 @@ def play(
 
     recorded_time = client.playback().recorded_time
     if recorded_time and on is not None:
-        raise RequestFailed("--on needs an exchange that runs on real time; this one follows a recording's dates")
+        raise RequestFailed(
+            "--on cannot be used on an exchange started with `up --play`, whose clock follows recorded dates"
+        )
     with read_files(files, options) as recording, progress_bar() as progress:
         for line in findings(recording.report):
             typer.echo(line, err=True)
@@ -112,7 +114,7 @@ def _targets(client: SyncClient, days: Sequence[Day], on: str | None) -> dict[st
     first_days = {day.contract.instrument_id: day for day in reversed(days)}
     if on is not None and len(first_days) > 1:
         raise RequestFailed(
-            f"--on plays one contract, but the files have {len(first_days)}; choose one with --instrument"
+            f"--on needs data of one contract, but the files have {len(first_days)}; choose one with --instrument"
         )
     listed = {one.instrument_id for one in client.instruments()}
     targets = {}

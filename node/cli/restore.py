@@ -51,7 +51,8 @@ def run(
         index = index_of(source, target)
         if index == 0:
             raise BackupError(
-                f"{source.path}: nothing was logged before entry 1; create an empty cluster with `qaexchange init`"
+                f"{source.path}: there is nothing to restore before log entry 1; create an empty cluster with "
+                "`qaexchange init`"
             )
         if to is None:
             made = restore.into_configured(source, index, config, options)

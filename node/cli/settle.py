@@ -68,7 +68,7 @@ def settle(
 
 
 def _is_unchanged(client: SyncClient, price: SettlementPrice) -> bool:
-    """Return True if the last settlement already used this price."""
+    """Return True if the given settlement price equals the instrument's previous settlement price."""
     return client.instrument(price["instrument_id"]).pre_settlement == price["settlement_price"]
 
 

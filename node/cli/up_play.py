@@ -138,7 +138,9 @@ def _history(asked: PlayRequest, played: Sequence[Day]) -> Iterator[Command]:
         earlier = [day for day in history.days if day.trading_day < first_days.get(day.contract.instrument_id, 0)]
         if not earlier:
             names = ", ".join(list(first_days)[:3])
-            raise OperatorError(f"--history has no trading day of {names} before {min(first_days.values())}")
+            raise OperatorError(
+                f"the --history files have no data for {names} before the first day to play, {min(first_days.values())}"
+            )
         last_days = {day.contract.instrument_id: day for day in earlier}
         for day in earlier:
             if not day.period and day is last_days[day.contract.instrument_id]:

@@ -31,7 +31,7 @@ DryRunOption = Annotated[
     bool, typer.Option("--dry-run", help="Show what would be imported, without changing anything.")
 ]
 ExistingOption = Annotated[
-    bool, typer.Option("--existing", help="Allow rows for existing users who were not created by an import.")
+    bool, typer.Option("--existing", help="Let the file name existing users that `user import` did not create.")
 ]
 PasswordsOption = Annotated[
     Path | None,
@@ -101,7 +101,9 @@ def _all(rows: list[Imported]) -> Rows:
 
 
 def _rows(one: ImportUser, known: ExistingUser | None) -> Iterator[Imported]:
-    """Yield one output row per account of a user, with the ids that already exist and what remains to be created."""
+    """Yield the `user import` report rows for one user, one per account. Each shows the existing ids and what is still
+    to be created.
+    """
     user_id, new = (known.user_id, []) if known is not None else (None, ["user"])
     if not one.accounts:
         yield Imported(one.line, one.username, user_id, new=new)

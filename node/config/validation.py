@@ -83,7 +83,11 @@ def _check_nodes(nodes: Sequence[NodeConfig], tls: TlsConfig) -> None:
                     f"{here}.{key}", repr(str(address)), f"is already used by {taken}; each listener needs its own port"
                 )
         if node.fix_listen and node.fix is None:
-            raise TermError(f"{here}.fix_listen", repr(str(node.fix_listen)), "needs fix, the address for clients")
+            raise TermError(
+                f"{here}.fix_listen",
+                repr(str(node.fix_listen)),
+                "requires the node's `fix` setting, the address that FIX clients connect to",
+            )
         if node.fix_listen and node.fix_listen.port in (node.raft_bind.port, node.api_bind.port):
             raise TermError(f"{here}.fix_listen", repr(str(node.fix_listen)), "FIX needs a port of its own")
         if node.raft_bind.port == node.api_bind.port and (node.raft_listen or node.api_listen):
@@ -114,7 +118,7 @@ def _check_tls(tls: TlsConfig) -> None:
                 f"tls.{name}", repr(value), 'has no effect on plain HTTP; add clients = "tls", or remove it'
             )
         if value and not getattr(tls, other):
-            raise TermError(f"tls.{name}", repr(value), f"{other} is missing; set both or neither")
+            raise TermError(f"tls.{name}", repr(value), f"{other} is missing; set both TLS settings or neither")
 
 
 def check_majority(count: int) -> None:
@@ -191,7 +195,9 @@ def _check_backup(backup: BackupConfig) -> None:
         raise TermError("backup.endpoint", repr(backup.endpoint), problem)
     if backup.addressing == "virtual" and is_network(urlsplit(backup.endpoint).hostname or ""):
         raise TermError(
-            "backup.addressing", "'virtual'", 'needs an endpoint with a host name; use "path" for an IP address'
+            "backup.addressing",
+            "'virtual'",
+            'needs an S3 endpoint with a host name; for an IP address, set addressing = "path"',
         )
 
 
@@ -200,7 +206,9 @@ def _check_origins(origins: Sequence[str]) -> None:
         key = f"api.allowed_origins[{index}]"
         if origin == "*":
             raise TermError(
-                key, repr(origin), "would let any web page trade on behalf of its visitors; list the origins"
+                key,
+                repr(origin),
+                "would let any web page trade on behalf of its visitors; list the allowed origins instead",
             )
         if not _is_origin(origin):
             raise TermError(key, repr(origin), "must be scheme://host[:port], like https://trade.example.com")

@@ -1,7 +1,7 @@
 """A seeded, simulated market. Nothing here reads a clock or does I/O; `node.tasks.generator` plays it on the exchange.
 
 * `profile`: the five numbers that describe how a product trades
-* `price_path`: the hidden price and activity of a product; `book`: the order book and trades of one contract
+* `price_path`: the fair price and trading activity of a product; `book`: the order book and trades of one contract
 * `market`: all contracts together, with scenarios
 * `history`: past K-lines that end at the reference price; `backfill` decides which contracts get them
 * `statistics`: measures a real or generated day; `fit`: finds the profile that matches a real day

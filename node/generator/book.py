@@ -1,6 +1,6 @@
-"""Generates one contract's five-level order book and trades from a simulated fair price, called the hidden price.
+"""Generates one contract's five-level order book and trades from a simulated fair price.
 
-The best bid and ask enclose the hidden price. The closer it comes to one of them, the shorter that queue gets, so an
+The best bid and ask enclose the fair price. The closer it comes to one of them, the shorter that queue gets, so an
 unbalanced book predicts the next move, as on a real exchange. When the price passes a level, that level trades.
 """
 
@@ -13,7 +13,7 @@ from typing import Final
 from node.generator.profile import STEPS_PER_MINUTE, Profile
 from node.recordings.model import BUY, LEVELS_MAX, SELL, Level, Snapshot, Trade
 
-STICKINESS: Final = 0.15  # in ticks: how far the hidden price must pass a quote before the quotes move
+STICKINESS: Final = 0.15  # in ticks: how far the fair price must pass a quote before the quotes move
 QUEUE_DEVIATION: Final = 0.4  # of the logarithm of a queue's length
 BEST_CHANGE: Final = 0.7  # probability that the best queue changes in a snapshot
 DEEPER_CHANGE: Final = 0.12  # the same for the queues behind it
@@ -36,7 +36,7 @@ class GeneratedBook:
     def __init__(self, rng: random.Random, price: float, open_interest: int) -> None:
         """Create a simulated order book whose best bid and ask enclose `price`, which is in ticks."""
         self._rng = rng
-        self._floor = math.floor(price)  # the hidden price is between this tick and the next
+        self._floor = math.floor(price)  # the fair price is between this tick and the next
         self._gap = (0, 0)  # empty ticks below and above those two
         self._bid, self._ask = self._floor, self._floor + 1
         self._noise: dict[tuple[int, int], float] = {}  # by side and price

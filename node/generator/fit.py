@@ -1,5 +1,5 @@
-"""Calibrates the market generator to a recording: it simulates a day and adjusts its parameters until the statistics of
-both agree.
+"""Calibrates the simulated market to recorded market data, by adjusting its parameters until a simulated day has the
+same statistics.
 """
 
 from __future__ import annotations

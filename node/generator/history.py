@@ -65,10 +65,10 @@ def past_days(calendar: Calendar | None, open_day: int, now_ns: int, count: int)
 def generate(
     days: Sequence[TradingDay], profile: Profile, price_ticks: int, *, seed: str, month: str, breakout: bool = False
 ) -> Iterator[tuple[int, int, list[Bar]]]:
-    """Generate a contract's past bars. Yield (bar length in seconds, trading day, bars) for each of `days`, and then
-    the 3-second bars of the last half hour.
+    """Generate a simulated price history for a contract. Yield (bar length in seconds, trading day, bars) for each of
+    `days`, and then the 3-second bars of the last half hour.
 
-    Contracts with the same `seed` and days follow the same path, apart from a small difference that depends on `month`.
+    Contracts with the same `seed` and days get the same prices, apart from a small difference that depends on `month`.
     With `breakout`, the final price is the highest of the last BREAKOUT_DAYS days.
     """
     walk = _BackwardWalk(profile, price_ticks, seed, month)

@@ -141,7 +141,7 @@ class _Product:
         self._activity = path.activity * (MOVING_ACTIVITY if drift else 1)
         if scenario is not None and scenario.kind >= LIMIT_UP:
             self._run_to_limit(instruments, 1 if scenario.kind == LIMIT_UP else -1, elapsed_ns)
-        else:  # keep the hidden price within reach of the limits, so that a locked book opens again
+        else:  # keep the fair price within reach of the limits, so that a locked book opens again
             path.log_return += min(0.0, self._gap(instruments[0], 1)) - min(0.0, self._gap(instruments[0], -1))
 
     def _month(self, instrument: Instrument, nearest: Instrument, profile: Profile) -> _Month:

@@ -76,7 +76,9 @@ def read_day(directory: Path, rows_max: int | None = None) -> Iterator[Step]:
 
 @dataclass(slots=True)
 class _OrderLifetime:
-    """The lifetime of one recorded order. An id that reappears after deletion starts a new lifetime."""
+    """One order in the LOBSTER data, from the first row that mentions it to the last. An id that reappears after
+    deletion counts as a new order.
+    """
 
     recorded_id: int
     direction: int
@@ -219,12 +221,12 @@ class _Converter:
     # Events
 
     def _aggressor(self, first: int) -> tuple[int, list[int], int | None]:
-        """Identify the incoming order that caused an execution.
+        """Identify the incoming order that caused an execution in the LOBSTER data.
 
         Return its last row, the rows of its executions, and the row in which its unfilled remainder enters the book, if
         any. Executions with the same timestamp and resting side belong to one order, even with hidden executions in
         between. If a crossing order on the other side follows immediately with the same timestamp, it is the remainder.
-        A row in `PASSED_OVER` starts a new order, so that the queue can be reordered first.
+        An execution out of time priority (`PASSED_OVER`) starts a new order, so that the queue can be reordered first.
         """
         messages = self._messages
         head = messages[first]
@@ -343,7 +345,9 @@ class _Converter:
                     yield from self._uncover(row, direction, level)
 
     def _uncover(self, row: int, direction: int, level: Level) -> Iterator[Step]:
-        """Yield the steps that make one newly visible price level match the recording's orders and total volume."""
+        """Yield the orders and cancels that make a price level match the recording when it enters the ten levels that
+        LOBSTER shows.
+        """
         price = level.price_ticks
         held: list[_Resting] = list(self._levels[direction].get(price, {}).values())
         unseen = [

@@ -123,18 +123,22 @@ def read_messages(path: Path) -> list[Message]:
         time_ns = _time_ns(path, row, columns[0])
         kind, order_id, size, price, direction = _integers(path, row, columns[1:], 1)
         if time_ns < before:
-            raise flaw(0, columns[0], "is before the row above; rows must be in time order")
+            raise flaw(0, columns[0], "is earlier than the previous row's time; rows must be in time order")
         if not NEW <= kind <= EXECUTED_HIDDEN:
-            raise flaw(1, kind, "is not an event type that a continuous book can replay (1 to 5)")
+            raise flaw(1, kind, "is not a LOBSTER event type of continuous trading (1 to 5)")
         if order_id < 0 or (order_id == 0) != (kind == EXECUTED_HIDDEN):
-            raise flaw(2, order_id, f"is not an order id of a type {kind} event")
+            raise flaw(
+                2,
+                order_id,
+                f"is not an order id for event type {kind}: it must be 0 for a hidden execution, else positive",
+            )
         if size <= 0:
             raise flaw(3, size, "is not a size; sizes must be positive")
         off_tick = price % PRICE_UNITS_PER_TICK and kind != EXECUTED_HIDDEN  # hidden orders trade at mid prices too
         if price <= 0 or off_tick:
             raise flaw(4, price, f"is not a positive multiple of {PRICE_UNITS_PER_TICK}")
         if direction not in (BUY, SELL):
-            raise flaw(5, direction, "is neither 1 nor -1")
+            raise flaw(5, direction, "is not a direction; use 1 (buy) or -1 (sell)")
         before = time_ns
         messages.append(Message(time_ns, kind, order_id, size, price // PRICE_UNITS_PER_TICK, direction))
     return messages

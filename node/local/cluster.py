@@ -336,7 +336,9 @@ def loopback_nodes(count: int, *, fix: bool = False) -> list[dict[str, str]]:
 
 
 def _non_expiring(contract: Mapping[str, Any]) -> dict[str, Any]:
-    """Convert a `[[contracts]]` table into an `[[instruments]]` table for one non-expiring month."""
+    """Convert a product's `[[contracts]]` table in `cluster.toml` to an `[[instruments]]` table for a single contract
+    that never expires.
+    """
     terms = {name: value for name, value in contract.items() if name in TermsConfig.__struct_fields__}
     code = ANY_MONTH.code(contract["exchange"], contract["product"])
     if "name" in terms:

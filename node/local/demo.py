@@ -1,9 +1,9 @@
-"""The demo traders of `qaexchange up`: seeded bots that trade through the public API.
+"""The demo traders of `qaexchange up`: bots that trade at random through the public API.
 
 Each trader is a separate user (demo1, demo2, …) with one account and one trading socket, which follows the leader. It
-joins the queues of the generated market, takes liquidity, cancels orders, and prefers closing positions to growing
-them. Without a generated market, it quotes around the reference price. The seed determines decisions but not fills, so
-two runs are similar but not identical.
+joins the queues of the simulated market, takes liquidity, cancels orders, and prefers closing positions to growing
+them. Without a simulated market, it quotes around the reference price. The random seed determines decisions but not
+fills, so two runs are similar but not identical.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ REFRESH_S: Final = 60.0  # interval for refreshing the instruments, since contra
 PAGE_SIZE: Final = 200
 CANCEL_SHARE: Final = 0.25  # probability of cancelling while orders are live
 TAKE_SHARE: Final = 0.3  # probability that an order takes liquidity
-GENERATED_TAKE_SHARE: Final = 0.05  # the same in a generated market, whose books the traders should not empty
+GENERATED_TAKE_SHARE: Final = 0.05  # the same in a simulated market, whose books the traders should not empty
 GENERATED_WAIT_S: Final = 60.0  # a contract that has traded gets no history, so traders wait for the generator
 GENERATED_POLL_S: Final = 0.25
 REDUCE_SHARE: Final = 0.75  # probability of reducing a position above LOTS_HELD_MAX
@@ -188,10 +188,11 @@ async def run_demo(
     ssl_context: ssl.SSLContext | None = None,
     generated: bool = False,
 ) -> None:
-    """Run `settings.traders` traders at a total of `settings.orders_per_second` until cancelled.
+    """Run the demo trading bots until cancelled: `settings.traders` bots that together send
+    `settings.orders_per_second`.
 
-    Each trader registers unless its user exists, then logs in. After any cluster error, it counts the error and starts
-    over. With `generated`, it first waits for the generated market.
+    Each bot registers unless its user exists, then logs in. After any cluster error, it counts the error and starts
+    over. If `generated` is true, it first waits for the simulated market to start.
     """
     if not settings.traders:
         return

@@ -1,7 +1,7 @@
-"""A lock file that `qaexchange up` holds to tell its nodes to run the generated market.
+"""A lock file that `qaexchange up` holds to tell its nodes to run the simulated market.
 
 The operating system releases the lock when `up` ends, however it ends. Nodes that are started later with `qaexchange
-serve` therefore never generate a market unless an administrator starts one.
+serve` therefore never simulate a market unless an administrator starts one.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ RUN_BYTES: Final = 8
 
 @contextmanager
 def hold(data_dir: Path) -> Iterator[None]:
-    """Hold the lock file that tells the local nodes to run the generated market, until the `with` block ends."""
+    """Hold the lock file that tells the local nodes to run the simulated market, until the `with` block ends."""
     with (data_dir / FILE).open("w") as file:
         file.write(entropy.random_bytes(RUN_BYTES).hex())
         file.flush()
@@ -29,7 +29,9 @@ def hold(data_dir: Path) -> Iterator[None]:
 
 
 def current_run(data_dir: Path) -> str:
-    """Return the random id of the `qaexchange up` that holds the lock, or an empty string if none does."""
+    """Return the random id of the `qaexchange up` process that is running on this data directory, or "" if there is
+    none.
+    """
     try:
         with (data_dir / FILE).open("rb") as file:
             try:

@@ -1,6 +1,7 @@
 """Renders the exchange's stored messages (a code with values) as English or Chinese text.
 
-Both functions also accept plain text: a user's own remark, or a message stored at rules levels 1 to 6.
+A message may also be plain text: a user's own remark, or a message stored under versions 1 to 6 of the exchange's
+rules.
 """
 
 from __future__ import annotations

@@ -57,8 +57,9 @@ def is_open(machine: Machine) -> bool:
 
 
 def _is_played(machine: Machine, next_ns: int) -> bool:
-    """Return True if the playback should let the time until the next market snapshot pass, instead of skipping it. It
-    should if an instrument is in continuous trading, or in an auction whose result was recorded.
+    """Return True if the playback should wait for the next recorded market snapshot instead of jumping ahead to it.
+
+    It waits if an instrument is in continuous trading, or in an auction whose result was recorded.
     """
     position_ns = machine.playback.position_ns
     for name in machine.playback.instruments:
@@ -122,8 +123,9 @@ def _skip(machine: Machine, time_ns: int, ahead: Sequence[Moment] = ()) -> PlayM
 
 
 def _moments(machine: Machine, part: Sequence[Moment], place: int, change_ns: int) -> Iterator[PlayMoment]:
-    """Yield the commands that play the next recorded market snapshots, as far as the end of the current 3-second K-line
-    bar, so that they can share a log entry. A change of trading session gets its own log entry.
+    """Yield commands that play the next recorded market snapshots and can share one log entry.
+
+    They stop at the end of the current 3-second K-line bar. A change of trading session gets its own log entry.
     """
     playback = machine.playback
     after_ns = playback.position_ns

@@ -1,4 +1,4 @@
-"""Holds the rows that market data files contain for one contract and trading day, with the settings needed to interpret
+"""One contract's market data for one trading day, as raw rows from the files, with the settings for interpreting
 them.
 """
 

@@ -36,7 +36,7 @@ class ReplayUser:
 
 @dataclass(frozen=True, slots=True)
 class UserAccount:
-    """The owner assigned to a replayed order: a user number and an account number."""
+    """The user and account, by number, that place an order during the replay of a recorded trading day."""
 
     player: int
     account: int

@@ -188,7 +188,7 @@ class ReplayChecker:
 
 
 def _describe(items: Sequence[tuple[Any, ...]]) -> str:
-    """Format price levels as "price x volume", and trades as "volume @ price of order"."""
+    """Format price levels as "PRICE x VOLUME", and trades as "VOLUME @ PRICE of RESTING_ORDER"."""
     if not items:
         return "nothing"
     return ", ".join(

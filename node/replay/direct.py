@@ -41,8 +41,9 @@ def setup_commands(allocator: AccountAllocator) -> Iterator[Command]:
 
 
 class CommandBuilder:
-    """Converts the steps of a recorded day to commands for an empty exchange, whose order ids are predictable: 1, 2, 3,
-    …
+    """Converts a recorded trading day's orders and cancels to exchange commands.
+
+    The exchange must be new, so that its order ids are predictable: 1, 2, 3 and so on.
     """
 
     def __init__(self, allocator: AccountAllocator) -> None:

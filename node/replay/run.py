@@ -46,7 +46,7 @@ Action = Place | Reduce | Cancel
 
 @dataclass(slots=True)
 class Frame:
-    """A batch of one user's commands to be sent in one WebSocket frame, with the order book states expected between
+    """Replayed orders and cancels of one user that are sent in one WebSocket frame, with the order book checks between
     them.
     """
 

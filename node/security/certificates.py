@@ -166,7 +166,9 @@ def _is_signed(config: ClusterConfig, name: str, authority: x509.Certificate) ->
 
 
 def _and_clients(config: ClusterConfig) -> str:
-    """Return the words " and client" for the operator's instructions if API clients also need the CA certificate."""
+    """Return " and client" if API clients also need a copy of the CA certificate, and otherwise "". The words are
+    inserted into the CA rotation instructions.
+    """
     return " and client" if config.tls.clients == "tls" and not config.tls.certificate else ""
 
 

@@ -124,7 +124,9 @@ def load(config: ClusterConfig, name: str) -> DiskIdentity:
             f"log directory, or move what is left in {path.parent} away and run `qaexchange node recover {name}`"
         )
     if config.node(name).joins and not identity.joining:
-        raise IdentityError(f"{path}: {name} is an initial member; remove joins = true from its table")
+        raise IdentityError(
+            f"{path}: {name} is an initial cluster member; remove joins = true from its [[nodes]] table"
+        )
     return identity
 
 

@@ -90,7 +90,8 @@ def make(config: ClusterConfig, administrator: Administrator, *, shared_key: boo
     target = config.secrets_dir
     if target.exists():
         raise SecretsError(
-            f"{target}: exists already, and tokens and the administrator depend on it; nothing was changed"
+            f"{target}: exists already, and access tokens and the administrator's login depend on these secrets; "
+            "nothing was changed"
         )
     kid = entropy.random_bytes(6).hex()
     keys = _KeysFile(active=kid, keys={kid: _to_text(entropy.random_bytes(KEY_BYTES_MIN))}) if shared_key else NO_KEYS
@@ -136,8 +137,9 @@ def rotate(config: ClusterConfig) -> str:
     path = config.jwt_keys_path
     if not load_signing_keys(config).keys:  # also reports an invalid file first
         raise SecretsError(
-            f"{path}: the nodes share no key, as each signs with its own. To replace a node's key, delete "
-            f"{config.data_dir}/NAME/token.key and restart the node; its users must then log in again"
+            f"{path}: there is no shared key to rotate, because each node signs access tokens with its own key. "
+            f"To replace a node's key, delete {config.data_dir}/NAME/token.key and restart the node; its users must "
+            "then log in again"
         )
     file = _load(path, _KeysFile)
     keys, active = dict(file.keys), file.active

@@ -73,7 +73,7 @@ class ContractsConfig(TermsConfig, frozen=True, kw_only=True):
         return traded(self.cycle, self.rule, today, closed, self.nearest)
 
     def last_day(self, month: Month, closed: frozenset[date]) -> date:
-        """Return a month's last trading day under the holidays `closed`."""
+        """Return a contract month's last trading day. `closed` is the set of holidays."""
         return last_trading_day(self.rule, month.year, month.month, closed)
 
     def instrument(self, month: Month) -> InstrumentConfig:

@@ -232,7 +232,7 @@ class InstrumentConfig(TermsConfig, frozen=True, kw_only=True):
         if value is None:
             value = default if product is None else getattr(product, key)
         if value is None:
-            raise TermError(key, "(missing)", f"{self._unknown_product()}, so set it here")
+            raise TermError(key, "(missing)", f"{self._unknown_product()}, so set this term explicitly")
         return value
 
     def _contract(self) -> tuple[Exact, int]:
@@ -307,5 +307,5 @@ def _ticks(key: str, price: Decimal, price_tick: Decimal) -> int:
         problem = f"not a multiple of price_tick = {price_tick}; the nearest valid prices are {below} and {above}"
         raise TermError(key, price, problem)
     if not 1 <= ticks <= PRICE_TICKS_MAX:
-        raise TermError(key, price, f"must be 1 to {PRICE_TICKS_MAX} ticks of {price_tick}")
+        raise TermError(key, price, f"must be 1 to {PRICE_TICKS_MAX} times the tick size, {price_tick}")
     return int(ticks)

@@ -1,4 +1,6 @@
-"""Checks that a lot's margin covers its largest possible loss in a day (RULES.md, debts)."""
+"""Checks that a lot's margin covers its largest possible loss in a day, so that accounts do not fall into debt (see
+"debts" in RULES.md).
+"""
 
 from __future__ import annotations
 
@@ -8,9 +10,10 @@ from node.exchange.wording import AS_ENTERED
 
 
 def thin_margin(terms: Terms, pre_settlement_ticks: int = 0) -> str:
-    """Return a warning if a day's largest price move exceeds a lot's margin, and otherwise "".
+    """Return a warning if one lot can lose more in a day than its margin, and otherwise "".
 
-    The move is measured from `pre_settlement_ticks`, which defaults to the price in the terms.
+    The loss is the move from the previous settlement price to a price limit. `pre_settlement_ticks` overrides the
+    previous settlement price in `terms`.
     """
     before = pre_settlement_ticks or terms.pre_settlement_ticks
     lower, upper = price_limits(terms, before)

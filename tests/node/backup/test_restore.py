@@ -127,7 +127,7 @@ def test_until_goes_back_to_the_state_of_an_index(
     assert hashes[20] in out
     assert "WARNING" not in out
     assert main([*words, "--to", str(tmp_path / "b"), "--until", "0"]) == 1
-    assert "nothing was logged before entry 1" in capsys.readouterr().err
+    assert "there is nothing to restore before log entry 1" in capsys.readouterr().err
     assert main([*words, "--to", str(tmp_path / "c"), "--until", "41"]) == 1
     assert "cannot replay to entry 41; only entries 0 to 40 are available" in capsys.readouterr().err
     assert not (tmp_path / "c").exists()

@@ -93,4 +93,4 @@ def test_retiring_shared_keys_needs_node_keys_or_force(config: ClusterConfig, ro
     assert secrets.load_signing_keys(config) == shared
     assert "now has no keys" in rotate(None, None, None, options=("--retire", "--force"))
     assert secrets.load_signing_keys(config).keys == {}
-    assert "the nodes share no key" in rotate(None, None, None, options=("--force",))
+    assert "there is no shared key to rotate" in rotate(None, None, None, options=("--force",))

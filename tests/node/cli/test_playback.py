@@ -87,7 +87,9 @@ def test_up_gives_each_recording_its_own_exchange(
     assert opening.requested_pace(own.data_dir) == SetPace(0, 10_000)
     again = PlayRequest(files=[path], options=ReadOptions(), history=[earlier, path], restart=True)
     assert not (up_play.prepare(config, again).data_dir / "kept").exists()
-    with pytest.raises(OperatorError, match=r"--history has no trading day of SHFE\.ru2105 before 20210310"):
+    with pytest.raises(
+        OperatorError, match=r"the --history files have no data for SHFE\.ru2105 before the first day to play, 20210310"
+    ):
         up_play.prepare(config, PlayRequest(files=[path], options=ReadOptions(), history=[path]))
 
 

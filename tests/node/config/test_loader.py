@@ -401,7 +401,10 @@ def test_invalid_origin_is_rejected(refusal, origin):
     ("tls", "said"),
     [
         ('certificate = "a.pem"', "tls.certificate = 'a.pem': has no effect on plain HTTP; add clients = \"tls\""),
-        ('clients = "tls"\ncertificate = "a.pem"', "tls.certificate = 'a.pem': key is missing; set both or neither"),
+        (
+            'clients = "tls"\ncertificate = "a.pem"',
+            "tls.certificate = 'a.pem': key is missing; set both TLS settings or neither",
+        ),
         ('clients = "tls"\nauthority = "a.pem"', "tls.authority = 'a.pem': certificate is missing"),
     ],
 )
@@ -455,7 +458,7 @@ HERE = "instruments[0] (SHFE.cu2701)."
         ({"pre_settlement": "70001"}, f"{HERE}pre_settlement = 70001: not a multiple of price_tick = 10"),
         ({"pre_settlement": "70001"}, "the nearest valid prices are 70000 and 70010"),
         ({"pre_settlement": "70000.5"}, "not a multiple of price_tick = 10"),
-        ({"pre_settlement": "0"}, f"{HERE}pre_settlement = 0: must be 1 to 1000000000 ticks"),
+        ({"pre_settlement": "0"}, f"{HERE}pre_settlement = 0: must be 1 to 1000000000 times the tick size"),
         ({"pre_settlement": "-10"}, f"{HERE}pre_settlement = -10: must be 1 to"),
         ({"pre_settlement": "nan"}, "instruments[0].pre_settlement = NaN: expected a finite number"),
         ({"pre_settlement": "inf"}, "instruments[0].pre_settlement = Infinity: expected a finite number"),

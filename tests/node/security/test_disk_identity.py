@@ -138,7 +138,9 @@ def test_existing_identity_is_never_replaced(config: ClusterConfig) -> None:
 def test_initial_member_cannot_be_configured_to_join(config: ClusterConfig) -> None:
     tables = NODE.format(1) + "joins = true\n" + "".join(map(NODE.format, (2, 3, 4)))
     changed = configure(config.path.parent, '[cluster]\nid = "t"\n' + tables)
-    with pytest.raises(IdentityError, match="n1 is an initial member; remove joins = true from its table"):
+    with pytest.raises(
+        IdentityError, match=r"n1 is an initial cluster member; remove joins = true from its \[\[nodes\]\] table"
+    ):
         disk_identity.load(changed, "n1")
 
 

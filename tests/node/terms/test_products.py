@@ -217,7 +217,9 @@ def test_a_price_on_neither_tick_is_rejected_with_the_current_tick():
 def test_a_product_is_known_by_its_exchange():
     with pytest.raises(TermError) as caught:
         config(instrument_id="DCE.cu2701", product="cu", pre_settlement=1).command()
-    assert str(caught.value) == "price_tick = (missing): the product table has no cu of DCE, so set it here"
+    assert (
+        str(caught.value) == "price_tick = (missing): the product table has no cu of DCE, so set this term explicitly"
+    )
 
 
 @pytest.mark.parametrize(("sessions", "calendar"), [("always", ""), ("product", "SHFE.0230"), ("SHFE.day", "SHFE.day")])
