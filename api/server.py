@@ -274,7 +274,7 @@ class ApiServer:
             await self._serve_socket(stream, address, path, pending)
 
     async def _serve_fast(self, stream: ClientStream, address: str, first: bytes) -> bytes:
-        """Serve a connection's simple HTTP requests without Hypercorn, until a request needs another server.
+        """Serve a connection's simple HTTP requests directly, until one needs Hypercorn or opens a WebSocket.
 
         Return the bytes already read of that request, or b"" if the connection ended.
         """

@@ -163,8 +163,8 @@ class Evidence:
             self._known[record.node] = max(self._known.get(record.node, 0), record.commit_index)
 
     def _bound(self, done: Done, index: int, line: int) -> None:
-        """Narrow down the range of log entries within which a read was served, when its response gave no log index.
-        `index` is the log index of an acknowledged command.
+        """Use a finished request to narrow down the log index at which reads were served, for reads that reported none.
+        `index` is the request's log index, or 0 if it has none.
         """
         shows = self._reading.pop(done.op, 0)
         if shows and not done.applied_index and is_exchange_result(done):

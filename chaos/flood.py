@@ -303,7 +303,7 @@ def percentiles_ms(latencies_s: Sequence[float]) -> tuple[float, float]:
 
 
 def press(urls: Sequence[str], token: str, order: bytes, seconds: float) -> FloodResult:
-    """Measure the cluster's capacity after a warm-up; see `Flood.press`."""
+    """Measure how many orders per second a cluster can process, after a warm-up."""
     flood = Flood(urls, token, order)
     try:
         begun = flood.press(WARM_UP_S)
@@ -315,7 +315,7 @@ def press(urls: Sequence[str], token: str, order: bytes, seconds: float) -> Floo
 
 
 def offer(urls: Sequence[str], token: str, order: bytes, seconds: float, per_second: float) -> FloodResult:
-    """Send orders at a fixed rate; see `Flood.offer`."""
+    """Flood a cluster with copies of `order` at a fixed rate for `seconds`, and return the measurements."""
     flood = Flood(urls, token, order)
     try:
         return flood.offer(seconds, per_second)

@@ -224,8 +224,8 @@ class Greedy:
     # ------------------------------------------------------------ requests
 
     async def _request(self, what: str, method: str, path: str, **content: Any) -> dict[str, Any] | None:
-        """Send a request and wait out any retry delay. Return its data, {} if it can be retried, or None if it
-        cannot.
+        """Send a REST request and return the response's data. If it fails but may be retried, wait for the retry delay
+        and return {}. If it is permanently rejected, return None.
         """
         try:
             answer = await self._http.request(method, path, **content)

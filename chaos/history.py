@@ -71,10 +71,10 @@ class Done(Record, frozen=True, gc=False, tag="done"):
 
 
 class Pushed(Record, frozen=True, gc=False, tag="pushed"):
-    """One stream message as the client received it.
+    """A history record with one message that the server pushed to a test client.
 
-    Connections and private-stream resets are also recorded, as `{"type": "connected", "resume_from": 17}` and `{"type":
-    "reset", ...}`.
+    The client also records when it connects, and when the server resets its stream of account events, as `{"type":
+    "connected", "resume_from": 17}` and `{"type": "reset", ...}`.
     """
 
     client: str
@@ -144,7 +144,7 @@ class Greed(Record, frozen=True, gc=False, tag="greed"):
 
 
 class Refusal(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A rejection: an API error or a WebSocket close code."""
+    """The API error or WebSocket close code with which the server rejected a test client's request."""
 
     code: int = 0
     name: str = ""  # name of the API error or connection exception

@@ -183,7 +183,7 @@ def _around(lines: Iterable[int]) -> list[int]:
 
 
 def _lines(path: Path, wanted: set[int]) -> dict[int, str]:
-    """Read the wanted lines of a file, truncated for display."""
+    """Return the lines of a file that have the given line numbers, each truncated for display."""
     if not wanted:
         return {}
     with path.open(encoding="utf-8", errors="replace") as file:

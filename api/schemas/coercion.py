@@ -1,5 +1,5 @@
-"""Lenient parsing of input: `buy` for BUY, 60 for the period `1m`, dates for nanosecond times, and big integers as
-strings.
+"""Lenient parsing of requests. It accepts `buy` for BUY, 60 for the bar period `1m`, a date in place of a nanosecond
+timestamp, and a large integer written as a string.
 
 It runs only after strict decoding has failed, so ordinary requests pay nothing. The error for an unknown enum value
 lists the allowed ones.
@@ -64,10 +64,10 @@ def _field(name: str, value: Any, fields: dict[str, inspect.Type], unknown: list
 
 
 def _read_any(value: Any, shapes: tuple[inspect.Type, ...], unknown: list[str]) -> Any:
-    """Convert an alternative spelling of a request value whose declared type is a union.
+    """Normalize a leniently spelled request value, such as `buy` for BUY, whose declared type is a union.
 
-    Structs are chosen by their tag. Of the union's other types, at most one is a list, an integer or an enum. A string
-    is left alone if the union allows strings.
+    A dict is matched to the union's Struct with the same tag. A string is left alone if the union allows strings. The
+    union may contain at most one list, integer or enum type.
     """
     if isinstance(value, str) and any(isinstance(shape, inspect.StrType) for shape in shapes):
         return value

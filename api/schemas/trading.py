@@ -247,11 +247,11 @@ class BatchCancel(Body, frozen=True, kw_only=True):
 class PlaceConditional(Body, frozen=True, kw_only=True):
     """An order that is placed when the last price reaches `trigger_price`: at or above it (GE), or at or below it (LE).
 
-    `offset` CLOSEANY closes whichever lots the account holds at that time, today's or older, with a CLOSE order. The
-    response has a `warning` if the order would be rejected if it triggered now.
+    If `offset` is CLOSEANY, a CLOSE order is placed for the lots that the account holds at that time, whether they were
+    opened today or earlier. The response has a `warning` if the order would be rejected if it triggered now.
 
-    With `close_all`, CLOSEANY closes all lots that no other order has reserved at that time. `volume` then applies only
-    if the cluster's rules are older than version 7.
+    With `close_all`, CLOSEANY ignores `volume` and closes all lots that no other order has reserved. This needs version
+    7 of the trading rules; under older versions, `volume` is used.
     """
 
     account_id: Id

@@ -127,7 +127,9 @@ class Publisher:
             self._file.publish()
 
     def _has_caught_up(self) -> bool:
-        """Return True once log replay is over. Replayed entries must not be published."""
+        """Return True once the node has applied all committed log entries. Until then its market data is old, and must
+        not be published.
+        """
         status = self._services.context.replica.status()
         return status.leader is not None and status.applied_index >= status.commit_index
 

@@ -100,7 +100,9 @@ def _fullest(kept: Callable[[Account], int], services: Services, user: User) -> 
 
 
 def _of_fullest(kept: Callable[[Account], int]) -> Callable[[Services, User], int]:
-    """Return a function that gives the highest usage among a user's accounts."""
+    """Return a function that measures a user's usage of a per-account limit, as the maximum over the user's
+    accounts.
+    """
     return partial(_fullest, kept)
 
 

@@ -365,7 +365,7 @@ def _summary(kind: Any) -> str:
 
 
 def _components(kinds: Sequence[Any], data: Sequence[Any] = ()) -> dict[str, Any]:
-    """Return the JSON schemas of Structs and the types that they contain. `data` lists those used in responses."""
+    """Return the JSON schemas of the given Structs and their nested types. `data` lists the types sent in responses."""
     _, components = msgspec.json.schema_components(
         list(dict.fromkeys([*kinds, *data])), schema_hook=_schema_of, ref_template=REFERENCE
     )

@@ -44,7 +44,7 @@ def always(kind: type[Any]) -> set[str]:
 
 
 def whole_kinds() -> list[type[Any]]:
-    """Return the response types for which a node always sends every field: those in `WHOLE`, and their subclasses."""
+    """Return the response types whose fields are all present in every response, including their subclasses."""
     found = list(WHOLE)
     for kind in found:
         found += kind.__subclasses__()

@@ -43,7 +43,9 @@ class Dates:
             return days[0]
         if len(self._orders) == 1:
             return readings[next(iter(self._orders))]
-        raise Unreadable(f"ambiguous; write {days[0]} or {days[1]}", f"有歧义，请写成 {days[0]} 或 {days[1]}")
+        raise Unreadable(
+            f"the date is ambiguous; write {days[0]} or {days[1]}", f"日期有歧义，请写成 {days[0]} 或 {days[1]}"
+        )
 
 
 def not_a_date() -> Unreadable:

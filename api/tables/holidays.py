@@ -103,7 +103,8 @@ def _body(text: str, result: HolidayTable) -> list[Record]:
         heads = header.record
         if flag := next(filter(_OPEN_FLAG.fullmatch, heads.cells), None):
             raise Unreadable(
-                f"the column {flag!r} suggests that trading days are listed too; keep only the holidays and remove it",
+                f"the column {flag!r} suggests that the table also lists trading days; delete those rows and that "
+                "column, so that only holidays remain",
                 f"“{flag}”列表明表中也有交易日，请只保留休市日并删除该列",
                 heads.line,
             )

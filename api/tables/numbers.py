@@ -89,7 +89,7 @@ class NumberColumn:
                 return factor
             if pattern.search(self._unit):
                 raise Unreadable(
-                    "the column title may name a unit; remove it and write the full amounts",
+                    "the unit in the column title is unclear; remove the unit and write the amounts in full",
                     "列名中的单位无法确定，请删除并写出完整数额",
                 )
         return 1
@@ -117,4 +117,6 @@ def _ambiguous(small: Decimal, large: Decimal) -> Unreadable:
     """Return the error for an ambiguous number, suggesting an unambiguous spelling of each reading."""
     short = f"{small.normalize():f}"
     short += "0" if len(short.partition(".")[2]) == 3 else ""
-    return Unreadable(f"ambiguous; write {short} or {large:f}", f"有歧义，请写成 {short} 或 {large:f}")
+    return Unreadable(
+        f"the number is ambiguous; write {short} or {large:f}", f"数字有歧义，请写成 {short} 或 {large:f}"
+    )

@@ -141,7 +141,9 @@ class _RowReader:
     def _instrument(self, text: str) -> str:
         found = sorted(self._ids.get(text.lower(), ()))
         if len(found) > 1:
-            raise Unreadable(f"ambiguous; write {' or '.join(found)}", f"有歧义，请写成 {' 或 '.join(found)}")
+            raise Unreadable(
+                f"the instrument is ambiguous; write {' or '.join(found)}", f"合约有歧义，请写成 {' 或 '.join(found)}"
+            )
         if not found:
             raise Unreadable("expected the code of a listed instrument", "应为已上市合约的代码")
         return found[0]

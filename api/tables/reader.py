@@ -158,7 +158,7 @@ def _checked(header: Header | None, columns: Mapping[str, Column]) -> Header:
         if len(places) > 1:
             first, second = (shortened(header.record.cells[at]) for at in places[:2])
             raise Unreadable(
-                f"{first!r} and {second!r} are both {name}; remove one of these columns",
+                f"the columns {first!r} and {second!r} are both {name}; remove one of them",
                 f"“{first}”和“{second}”是同一列，请删除其中一列",
                 header.record.line,
             )
@@ -166,7 +166,7 @@ def _checked(header: Header | None, columns: Mapping[str, Column]) -> Header:
 
 
 def _split_number(record: Record, header: Header, numeric: list[int], known: Collection[int]) -> TableProblem | None:
-    """Detect an unquoted 1,000 that the separator has cut into two cells."""
+    """Report a number such as 1,000 that was split into two CSV cells because it was not quoted."""
     if header.separator not in ",，":
         return None
     for at in numeric:

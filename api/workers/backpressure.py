@@ -1,9 +1,9 @@
-"""Read scheduling and admission control in an API worker.
+"""Flow control in an API worker: decides when to read from clients, and when to reject orders because of overload.
 
-This mirrors the node, with the link in the role of consensus. Messages from the node are handled first, and clients
-share the remaining time (`consensus.scheduler`). The worker detects overload (`consensus.overload`) from the round-trip
-time of its own orders, which covers every queue: unread sockets, the link in both directions, and the node. Several
-workers share a node the way TCP connections share a network.
+Messages from the node are handled first, and clients share the remaining time (`consensus.scheduler`), just as the node
+puts Raft before its clients. The worker detects overload (`consensus.overload`) from the round-trip time of its own
+orders, which covers every queue: unread sockets, the link to the node in both directions, and the node itself. Each
+worker backs off independently, as TCP connections on one network do.
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ class Backpressure:
     """
 
     def __init__(self, link: Link[Any], hurry: Callable[[], None]) -> None:
-        """Create the worker's flow control. `hurry` is called when a task is waiting for `renew` to grant more read
-        time.
+        """Create an API worker's flow control. `hurry` is called when the time allowed for reading from clients is used
+        up, to ask for an early call of `renew`.
         """
         self._link = link
         self._hurry = hurry
@@ -46,7 +46,9 @@ class Backpressure:
         self.check_admission = self._admission.refusal
 
     async def run(self) -> None:
-        """Renew the time budget for reading clients periodically, even while the node sends nothing."""
+        """Periodically renew the time that the API worker may spend reading from clients, even if the node sends
+        nothing.
+        """
         while True:
             with trio.move_on_after(QUIET_S):
                 await self._rested.wait()

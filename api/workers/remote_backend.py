@@ -1,9 +1,9 @@
 """The interface through which an API worker process reaches the exchange. It sends every call to the node over a socket
-pair. It sends every call over the link to the node.
+pair.
 
-`submit`, `do` and `listen` do not block the process, but `ask` does. Messages that arrive in the meantime are
-dispatched afterwards, so the caller sees no other change. A query takes one iteration of the node's event loop, so no
-code runs one per order, and callers of `do` prefetch their next queries with `following`.
+`submit`, `do` and `listen` do not block the process, but `ask` (a query) does. Messages that arrive during a query are
+dispatched after it, so nothing else changes under its caller. Each query costs one iteration of the node's event loop,
+so no code should run one per order. Callers of `do` can pass their next queries as `following` to save round trips.
 """
 
 from __future__ import annotations

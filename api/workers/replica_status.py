@@ -1,6 +1,6 @@
-"""An API worker's copy of its node's replica status and clock.
+"""An API worker's copy of its node's Raft status and clock.
 
-The copy is at most one consensus iteration old. Backpressure is local to the worker.
+The copy lags by at most one iteration of the node's Raft loop. Flow control is not copied: each worker has its own.
 """
 
 from __future__ import annotations

@@ -77,7 +77,7 @@ class PreparedSubmitter:
         self._entered.append(PendingBatch(message, errors, len(message.orders) - len(errors)))
 
     def propose(self) -> None:
-        """Propose all queued orders as one submission, because consensus has a fixed cost per submission."""
+        """Propose all queued orders to Raft together, because each proposal has a fixed cost."""
         if not self._entered:
             return
         entered, commands = self._entered, self._commands
@@ -91,7 +91,9 @@ class PreparedSubmitter:
             self._committed(entered, error)
 
     def _committed(self, entered: Sequence[PendingBatch], outcome: Outcome) -> None:
-        """Send the results to the worker. Must not raise: an exception in a commit callback stops the node."""
+        """Send the results of proposed orders to the API worker. This Raft commit callback must not raise, because that
+        would stop the node.
+        """
         begin = 0
         for one in entered:
             end = begin + one.proposed

@@ -230,9 +230,9 @@ class Worker:
             nursery.cancel_scope.cancel()
 
     async def _wait_for_term(self, term: int) -> None:
-        """Wait until the worker has the node's status for Raft term `term`.
+        """Wait until the node has told this API worker that it is in Raft term `term` or later.
 
-        A connection can be handed over before the message that the node has become leader.
+        Otherwise a client's connection could reach the worker before the news that the node has become leader.
         """
         with trio.move_on_after(LEADS_S):
             while self._leadership.term < term:

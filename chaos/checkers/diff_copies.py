@@ -36,8 +36,8 @@ class _Client:
         self.behind_s = 0.0  # time since which the copy is out of date, or 0
 
     def funds(self) -> Funds:
-        """Return the account's funds as this DIFF client sees them. The result is empty until the first snapshot
-        arrives.
+        """Return the funds shown in this client's local copy of its account. The result is empty until the server has
+        sent the account's initial state.
         """
         for trade in self.copy.data.get("trade", {}).values():
             return dict(trade.get("accounts", {}).get("CNY", {}))

@@ -120,10 +120,11 @@ class _UnknownOutcomes:
         self._sums: list[dict[int, list[int]]] = [{0: [0]}]  # for the first n operations: subset sum → bitmasks
 
     def ways(self, one: Operation, balance: int, also: int, now_s: float) -> Iterator[tuple[int, int]]:
-        """Yield each way in which operations with an unknown outcome could explain the response to the operation `one`.
+        """Yield each set of operations with an unknown outcome that, if they took effect, would explain the response to
+        the operation `one`.
 
-        Each way is a bitmask of the unknown operations applied, and the resulting balance. `also` is the bitmask of
-        those already applied. Raises SearchTooLong.
+        Each set is a bitmask, paired with the resulting account balance. `also` is the bitmask of the operations
+        already assumed to have taken effect. Raises SearchTooLong.
         """
         after = one.apply(balance)
         if after is not None:

@@ -45,7 +45,9 @@ class MountedDisk:
     """A directory served through a fault-injecting file system. Its methods block, so call them in a thread."""
 
     def __init__(self, mountpoint: Path, behind: Path) -> None:
-        """Move the content of `mountpoint` to the new directory `behind`, to be served from there until `close`."""
+        """Prepare a FUSE disk: move the files in `mountpoint` to the new directory `behind`, which stores them until
+        `close`.
+        """
         self.mountpoint = mountpoint
         self._behind = behind
         self._content = behind / "disk"

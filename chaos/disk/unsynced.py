@@ -27,8 +27,8 @@ PAGES_MAX: Final = 65_536  # unsynced pages tracked per disk: 256 MiB
 
 @dataclass(slots=True)
 class _File:
-    """The state of one file, shared by all of its hard links. `before` holds the last synced content of each changed
-    page.
+    """The unsynced changes of one file, shared by all of its hard links. `before` holds the last synced content of each
+    changed page.
     """
 
     descriptor: int  # a private descriptor that survives unlinking

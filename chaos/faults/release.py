@@ -55,7 +55,7 @@ class Replace:
 
 @dataclass(slots=True)
 class Outdate:
-    """A fault that starts the node on an old release that does not support the cluster's active rules level.
+    """A fault that starts a node on a release that is too old for the cluster's version of the trading rules.
 
     The node must exit by itself and leave its data unchanged. Healing restarts it on the current release.
     """

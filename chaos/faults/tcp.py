@@ -45,7 +45,8 @@ class Delay:
         late = [way.late_s for way in ways if way.late_s is not None]
         if len(late) < len(ways):
             raise NotInjected(
-                f"cannot verify the delay: {len(ways) - len(late)} of {len(ways)} connections carried nothing"
+                f"cannot verify the injected network delay: {len(ways) - len(late)} of {len(ways)} connections "
+                "carried no data"
             )
         least, greatest = min(low for low, _ in late), max(high for _, high in late)
         if least < self.delay_s - self.jitter_s:

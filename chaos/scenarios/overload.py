@@ -94,7 +94,7 @@ async def register_trader(urls: list[str]) -> tuple[str, str, bytes]:
 
 
 def lowest_bid(account_id: str, instrument_id: str, price: Decimal) -> bytes:
-    """Return the message for an IOC order that never matches."""
+    """Return the WebSocket message that submits an IOC buy order for one lot. `price` should be too low to match."""
     order = {
         "type": "submit_order", "id": 1, "account_id": account_id, "instrument_id": instrument_id,
         "direction": "BUY", "offset": "OPEN", "volume": 1, "price": price, "time_condition": "IOC",

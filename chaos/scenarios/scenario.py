@@ -37,8 +37,8 @@ class Scenario:
 
 
 def together(*scenarios: Scenario) -> Scenario:
-    """Combine scenarios so that they run one after another on one cluster, which saves start-up time. The result has
-    the first scenario's workload, and needs every machine feature that any of them needs.
+    """Combine chaos scenarios so that they run one after another on one cluster, which saves start-up time. The result
+    uses the first scenario's test clients, and has the requirements (such as FUSE) of all of them.
     """
 
     async def script(stage: ScenarioContext) -> None:

@@ -116,8 +116,7 @@ class Checks:
         lacking = [other for other in range(index + 1, claimed + 1) if other in self.applied]
         if lacking:
             raise Violation(
-                f"{node} restored a state of index {claimed} that lacks entry {lacking[0]}, which that snapshot "
-                "must include",
+                f"{node} restored a snapshot labelled with log index {claimed}, but its state lacks entry {lacking[0]}",
                 lacking[0],
             )
         seen = self.applied.get(index)
@@ -174,7 +173,9 @@ class Checks:
         self.acknowledged_index = max(self.acknowledged_index, receipt.index)
 
     def refused(self, command: bytes) -> None:
-        """Check that a command which a node rejected as "not logged" was never executed."""
+        """Check that a command was never executed, after a node told its client that it was not written to the Raft
+        log.
+        """
         if command in self._done:
             raise Violation(
                 "a command was executed, but its client received a not-logged error, which promises that it had "

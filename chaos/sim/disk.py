@@ -52,7 +52,9 @@ class _Open:
 
 @dataclass(slots=True)
 class Marks:
-    """The size written to each file at the moment a sync began. The sync makes only that much durable."""
+    """The size of each file at the moment a simulated fsync began. Data written later is not made durable by that
+    fsync.
+    """
 
     written: dict[int, int] = field(default_factory=dict)
 

@@ -228,7 +228,7 @@ def _skip_unknown_rules(state: State, command: RaiseRules, raw: bytes, events: l
 
 @contextmanager
 def _newest_rules() -> Iterator[None]:
-    """Injected bug: apply the newest rules to entries from before the upgrade."""
+    """Injected bug: apply the newest version of the trading rules even to log entries from before it was activated."""
     apply = Machine.apply
 
     def corrected(self: Machine, index: int, time_ns: int, commands: Any) -> list[list[Event]]:

@@ -71,7 +71,9 @@ class SimNode:
         return True
 
     def complete_sync(self) -> SyncJob | None:
-        """Finish the pending sync on the virtual disk, without telling the Raft logic yet. Raises WriteFailed."""
+        """Complete the pending fsync of the log on the virtual disk. The caller reports it to the Raft core. Raises
+        WriteFailed.
+        """
         if self._sync is None:
             return None
         job, marks = self._sync
@@ -81,12 +83,12 @@ class SimNode:
         return job
 
     def finish_sync(self) -> None:
-        """Finish the pending sync on the virtual disk, and tell the Raft logic."""
+        """Complete the pending fsync of the log on the virtual disk, and report it to the Raft core."""
         if (job := self.complete_sync()) is not None:
             self.core.synced(job)
 
     def start_snapshot(self) -> bool:
-        """Compact the log, and write a snapshot to the page cache if one is due. Return True if one was started."""
+        """Compact the Raft log. If a snapshot is due, write it without syncing it yet, and return True."""
         self.core.trim()
         if self._draft is not None or not self.core.snapshot_due():
             return False
@@ -95,7 +97,7 @@ class SimNode:
         return True
 
     def complete_snapshot(self) -> Snapshot | None:
-        """Make the pending snapshot durable on the virtual disk, without telling the Raft logic yet."""
+        """Make the pending snapshot durable on the virtual disk. The caller reports it to the Raft core."""
         draft, self._draft = self._draft, None
         if draft is None:
             return None
@@ -113,14 +115,16 @@ class SimNode:
         return True
 
     def complete_job(self) -> DiskJob | None:
-        """Run the pending read or write of a snapshot transfer, without telling the Raft logic yet."""
+        """Do the pending disk read or write of a snapshot transfer. The caller reports its completion to the Raft
+        core.
+        """
         job, self._job = self._job, None
         if job is not None:
             job.run()
         return job
 
     def finish_jobs(self) -> None:
-        """Run all pending reads and writes of snapshot transfers, and tell the Raft logic."""
+        """Do all pending disk reads and writes of snapshot transfers, and report their completion to the Raft core."""
         while self._job is not None or self.start_job():
             if (job := self.complete_job()) is not None:
                 self.core.disk_jobs.finish(job)
@@ -165,7 +169,4 @@ def at_once(coroutine: Coroutine[Any, Any, None]) -> None:
         coroutine.send(None)
     except StopIteration:
         return
-    raise RuntimeError(
-        "a simulated state machine must write its snapshot without awaiting, but it waited in the middle of its "
-        "snapshot"
-    )
+    raise RuntimeError("a simulated state machine must write its snapshot without awaiting, but this one awaited")

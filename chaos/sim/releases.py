@@ -113,7 +113,7 @@ class Upgrade:
     def _outdated(self, process: Process) -> None:
         if process.program is not older:
             raise Violation(
-                f"{process.name} stopped as if the rules level were too new, although its release supports that level"
+                f"{process.name} stopped at an upgrade of the trading rules, although it supports the new version"
             )
         process.program = Exchange
         self._log("stop before unknown rules", process)

@@ -1,8 +1,8 @@
-"""Scripted fault sequences for situations that random faults rarely produce.
+"""Scripted fault sequences (traps) that provoke Raft situations that random faults rarely produce.
 
-A trap watches the cluster and its links, and uses ordinary faults: power loss, cuts, slow links, and duplicated or late
-frames. It is drawn like any other fault, and has no effect if the awaited event never happens. Each targets a hazard in
-`consensus/DESIGN.md`; `mutations` shows that it works.
+A trap waits for an event in the simulated cluster, and then injects ordinary faults: power loss, partitions, slow
+links, and duplicated or late frames. It is chosen at random like any other fault, and has no effect if the event never
+happens. Each targets a hazard in `consensus/DESIGN.md`; the injected bugs in `mutations` prove that it works.
 """
 
 from __future__ import annotations
@@ -155,8 +155,8 @@ class Traps:
         return True
 
     def false_alarm(self) -> bool:
-        """Reset a leader's links and then isolate it, so that the others hold an election during its lease (hazard P8
-        in consensus/DESIGN.md).
+        """Reset a leader's connections and then isolate it, so that the others hold an election while its leader lease
+        is still valid (hazard P8 in consensus/DESIGN.md).
         """
         leader = self._leader()
         if leader is None or len(self._processes) < 3:

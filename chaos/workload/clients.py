@@ -365,8 +365,8 @@ class Workload:
 
 
 def _request(client: _Client, intent: Intent) -> tuple[str, dict[str, Any]]:
-    """Turn a planned request into an action and its arguments. If it refers to an order whose id is not known yet, use
-    the client order id where the transport supports that.
+    """Turn a test client's planned request into an action and its arguments. If it refers to an order whose id is not
+    known yet, send a read instead: of the order by its client order id if the transport allows, or else of the account.
     """
     arguments = {"account_id": client.account_id, **intent.terms}
     if intent.action in ("spy", "steal"):
@@ -387,7 +387,7 @@ def _request(client: _Client, intent: Intent) -> tuple[str, dict[str, Any]]:
 
 
 def _renamed(intents: Iterator[Intent], number: int) -> Iterator[Intent]:
-    """Prefix request ids, so that clients sharing an account do not collide."""
+    """Prefix each request id with the client's number, so that clients that share an account never use the same id."""
     for intent in intents:
         if "request_id" in intent.terms:
             yield intent._replace(terms={**intent.terms, "request_id": f"{number}-{intent.terms['request_id']}"})

@@ -27,8 +27,8 @@ def merge(target: dict[str, Any], patch: Mapping[str, Any]) -> None:
 
 
 class Copy:
-    """A DIFF client's local copy of its account data. Numbers must be decoded as int and Decimal, because the checks
-    are exact.
+    """The local copy of an account that a client of TqSdk's DIFF protocol keeps. Numbers must be decoded as int and
+    Decimal, because the checks are exact.
     """
 
     def __init__(self) -> None:

@@ -42,7 +42,9 @@ def in_diff(intent: Intent) -> Intent:
 
 
 class DiffSocket(ReconnectingSocket):
-    """A DIFF connection that records account updates in the history. Start `run` in a task."""
+    """A test client for TqSdk's DIFF protocol that records account updates in the run's history. Start `run` in a
+    task.
+    """
 
     def __init__(
         self,
@@ -94,7 +96,7 @@ class DiffSocket(ReconnectingSocket):
             await self._take(connection)
 
     async def _take(self, connection: trio_websocket.WebSocketConnection) -> None:
-        """Apply the next DIFF message to the local copy of the account, and ask the server for another."""
+        """Apply the server's next update to the local copy of the account, and ask for another."""
         pack = decode(await connection.get_message())
         if pack["aid"] != "rtn_data":
             return
@@ -160,8 +162,8 @@ class DiffSocket(ReconnectingSocket):
         return {"outcome": "unknown" if unsure else "fail", "error": reason}
 
     def _result(self, action: str, arguments: Mapping[str, Any]) -> Result | None:
-        """Look for a request's result in the local copy of the account and in the notifications. Return None if there
-        is none yet.
+        """Look for a request's result in the account data and error notifications that the server has pushed so far.
+        Return None if there is none yet.
         """
         if action in READS:
             return {"outcome": "ok", "result": self._look(action, arguments)}
@@ -182,9 +184,7 @@ class DiffSocket(ReconnectingSocket):
         return None
 
     def _forget(self, action: str, arguments: Mapping[str, Any]) -> None:
-        """Discard the service error recorded for a request, so that its retry does not mistake that error for its own
-        result.
-        """
+        """Discard the error from a request's failed attempt, so that it is not mistaken for the result of the retry."""
         self._errors = {}
         if action == "submit":
             self._trade().get("orders", {}).pop(arguments["client_order_id"], None)
@@ -217,8 +217,8 @@ class DiffSocket(ReconnectingSocket):
 
 
 def _done(order: Mapping[str, Any]) -> Result:
-    """Return the result record of a successful DIFF request. It has no log index, because the DIFF protocol does not
-    report one.
+    """Return the result record of a successful order or cancel. It has no log index, because TqSdk's DIFF protocol does
+    not report one.
     """
     return {"outcome": "ok", "result": {"order_id": order["exchange_order_id"], "placeless": True}}
 

@@ -68,7 +68,7 @@ class ClientSocket:
         """Keep a WebSocket open until cancelled. After `reconnect` is called, open a new one and resume its event
         stream.
 
-        The task counts as started after the first connection. The Python client restores lost connections by itself.
+        `nursery.start` returns after the first connection. The Python client restores lost connections by itself.
         """
         started = False
         while True:

@@ -29,7 +29,7 @@ class ReconnectingSocket:
         self._url = self._urls[0]
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Stay connected until cancelled. The task counts as started after the first connection."""
+        """Keep a WebSocket open to the leader until cancelled. `nursery.start` returns after the first connection."""
         started = False
         while True:
             url = self._url

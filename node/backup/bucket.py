@@ -247,7 +247,7 @@ class Bucket:
         entities.
         """
         if len(answer.content) > ANSWER_BYTES_MAX or b"<!DOCTYPE" in answer.content:
-            raise self.malformed("it is too large or declares a document type")
+            raise self.malformed("the XML response is too large or contains a DOCTYPE")
         try:
             return ElementTree.fromstring(answer.content.lstrip())  # noqa: S314 (no document type, so no entities)
         except ElementTree.ParseError as error:

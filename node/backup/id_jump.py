@@ -43,10 +43,10 @@ NO_JUMP: Final = IdJump(0, 0)
 
 
 def skip_ids(machine: Machine, jump: IdJump) -> IdJump:
-    """Advance every id counter of a restored state by `jump`, and return the amounts skipped. The state hash does not
-    change.
+    """Advance every id counter of a restored exchange by `jump`, so that no id is issued twice, and return the amounts
+    skipped. The state hash does not change.
 
-    A state without users is left unchanged, because the first leader initializes it like a new cluster.
+    An exchange without users is left unchanged, because its first leader initializes it like a new cluster.
     """
     if jump == NO_JUMP or not machine.users:
         return NO_JUMP
@@ -67,7 +67,7 @@ def skip_ids(machine: Machine, jump: IdJump) -> IdJump:
 
 
 def _add_placeholder_user(machine: Machine, number: int) -> User:
-    """Add a deleted user with this number, so that new user ids start after it.
+    """Add a deleted placeholder user to a restored exchange, so that new user ids start after `number`.
 
     Snapshots store no user counter: the next user id is derived from the last user's.
     """
@@ -80,9 +80,9 @@ def _add_placeholder_user(machine: Machine, number: int) -> User:
 
 
 def _add_placeholder_account(machine: Machine, user: User) -> None:
-    """Add a closed account with the highest skipped id, so that new account ids start after it.
+    """Add a closed placeholder account to a restored exchange, so that new account ids start after the skipped ones.
 
-    This is needed because snapshots below rules level 4 store no account counter.
+    This is needed because snapshots store no account counter before version 4 of the trading rules.
     """
     account_id = f"ACC_{machine.account_count:08d}"
     kind = int(AccountType.INDIVIDUAL)

@@ -42,7 +42,7 @@ _Result = TypeVar("_Result")
 
 
 class Log(Protocol):
-    """The part of the replica's interface that uploading the log needs."""
+    """The methods of a Raft replica that are needed to upload its log to the backup store."""
 
     def hold_log(self) -> AbstractContextManager[PinnedLog]: ...
 

@@ -32,7 +32,9 @@ Observe = Callable[["Rebuilt"], None]
 
 
 class Rebuilt:
-    """An offline copy of the exchange's state machine and market data, connected as in a node but without clients."""
+    """An offline copy of the exchange's state machine and market data, to which log entries are applied as in a
+    node.
+    """
 
     def __init__(self, tables: Lsm | None = None) -> None:
         """Create an empty state. If `tables` is given, the history rows of replayed entries are written to it."""
@@ -93,10 +95,11 @@ class Rebuilt:
 def rebuild(
     source: Source, to: int, *, whole: bool = False, tables: Lsm | None = None, observe: Observe = lambda _: None
 ) -> Rebuilt:
-    """Replay the source's log and return the exchange state after entry `to`. Blocks. Raises BackupError.
+    """Replay the log of a backup or data directory, and return the exchange state after entry `to`. Blocks. Raises
+    BackupError.
 
-    With `whole`, start from the oldest snapshot instead of the nearest. If `tables` is given, the history rows that it
-    lacks up to `to` are written to it. `observe` is called with the initial state and after every entry.
+    With `whole`, start from the oldest snapshot instead of the nearest. If the history database `tables` is given, its
+    missing rows up to `to` are added. `observe` is called with the initial state and after every entry.
     """
     for step in replay(source, to, whole=whole, tables=tables):
         observe(step.rebuilt)
@@ -150,8 +153,8 @@ def replay(source: Source, to: int, *, whole: bool = False, tables: Lsm | None =
 def _snapshot_for(source: Source, to: int, whole: bool, tables: Lsm | None) -> Snapshot | None:
     """Return the snapshot from which to replay up to entry `to`, or None to replay the log from its start.
 
-    Prefer the newest snapshot at or before `to` that is not ahead of the history in `tables`. With `whole`, or if there
-    is no such snapshot, start as early as the source allows.
+    Prefer the newest snapshot that is at or before both `to` and the last entry in the history database `tables`. If
+    there is none, or `whole` is true, start as early as possible.
     """
     within = [snapshot for snapshot in source.snapshots if snapshot.header.index <= to]
     if not whole:

@@ -1,9 +1,9 @@
-"""Previews an upgrade of the exchange's rules: replays a stored log under the original and the newest rules, and
-reports the differences.
+"""Previews an upgrade of the trading rules: replays a stored log under the original and the newest rules, and reports
+the differences.
 
-The first machine follows the rules that were in force and must reproduce the recorded state hashes. The second uses the
-newest rules from the start. If one accepts an order that the other rejects, all later order ids differ, so the ids in
-cancellations and modifications are translated for the second machine.
+The replay under the original rules must reproduce the recorded state hashes. The other replay uses the newest rules
+from the start. If one accepts an order that the other rejects, all later order ids differ, so the ids in cancellations
+and modifications are translated for the second replay.
 """
 
 from __future__ import annotations

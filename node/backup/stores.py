@@ -137,7 +137,7 @@ def fetch(store: Store, name: str, path: Path) -> int:
                     seal.feed(piece)
                     file.write(piece)
                 if not seal.holds():
-                    raise BackupError(f"{store.place}: {name} is damaged; use another one")
+                    raise BackupError(f"{store.place}: {name} is damaged; use another backup")
             except BaseException:
                 path.unlink()
                 raise

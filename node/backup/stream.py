@@ -44,7 +44,9 @@ class Part(Protocol):
     name: str
 
     def open(self, stack: ExitStack) -> Sequence[tuple[str, Path]]:
-        """Return the relative name and path of each file to copy. `stack` is closed when the backup ends. Blocks."""
+        """Return the relative name and path of each file to add to the backup. Register any cleanup on `stack`, which
+        is closed when the backup ends. Blocks.
+        """
         ...
 
 

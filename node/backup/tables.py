@@ -53,7 +53,8 @@ class HistoryPart:
 class ArchivePart:
     """The archived history of older trading days, as a set of files to include in a backup.
 
-    Open it after `HistoryPart`: a day moves from the tables to the archive, so the other order could miss it in both.
+    Open it after the tables of recent history (`HistoryPart`). Otherwise a day that is archived in between would be
+    missing from both.
     """
 
     name = ARCHIVE

@@ -20,7 +20,9 @@ def announce(
     title: Annotated[str, typer.Argument(help="Title of the announcement.")],
     text: Annotated[str, typer.Argument(help="Body of the announcement.")],
     kind: Annotated[AnnouncementType, typer.Option("--kind", help="Category of the announcement.")] = "system",
-    priority: Annotated[Priority, typer.Option("--priority", help="Higher priorities are listed first.")] = "normal",
+    priority: Annotated[
+        Priority, typer.Option("--priority", help="Priority of the announcement; higher ones are listed first.")
+    ] = "normal",
 ) -> Any:
     """Publish an announcement to all users (administrators only)."""
     return client.announce(title, text, announcement_type=kind, priority=priority)

@@ -233,7 +233,8 @@ def pause(
     keep_market: Annotated[
         bool,
         typer.Option(
-            "--keep-market", help="Do not suspend the contest's instruments; entrants can only close positions."
+            "--keep-market",
+            help="Keep the instruments trading during the pause. Contest entrants still cannot open positions.",
         ),
     ] = False,
 ) -> Any:

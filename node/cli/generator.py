@@ -1,4 +1,4 @@
-"""The `qaexchange market` commands that control the generated market."""
+"""The `qaexchange market` commands that control the simulated market."""
 
 from __future__ import annotations
 

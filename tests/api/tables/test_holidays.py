@@ -30,8 +30,8 @@ def test_dates_are_read(text, days):
 @pytest.mark.parametrize(
     ("text", "says"),
     [
-        ("10/1/2027\n2027-02-10", "line 1, date '10/1/2027': ambiguous; write 2027-01-10 or 2027-10-01"),
-        ("5/4/2027\n15/9/2027\n9/16/2027", "line 1, date '5/4/2027': ambiguous"),
+        ("10/1/2027\n2027-02-10", "line 1, date '10/1/2027': the date is ambiguous; write 2027-01-10 or 2027-10-01"),
+        ("5/4/2027\n15/9/2027\n9/16/2027", "line 1, date '5/4/2027': the date is ambiguous"),
         ("10月1日\n2027-02-10", "line 1 '10月1日': expected a date"),
         ("46388\n2027-02-10", "line 1 '46388': expected a date"),
         ("2027-02-08至2027-02-12", "expected one date, without a range"),

@@ -82,7 +82,7 @@ def test_a_backup_appears_only_when_it_is_complete(store: Store, monkeypatch: py
 
 def test_fetch_leaves_a_complete_copy_or_none(tmp_path: Path) -> None:
     (tmp_path / "a.tar").write_bytes(b"no seal" * 1_000)
-    with pytest.raises(BackupError, match=r"a\.tar is damaged; use another one"):
+    with pytest.raises(BackupError, match=r"a\.tar is damaged; use another backup"):
         fetch(DirectoryStore(tmp_path), "a.tar", tmp_path / "b.tar")
     with pytest.raises(BackupError, match="already exists"):
         fetch(DirectoryStore(tmp_path), "a.tar", tmp_path / "a.tar")
