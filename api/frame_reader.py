@@ -35,7 +35,7 @@ class FrameReader:
 
     @property
     def between_messages(self) -> bool:
-        """True if the input so far ends at a message boundary."""
+        """True if no WebSocket message is partly received."""
         return not (self._buffer or self._fragments)
 
     def whole(self, data: bytes) -> list[bytes]:

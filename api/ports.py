@@ -107,9 +107,9 @@ class Requester:
 class QueryOutput:
     """The result of a query on the history database. `body` holds the chunks of a JSON array or of an export file.
 
-    `truncated` is true if rows were cut off, by the node's limit or by the request's `keep`. `gaps` lists the inclusive
-    ranges of log entries up to `log_index` that are missing from this node's history. For `notes`, `pruned` and
-    `withheld`, see `api.bodies.history.QueryResult`.
+    `truncated` is true if a row limit, the node's or the request's, cut off rows. `gaps` lists the inclusive ranges of
+    log entries up to `log_index` that are missing from this node's history. For `notes`, `pruned` and `withheld`, see
+    `api.bodies.history.QueryResult`.
     """
 
     columns: list[str]
@@ -143,8 +143,8 @@ class QueryLimits:
 class SettledScope(NamedTuple):
     """Restricts a history query for a user who may see other users' past trading days, but not the current one.
 
-    The user sees all rows of the `own` accounts, and rows of other accounts up to the trading day `until`. If `of` is
-    set, only those accounts are visible.
+    The user sees all rows of their `own` accounts, and rows of other accounts up to the trading day `until`. If the
+    list `of` is given, the query is further limited to the accounts in it.
     """
 
     until: int

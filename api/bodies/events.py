@@ -73,13 +73,15 @@ class AlertEvent(Alert, kw_only=True, tag_field="type", tag="alert"):
 
 
 class LiquidationEvent(LiquidationRow, kw_only=True, tag_field="type", tag="liquidation"):
-    """A forced liquidation after log entry `log_index` started, advanced or ended it."""
+    """The state of a forced liquidation, sent when it starts, makes progress or ends."""
 
     log_index: int
 
 
 class LoginEvent(msgspec.Struct, kw_only=True, tag_field="type", tag="login"):
-    """A login as you from a new IP address. If it was not you, revoke the session and change your password."""
+    """A warning that someone logged in to your user from a new IP address. If it was not you, revoke the session and
+    change your password.
+    """
 
     session_id: str
     address: str

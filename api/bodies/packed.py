@@ -23,7 +23,9 @@ OrderStatusRow = tuple[
 
 
 class PackedResults(msgspec.Struct, gc=False, tag_field="type", tag="packed_results"):
-    """A compact reply to consecutive accepted orders of a `packed_orders` message. `id` is that of the first order."""
+    """One reply to consecutive successful requests of a `packed_orders` message, with an array of values for each. `id`
+    is the request id of the first.
+    """
 
     id: int
     receipt: Receipt
@@ -31,7 +33,9 @@ class PackedResults(msgspec.Struct, gc=False, tag_field="type", tag="packed_resu
 
 
 class PackedEvents(msgspec.Struct, gc=False, tag_field="type", tag="packed_events"):
-    """One log entry's `trade` events, then its `order_status` events, in compact form, numbered from `prev_seq` + 1."""
+    """The `trade` events and then the `order_status` events of one log entry, each as an array of values. Their event
+    numbers start at `prev_seq` + 1.
+    """
 
     prev_seq: int
     log_index: int

@@ -55,10 +55,10 @@ def command_for(
 
 
 def first_attempt(first: Request, contracts: Sequence[Instrument], make: Callable[[Instrument], C]) -> C | None:
-    """Rebuild the original command of a retried order that names only a product, by finding the contract that matches
-    the stored result of the `first` attempt.
+    """Rebuild the command of a retried order that names a futures product instead of a specific contract.
 
-    Return None if no contract matches.
+    Try the product's newest contracts until the command's checksum equals the one stored for the `first` attempt.
+    Return None if none matches.
     """
     for contract in reversed(contracts[-RETRY_CANDIDATES_MAX:]):
         with suppress(ApiError):  # the request is not valid for this contract

@@ -204,8 +204,8 @@ def price_ticks(instrument: render.Listed, units: int) -> int:
         below, above = render.money(ticks * tick), render.money((ticks + 1) * tick)
         raise Refused(
             rejects.PRICE_OFF_TICK,
-            f"price {render.money(units)} of {instrument.instrument_id}, tick {render.money(tick)}; the nearest "
-            f"valid prices are {below} and {above}",
+            f"price {render.money(units)} of {instrument.instrument_id}, whose tick size is "
+            f"{render.money(tick)}; the nearest valid prices are {below} and {above}",
             zh=f"最小变动价位为 {render.money(tick)}，与 {render.money(units)} 最接近的有效价格是 {below} 和 {above}",
         )
     return ticks
@@ -456,7 +456,10 @@ def _conditional_order(account: Account, body: trading_schemas.PlaceConditional,
 
 
 def check_rules(known: Callable[[Machine], None], machine: Machine) -> None:
-    """Raise Refused if the cluster's version of the trading rules is too old for a command. `known` does the check."""
+    """Raise Refused if the cluster's version of the trading rules is too old for a command.
+
+    `known` is the state machine's own check for that command; its rejection is converted to an API error.
+    """
     try:
         known(machine)
     except rejects.Refused as refused:

@@ -49,8 +49,10 @@ class BarWindows:
         self.offset_ns = MONDAY_NS if self.of_days else 0
 
     def start(self, moment_ns: int) -> int:
-        """Return the start time of the chart bar that contains `moment_ns`. If a trading day opened in the middle of
-        that bar's interval, the bar starts at the opening, so `moment_ns` is returned unchanged.
+        """Return the start time of the chart bar whose data begins at `moment_ns`.
+
+        This is normally `moment_ns` rounded down to the bar interval. The exception is a bar that was cut short because
+        a trading day opened within its interval: it starts at `moment_ns`.
         """
         begun = moment_ns - (moment_ns + self.offset_ns) % self.length_ns
         cut = self.base not in (TRADES, DAY) and moment_ns % (self.base * SECOND_NS)

@@ -13,10 +13,10 @@ BARS: Final = Quota(1_000_000, 500_000, 30_000)  # across all series on a node: 
 
 
 def require(series: Iterable[SeriesFeed], count: int, looks_at: Callable[[SeriesFeed], bool]) -> None:
-    """Raise Unavailable if a new chart series of `count` bars would exceed the user's memory quota.
+    """Raise Unavailable if a new chart of `count` bars would exceed the user's or the node's quota of bars in memory.
 
-    `looks_at` returns True for the series that the user already has open. A series grows while it is open. The growth
-    counts against its subscribers, but not against the capacity left for other users.
+    `series` are the bar series of all users, and `looks_at` returns True for those that this user has open. Bars that a
+    series has gained since it was opened count against its users' quotas, but not against the node's.
     """
     opened = [feed for feed in series if feed.subscribers]
     if sum(feed.held for feed in opened) + count <= BARS.plenty:

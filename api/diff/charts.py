@@ -247,6 +247,6 @@ class Chart:
 
 
 async def _begun_until(feed: ChartFeed, moment_ns: int) -> int:
-    """Count the bars that start at or before `moment_ns`. Raises ApiError."""
+    """Count a chart's bars that start at or before `moment_ns`, in memory or else in the history. Raises ApiError."""
     held = feed.series.begun_until(moment_ns)
     return await feed.count_until(moment_ns) if held is None else held

@@ -1,8 +1,8 @@
-"""Limits the orders and trades that a DIFF client gets at login to those of the current trading day.
+"""Limits the orders and trades that a TqSdk client gets at login to those of the current trading day.
 
-An order belongs to the day while it is live or if it finished during the day. Its trades stay and go with it, because
-TqSdk waits until they add up to the order's filled volume. A client that stays connected keeps earlier days, because
-deleting a trade from its data crashes TqSdk.
+An order is included if it is live or finished during the day. All its trades are included with it, because TqSdk waits
+until they add up to the order's filled volume. A client that stays connected keeps earlier days, because deleting a
+trade from its data crashes TqSdk.
 """
 
 from __future__ import annotations
@@ -33,7 +33,9 @@ class DayRecords:
         self._recalled: list[tuple[OwnOrder, list[OwnFill]]] = []
 
     def omit_earlier_days(self, snapshot: Portfolio, began_ns: int) -> Portfolio:
-        """Return an account's login snapshot without the orders and trades that ended before this trading day."""
+        """Return the account data that a client gets at login, without the orders and trades of earlier trading
+        days.
+        """
         orders: dict[int, OwnOrder | None] = {}
         earlier: list[OwnOrder] = []
         for number, own in snapshot.orders.items():

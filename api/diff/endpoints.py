@@ -33,9 +33,10 @@ async def _serve_session(
 
 
 def _authenticate(shared: SharedState, authorization: str, address: str) -> Caller | None:
-    """Identify the caller, or return None if the token is no longer valid.
+    """Return the caller that a WebSocket handshake's token identifies, or None if the token is not accepted.
 
-    TqSdk reconnects forever with its first token, so the connection is accepted and a notice reports the problem.
+    A bad token does not fail the handshake, because the TqSdk client library would retry it forever. The client gets an
+    error notification instead.
     """
     try:
         return shared.services.backend.ask(IdentifyTicket(authorization.partition(" ")[2].strip(), address))

@@ -62,9 +62,10 @@ async def page(backend: Backend, source: Source, windows: BarWindows, first_id: 
 
 
 async def count_until(backend: Backend, source: Source, windows: BarWindows, moment_ns: int) -> int:
-    """Count the stored bars that start at or before `moment_ns`. Raises ApiError.
+    """Count the chart bars in the history database that start at or before `moment_ns`. Raises ApiError.
 
-    The SQL query dates each bar by its first trade or shorter bar, which may be later than its clock-aligned start.
+    The query knows only when each bar's data begins, which may be after the bar's start. It therefore also counts the
+    bar around `moment_ns`, which is subtracted again if it starts too late.
     """
     (row,) = await select(
         backend,
@@ -101,8 +102,9 @@ def _bars(backend: Backend, source: Source, windows: BarWindows) -> str:
 def _trades(backend: Backend, source: Source, windows: BarWindows, trades: str) -> str:
     """Return a SELECT that turns each row of `trades` into a one-trade bar, to be aggregated into longer bars.
 
-    As in `klines`, opening auction trades belong to the first bar of continuous trading, and a daily bar starts at
-    midnight of its trading day. For the current day, that bar may not have been stored yet.
+    Times match those of the stored bars (the table `klines`): opening auction trades belong to the first bar of
+    continuous trading, and a daily bar starts at midnight of its trading day. If the current day has no stored bar yet,
+    its start time is computed instead.
     """
     today = backend.ask(DetailsOf(source if isinstance(source, str) else source.main))
     rows = continuous.one_of([source] if isinstance(source, str) else source.product.contracts)

@@ -1,8 +1,9 @@
-"""A product's index: the prices of its contracts, weighted by their open interest at the previous settlement.
+"""Computes a futures product's price index: the mean price of its contracts, weighted by their open interest at the
+previous settlement.
 
-The index has one value after each log entry with a trade, rounded to the main contract's tick. `snapshot` computes the
-current value and `points` the past ones; the two must agree. On a day that began without open interest there are no
-weights, and the index is the main contract. Days with only imported bars come from `imported_bars`.
+The index has one value after each log entry with a trade, rounded to the tick size of the main (most active) contract.
+On a day that began without open interest, it equals that contract's price. `snapshot` computes the current value and
+`points` the past ones; the two must agree. `imported_bars` covers days that have only imported history.
 """
 
 # ruff: noqa: S608 (instrument ids are quoted by `text`, and all other values are integers)

@@ -51,8 +51,9 @@ class IndexQuoteFeed(QuoteFeed):
 
 
 class IndexPoints(SeriesFeed, Feed):
-    """Base class of the live bar and tick feeds of a futures product's price index. It recomputes the index after each
-    log entry with a trade, and passes the value to `_point`.
+    """Base class of the live bar and tick feeds of a futures product's price index.
+
+    It recomputes the index after each log entry with a trade. Subclasses receive the new value in the method `_point`.
     """
 
     def __init__(self, backend: Backend, source: Continuous, scheduler: PushScheduler, count: int) -> None:

@@ -97,7 +97,9 @@ class BarsFeed(BarSeriesFeed, KlineFeed):
         return None if self._windows.base == TRADES else self.backend.ask(OpenBar(self.instrument_id, self.period))
 
     def _of_trades(self, news: BookUpdate) -> Bar:
-        """Combine the trades of one log entry into a small bar, to be merged into the current bar."""
+        """Summarize the trades of one log entry as a price bar (open, high, low, close), to be merged into the chart's
+        latest bar.
+        """
         assert news.picture is not None
         trades, unit = news.trades, news.contract.terms.tick_units
         prices = [trade.price_ticks * unit for trade in trades]

@@ -1,7 +1,7 @@
-"""Main contracts: `KQ.m@SHFE.cu` stands for the dominant copper contract in quotes and charts.
+"""Tracks each futures product's main (most active) contract, for aliases such as `KQ.m@SHFE.cu` (copper).
 
-Settlement chooses the main contract (`node.exchange.main_contracts`). Quotes and charts are opened again when it
-changes, and so are those of an index when its weights or contracts change.
+The daily settlement chooses the main contract (`node.exchange.main_contracts`). When it changes, clients' quotes and
+charts of the alias are reloaded. Those of a product's price index are reloaded when its weights or contracts change.
 """
 
 from __future__ import annotations

@@ -34,7 +34,9 @@ class ObjectState:
         self._frames: dict[int, bytes] = {}
 
     def patch(self, before: ObjectState | None) -> msgspec.Raw | None:
-        """Return the patch from `before` to this state, or None if nothing changed."""
+        """Return the JSON merge patch that turns the earlier state `before` into this one, or None if they are
+        equal.
+        """
         place = 0 if before is None else before.number
         if place == self.number:
             return None

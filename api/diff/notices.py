@@ -31,7 +31,10 @@ class Notices:
         self._queue(f"{self._session_id}.{self._count}", level, code, content)
 
     def add_account_notice(self, notice: NoticeEvent) -> None:
-        """Queue a notice under its own id, so that a client recognizes it if it is sent again after a reconnect."""
+        """Queue an account notice, such as a margin call, for the client.
+
+        The notice keeps its id, so that the client can recognize a duplicate after reconnecting.
+        """
         content = f"{notice.message_zh}（{local_time(notice.time_ns)[:19]}）"
         self._queue(notice.notice_id, LEVELS[notice.level], 0, content, kind=notice.kind)
 

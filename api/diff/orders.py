@@ -150,9 +150,10 @@ class Orders:
     def _submit(
         self, order: requests.SubmitOrder | requests.CancelOrder, done: Callable[[ErrorBody | None], None]
     ) -> ErrorBody | None:
-        """Submit an order or a cancel, and call `done` later with its error, or with None if it succeeded.
+        """Submit an order or a cancel request, without waiting for the result.
 
-        An immediate rejection is returned or raised instead.
+        If it is rejected at once, return or raise the error. Otherwise return None, and call `done` after the commit
+        with the error, or with None on success.
         """
         if self._in_flight >= IN_FLIGHT_MAX:
             raise Unavailable(OVERLOADED, zh=f"本连接未完成的下单和撤单已达上限 {IN_FLIGHT_MAX} 笔")

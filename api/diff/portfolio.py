@@ -61,7 +61,7 @@ class SentOrder(NamedTuple):
 
 
 class Portfolio:
-    """Tracks the account state that one client has received. `key` is the user name that the client logged in with."""
+    """Tracks the account state that one TqSdk client has received. `key` is the user name that it logged in with."""
 
     def __init__(self, key: str, backend: Backend, trader: LoginResult) -> None:
         self.key = key
@@ -346,7 +346,7 @@ def _encode_values(bodies: dict[str, Any]) -> dict[str, msgspec.Raw]:
 
 
 def mutable_fields(own: OwnOrder) -> dict[str, Any]:
-    """Return the fields of an order that can change."""
+    """Return those fields of an order that can change after it is placed, in TqSdk's format."""
     order = own.view
     limit = order.price_type == PriceType.LIMIT
     return {

@@ -62,7 +62,7 @@ class QuoteFeed(Feed):
             self._cached_until = 0.0
 
     def watchers(self) -> list[Client]:
-        """Mark the quote as changed for every subscriber, and return the subscribers."""
+        """Tell every subscribed client that this quote has changed, and return those clients."""
         self._cached_until = 0.0
         clients: list[Client] = []
         for subscriber in self.subscribers:

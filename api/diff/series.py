@@ -123,7 +123,7 @@ class SeriesFeed:
         self.contract = self.backend.ask(Listed([self.instrument_id]))[self.instrument_id]
 
     def watchers(self) -> list[Client]:
-        """Mark the series as changed for every subscriber, and return the subscribers."""
+        """Tell every subscribed client that this series of bars or ticks has changed, and return those clients."""
         clients: list[Client] = []
         for subscriber in self.subscribers:
             subscriber.left_out(self)  # type: ignore[arg-type]

@@ -65,7 +65,7 @@ class Session:
         market: bool,
         trading: bool,
     ) -> None:
-        """Create a session. `caller` is the user identified by the handshake's token, if any.
+        """Create the session of one TqSdk client. `caller` is the user identified by the handshake's token, if any.
 
         `market` and `trading` say whether this endpoint offers market data and trading.
         """
@@ -345,9 +345,7 @@ class Session:
             self._shared.scheduler.push_soon(self)
 
     def changed(self, update: Update[Any]) -> None:
-        """Ignore an update to orders, risk or logins. DIFF sessions do not subscribe to those channels, only to
-        notices.
-        """
+        """Ignore an update about orders, risk or logins. A TqSdk (DIFF protocol) session never subscribes to these."""
 
     def noticed(self, notices: list[NoticeEvent]) -> None:
         for notice in notices:

@@ -35,10 +35,10 @@ class SharedState:
         return self.services.context
 
     def meter(self, payer: str) -> request_cost.Meter:
-        """Return a meter that charges the cost of one request to the rate limit of `payer`, a user or IP address.
+        """Return an object that charges the cost of one request to the rate limit of `payer`, a user or IP address.
 
-        The meter never rejects a request, because TqSdk would wait forever for the response. Expensive requests are
-        delayed instead, by `cleared`.
+        It never rejects a request, because the TqSdk client library would wait forever for the response. To delay a
+        client that is over its limit, await `SharedState.cleared`.
         """
         return request_cost.Meter(self.services.rates.rows, payer, request_cost.ORDINARY_SOCKET_ROWS, refuses=False)
 

@@ -54,7 +54,10 @@ class Symbols:
         return *self._backend.ask(AllListed()).edition, *self._backend.ask(MainContracts()).values()
 
     async def nodes(self) -> list[Node]:
-        """Return the GraphQL nodes of all instruments. Do not modify them: another thread may be reading them."""
+        """Return the descriptions of all instruments for GraphQL queries.
+
+        Do not modify them: another thread may be reading them.
+        """
         made_of, listed, mains = self.made_of(), self._backend.ask(AllListed()), self._backend.ask(MainContracts())
         if made_of != self._made_of:
             nodes = []
@@ -95,7 +98,7 @@ class ContractsFile:
 
 
 def node(instrument: MarketSnapshot, details: Details) -> Node:
-    """Describe a futures contract as a GraphQL node. Times are in nanoseconds; `trading_day` is the current one."""
+    """Describe a futures contract for GraphQL queries. Times are in nanoseconds; `trading_day` is the current one."""
     terms = instrument.terms
     tick = money(terms.tick_units)
     year, month = delivery(instrument)
@@ -160,7 +163,9 @@ def index(name: str, future: Node) -> Node:
 
 
 def in_file(one: Node) -> Node:
-    """Convert an instrument's GraphQL node to the format that TqSdk reads from `TQ_INS_URL`, with times in seconds."""
+    """Convert an instrument's GraphQL description to an entry of the instruments file that the TqSdk library downloads
+    (`TQ_INS_URL`). Times become seconds.
+    """
     expires_ns = one["expire_datetime"]
     seconds = {"expire_datetime": expires_ns // 10**9} if expires_ns is not None else {}
     if "underlying" in one:

@@ -57,9 +57,9 @@ def tick(instrument: Contract, time_ns: int, bids: Side, asks: Side, day: Day | 
 
 
 def index_tick(units: Contract, time_ns: int, last: int, volume: int, turnover: int, interest: int) -> msgspec.Raw:
-    """Encode a market data tick of a product's price index, which has no order book, high or low.
+    """Encode one market data update of a futures product's price index. It has no order book and no high or low price.
 
-    `last` and `turnover` are given as multiples of the tick size of the contract passed as `units`.
+    `units` is the contract whose tick size is the unit of `last` (the price) and `turnover`.
     """
     return tick(units, time_ns, [], [], Day(last, 0, 0, volume, turnover, interest))
 

@@ -158,7 +158,8 @@ def _with_client_address(services: Services, request: HttpRequest) -> HttpReques
     address = _client_address(services, request)
     if address is None:
         raise unavailable(
-            f"the header {forwarded.HEADER} is not signed by a member; compare the nodes' keys and clocks"
+            f"the header {forwarded.HEADER} is not signed by a cluster member; check that the nodes' signing keys "
+            "and clocks agree"
         )
     return request if address == request.address else dataclasses.replace(request, address=address)
 

@@ -139,7 +139,7 @@ class Forwarder:
 
 
 class _Attempt:
-    """Records whether any byte of a request may have left this node."""
+    """Records whether sending a forwarded request has begun, in which case the other node may have received it."""
 
     sent = False
 

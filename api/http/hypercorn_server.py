@@ -79,9 +79,10 @@ class HypercornServer:
         return connection.handed_over
 
     def _kind_of(self, request: bytes) -> Kind:
-        """Classify a request as HTTP, a WebSocket for Quart, or a WebSocket handshake that the caller must serve.
+        """Decide how to serve a request: as HTTP, as a WebSocket in Quart, or as a WebSocket outside Hypercorn.
 
-        If the fast path is off, the caller gets only handshakes that must be rejected or tunnelled to the leader.
+        With the setting `fast_path`, all WebSockets are served outside Hypercorn. Without it, only handshakes that are
+        invalid or must be tunnelled to the leader are.
         """
         path = self._detector.path_of(request)
         if path is None:

@@ -194,9 +194,9 @@ class Handshakes:
     """Performs and limits the TLS handshakes of one process."""
 
     def __init__(self, context: ssl.SSLContext, shown: Pem | None = None) -> None:
-        """Store the TLS context for handshakes, and the certificate and key (`shown`) that API worker processes need.
+        """Set up TLS handshakes with `context`. `shown` is its certificate and key, kept to pass to worker processes.
 
-        Replace both attributes to rotate the certificate.
+        To rotate the certificate, replace both `context` and `shown`.
         """
         self.context = context
         self.shown = shown

@@ -25,7 +25,7 @@ async def serve_unavailable(
     tls: Handshakes | None = None,
     task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Respond 503 to every connection until cancelled. Calls `started` with the bound port.
+    """Respond with HTTP 503 to every connection until cancelled. Reports the bound port to `task_status`.
 
     No connection is held longer than `SEND_TIMEOUT_S`. Raises OSError if the port cannot be bound.
     """

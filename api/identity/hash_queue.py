@@ -33,7 +33,8 @@ class Priority(IntEnum):
 class Requester(NamedTuple):
     """A client that is waiting for its password to be hashed, identified by priority class, user and IP address.
 
-    Jobs are counted per priority class, so an attacker who guesses a user's password cannot lock out the real user.
+    Each priority class has its own queue quota, so an attacker's many guesses at a user's password cannot lock out the
+    real user.
     """
 
     priority: Priority
@@ -42,8 +43,9 @@ class Requester(NamedTuple):
 
 
 def authenticated_requester(user: User, origin: str) -> Requester:
-    """Return the identity under which a user queues for password hashing after presenting a valid token or reset
-    code.
+    """Return the priority class, user id and address under which an authenticated user waits for password hashing.
+
+    The user must have presented a valid token or password reset code.
     """
     return Requester(
         Priority.ADMINISTRATORS if user.roles & Role.ADMIN else Priority.KNOWN, user.user_id, address_key(origin)

@@ -68,9 +68,9 @@ class Names:
         except ValueError as error:
             raise _bad(name, str(error)) from None
         if scripts := mixed_scripts(written):
-            raise _bad(name, f"it mixes the scripts {', '.join(scripts)}; use one script, or Latin with Chinese")
+            raise _bad(name, f"the name mixes the scripts {', '.join(scripts)}; use only one, or Latin with Chinese")
         if reads_like_an_id(written):
-            raise _bad(name, "it looks like an id")
+            raise _bad(name, "the name looks like a user id or an account id")
         usernames = self._machine.usernames
         if any(text in usernames or text in self._same or text in self._alike for text in _lookalike_forms(written)):
             raise Refused(

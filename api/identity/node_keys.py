@@ -37,9 +37,10 @@ class NodeKeys:
         members: Callable[[], Sequence[Member]] = tuple,
         committed: Callable[[], Sequence[Member]] = tuple,
     ) -> None:
-        """Create the key set. `members` returns the current cluster membership, and `committed` the committed one.
+        """Create the set of token keys: this node's own, and the public keys of the cluster members.
 
-        `members` must return the same object until the membership changes.
+        The callback `members` returns the latest membership, and must return the same object until that changes. The
+        callback `committed` returns the last committed membership.
         """
         self.own = own
         self._members = members

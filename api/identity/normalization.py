@@ -32,9 +32,9 @@ def normalize_name(name: str) -> str:
     except UnicodeEncodeError as error:
         letter = error.object[error.start : error.end]
         if not letter or "bidi" in error.reason:
-            raise ValueError("it mixes left-to-right and right-to-left text") from None
+            raise ValueError("the name mixes left-to-right and right-to-left text") from None
         raise ValueError(
-            f"it contains {letter!r} (U+{ord(letter[0]):04X}); use only letters, digits and ASCII punctuation"
+            f"the name contains {letter!r} (U+{ord(letter[0]):04X}); use only letters, digits and ASCII punctuation"
         ) from None
 
 

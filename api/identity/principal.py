@@ -164,7 +164,7 @@ def require(permissions: frozenset[Permission], allow: Allow, *, by_key: bool) -
     if not allow.public and permissions.isdisjoint(allow.any_of):
         who = "your API key's scopes or your roles" if by_key else "your roles"
         raise Forbidden(
-            f"{who} do not allow this; needed: {' or '.join(sorted(allow.any_of))}",
+            f"{who} do not allow this; it requires the permission {' or '.join(sorted(allow.any_of))}",
             zh=f"需要权限 {' 或 '.join(sorted(allow.any_of))}",
         )
 

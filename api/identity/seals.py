@@ -66,9 +66,9 @@ class Seals:
         kid, _, sealed = text.partition(".")
         key = self.keys.get(kid)
         if key is None:
-            raise UnsealError("encrypted with a key that this node does not have")
+            raise UnsealError("the secret is encrypted with a key that this node does not have")
         try:
             data = urlsafe_b64decode(sealed + "=" * (-len(sealed) % 4))
             return AESGCM(key).decrypt(data[:NONCE_BYTES], data[NONCE_BYTES:], purpose.encode())
         except (ValueError, InvalidTag):
-            raise UnsealError("damaged or encrypted for another purpose") from None
+            raise UnsealError("the secret is damaged or was encrypted for another purpose") from None

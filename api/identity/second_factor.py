@@ -158,8 +158,8 @@ def _secret_of(seals: Seals, user: User, factor: SecondFactor) -> str:
     except UnsealError as error:
         raise Unavailable(
             SERVICE_UNAVAILABLE,
-            f"this node can check only recovery codes, because the TOTP secret is {error}. Give it the sealing.json "
-            f"of the cluster where this user set up two-factor authentication; {HOW}",
+            f"this node can check only recovery codes, because it cannot decrypt the TOTP secret ({error}). Give it "
+            f"the sealing.json of the cluster where this user set up two-factor authentication; {HOW}",
             zh="本节点缺少加密密钥，只能使用恢复码",
         ) from None
 

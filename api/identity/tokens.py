@@ -88,8 +88,8 @@ class TokenKeys:
     def sign(self, claims: Mapping[str, Any], *, between_nodes: bool = False) -> str:
         """Sign a token. Raises Unavailable if this node has no signing key that all other nodes can verify yet.
 
-        With `between_nodes`, sign with this node's own key instead of raising. Nodes that do not know that key yet will
-        reject the token.
+        A token for another node (`between_nodes`) is signed even then, with this node's own key. Nodes that do not know
+        that key yet will reject it.
         """
         own = self.nodes.signer
         if own is None and not self.active and between_nodes:
@@ -109,7 +109,7 @@ class TokenKeys:
         return kid in self.keys or self.nodes.public(kid) is not None
 
     def verifier(self, token: str) -> tuple[str, bytes | Ed25519PublicKey, str]:
-        """Return the id, key and algorithm for verifying a token.
+        """Return the key id, the key and the algorithm with which to verify a token's signature.
 
         Raises Unauthenticated for an unknown key, or jwt.InvalidTokenError.
         """
@@ -150,7 +150,7 @@ class Claims:
 
 
 def claims_of(user_id: str, key_id: str) -> Claims:
-    """Return minimal token claims (user id and API key id) for a user who has already been authenticated."""
+    """Build token claims that hold only a user id and an API key id, for a user who is already authenticated."""
     return Claims("", user_id, 0, 0, Grant(key_id=key_id))
 
 
@@ -186,7 +186,7 @@ class Tokens:
         self._verified: OrderedDict[str, Claims] = OrderedDict()
 
     def enforce_idle_timeout(self, judges: bool) -> None:
-        """Start or stop enforcing the session idle timeout on this node.
+        """Start or stop enforcing the session idle timeout, when this node gains or loses leadership.
 
         Idle time counts from this call, because this node did not see the requests that the previous leader served.
         """
@@ -196,8 +196,8 @@ class Tokens:
     def issue(self, user: User, grant: Grant = NO_GRANT, generation: int = 0) -> tuple[str, int]:
         """Issue an access token, and return it with its expiry time in Unix seconds.
 
-        By default it is valid until the user's tokens are next revoked. Raises Unauthenticated if the session is too
-        old.
+        Revoking the user's tokens invalidates it earlier. Raises Unauthenticated if the login session is too old or its
+        API key was revoked.
         """
         now = int(self.now_s())
         since = grant.since_s or now

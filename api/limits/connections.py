@@ -59,13 +59,13 @@ class Connections:
 
     @contextmanager
     def enter(self, address: str) -> Iterator[str | None]:
-        """Register a new connection for the duration of the block. Yield None, or the reason if it must be rejected.
+        """Count a new connection against the connection limits for the duration of the `with` block.
 
-        The reason is empty if so many are being rejected that this one should be closed without a response.
+        Yield None if it is accepted, or else the reason for rejecting it. An empty reason means that the node is so
+        overloaded that it should close the connection without a response.
 
-        A full node may evict the connection by cancelling the block. That can happen before the client has
-        authenticated or had a successful response (`mark_known`), and afterwards only if its user or address holds many
-        connections.
+        A node at its limit may evict an accepted connection by cancelling the block. Once the client has authenticated
+        or had a successful response (`mark_known`), that happens only if its user or address holds many connections.
         """
         self.count += 1
         self._of[address] += 1
@@ -118,10 +118,10 @@ class Connections:
                 del self._held[holder]
 
     def _make_room(self) -> bool:
-        """Return True if a node at its connection limit can evict another connection to admit a new one.
+        """Try to make room for a new connection on a node that is at its connection limit. Return True on success.
 
-        It either closes an unidentified client's connection now, or will later close one of a user or address that has
-        too many.
+        Close a connection whose client has neither authenticated nor had a successful response. If there is none,
+        succeed only if some user or address holds more than its fair share; one of its connections is closed later.
         """
         if self._unknown:
             self._end(next(iter(self._unknown)))

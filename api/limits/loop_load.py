@@ -20,7 +20,10 @@ class LoopLoad(trio.abc.Instrument):
     """
 
     def __init__(self, busy_percent: int, now_s: Callable[[], float] = time.perf_counter) -> None:
-        """Set the share of time (`busy_percent`) from which the event loop counts as busy. 0 means always busy."""
+        """Create a load monitor. The event loop counts as busy if it works at least `busy_percent` of the time.
+
+        With 0, it always counts as busy.
+        """
         self._threshold = busy_percent / 100
         self._now_s = now_s
         self._installed = False

@@ -44,11 +44,11 @@ class Meter:
     __slots__ = ("_counted", "_ordinary", "_paid", "_refuses", "_rows", "_token", "payer")
 
     def __init__(self, rows: Buckets, payer: str, ordinary: int, *, refuses: bool = True) -> None:
-        """Create a counter for the result rows of one request.
+        """Create a counter that rate-limits the result rows of one request.
 
-        If there are more than `ordinary`, they are charged to `payer` (a user or an IP address) in the rate limit
-        `rows`. Pass `refuses=False` for clients that cannot retry. They are never rejected, and must wait for
-        `Buckets.cleared` instead.
+        A request with more than `ordinary` rows is charged to `payer` (a user or an IP address) in the token buckets
+        `rows`. With `refuses=False`, for clients that cannot retry, a request over the limit is not rejected; the
+        caller must delay it by awaiting `Buckets.cleared`.
         """
         self.payer = payer
         self._rows = rows

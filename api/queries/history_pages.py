@@ -68,8 +68,8 @@ async def run_query(
 ) -> QueryOutput:
     """Run a query on the history database for the user who made the current request.
 
-    `routine` means that the server wrote the query, not the user. Outside a REST request, `whose` names the user or
-    address to charge. Raises ApiError if the query fails or the client disconnects.
+    `routine` is True if the server wrote the query, not the user. Outside a REST request, `whose` names the user or IP
+    address whose query limits apply. Raises ApiError if the query fails or the client disconnects.
     """
     principal = caller.get()
     requester = Requester(whose, routine)
@@ -101,9 +101,9 @@ async def run_select(context: ApiContext, sql: str, scope: Scope, whose: str = "
 
 
 async def by_account(context: ApiContext, sql: str, scope: Scope) -> dict[str, Row]:
-    """Return the rows of a SELECT that has one row per account, keyed by account id.
+    """Run a SELECT that returns one row per account, and return the rows by account id. Raises ApiError.
 
-    The user cannot narrow such a query, so the export row limit applies. Raises ApiError.
+    The higher row limit of exports applies, because the user has no way to ask for fewer rows.
     """
     answer = _require_complete(await run_query(context, _request(sql), scope, "json", routine=True), "export_rows_max")
     return {row["account_id"]: row async for piece in _decoded(answer) for row in piece}
@@ -139,8 +139,8 @@ async def _decoded(answer: QueryOutput) -> AsyncIterator[list[Any]]:
 def gaps(context: ApiContext) -> dict[str, str]:
     """Return the HTTP headers that tell a client which historical data is missing from a response.
 
-    They list log entries that this node has yet to fetch from another node, and what was pruned or withheld from this
-    request's queries.
+    They list the log entries whose rows this node has yet to fetch from another node, the old trading days that were
+    deleted, and the tables with rows that the caller may not see.
     """
     found = context.history_gaps()
     headers = {"X-Gaps": msgspec.json.encode(found).decode()} if found else {}

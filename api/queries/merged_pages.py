@@ -58,16 +58,16 @@ def newest(runs: Sequence[Run[T]], key: Callable[[T], int], page: int, page_size
 def is_deep(page: int, page_size: int) -> bool:
     """Return True if the requested page is so far into the results that it must be found by binary search.
 
-    `newest` then needs its inputs as lists.
+    A binary search needs lists, so the caller must not pass iterators to the function `newest` for such a page.
     """
     return (page - 1) * page_size > WALKED_MAX
 
 
 def _cut(runs: Sequence[Run[T]], key: Callable[[T], int], skipped: int, wanted: int) -> tuple[list[list[T]], int]:
-    """Trim each account's sorted list to the items that can be on the requested page.
+    """Trim each account's sorted list to the items that can be on the requested page of the merged list.
 
-    Up to `skipped` of the newest items, which belong to earlier pages, are dropped. Also return how many items remain
-    to be skipped; they all have the same sort key.
+    `skipped` is the number of items on earlier pages. Return the trimmed lists, and how many of those items they still
+    contain because their sort keys tie.
     """
     rows = [run if isinstance(run, list) else list(run) for run in runs]
     filled = [run for run in rows if run]

@@ -34,7 +34,7 @@ def main_contracts(machine: Machine) -> dict[str, str]:
 def past_main_contracts(machine: Machine, contracts: Sequence[Instrument]) -> list[Roll]:
     """Return the contracts that have been a product's main (most active) contract so far, oldest first.
 
-    Versions of the trading rules below level 7 do not record them, so the current main contract is used for all days.
+    Before version 7, the trading rules do not record this history, so only the current main contract is returned.
     """
     if not machine.rules.rolls_at_settlement:
         return [(0, (most_held(contracts) or contracts[-1]).instrument_id)]

@@ -40,8 +40,8 @@ def paged(key: str, items: Collection[T], page: int, page_size: int, body: Any) 
 class _InstrumentIndex:
     """An index of instruments by id, code and product in any letter case, so that a lookup does not scan them all.
 
-    Instruments are never removed, so the index is rebuilt when there is a new last one. An edited instrument may have
-    moved to another product: that is noticed when the next trading day opens.
+    It is rebuilt when an instrument is added and when a trading day opens. An instrument that was moved to another
+    product may therefore stay under the old product until the next trading day.
     """
 
     def __init__(self) -> None:
@@ -136,9 +136,9 @@ def order_of(account: Account, order_id: str | int) -> Order:
 
 
 def _live_by_client_id(account: Account, client_order_id: str) -> Order:
-    """Find a live order by client order id after its idempotency record was evicted.
+    """Search an account's live orders for a client order id that is too old to be in the index of recent requests.
 
-    If there is none, raise Refused with a status other than 404, because the order may have been executed.
+    If none matches, raise Refused. Its status is not 404, because the order may have existed and already finished.
     """
     for order in account.live.values():
         if order.client_order_id == client_order_id:
@@ -219,9 +219,9 @@ def _rows_of_funds(accounts: Collection[Account]) -> int:
 
 
 def _in_groups(accounts: list[Account], figures: Callable[[Account], list[T]]) -> Iterator[T]:
-    """Lazily yield values computed from accounts, one group of accounts at a time.
+    """Yield the items that the function `figures` returns for each account, computing a batch of accounts at a time.
 
-    All values of a group are computed at once, so they are consistent with each other.
+    A batch is computed without a pause, so its items reflect the same state of the exchange.
     """
     taken: list[T] = []
     size = 0

@@ -49,9 +49,9 @@ def alert_id(number: int) -> str:
 
 
 def user_row(user: User) -> dict[str, Any]:
-    """Render a user for administrators, without secrets.
+    """Build a user's JSON object for administrators, without secrets.
 
-    The count of failed logins is that of the IP address that must wait longest before it may try again.
+    Failed logins are counted per IP address. The object shows the count of the address that is blocked the longest.
     """
     delayed: LoginSource | User = max(
         user.places.values(), key=attrgetter("blocked_until_ns", "failures"), default=user

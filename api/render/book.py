@@ -38,7 +38,7 @@ def levels(instrument: Instrument, direction: int, depth: int) -> list[Level]:
 
 
 def priced(instrument: Listed, side: Sequence[InTicks]) -> list[Level]:
-    """Convert the prices of levels from ticks to decimal numbers."""
+    """Convert the prices of order book levels from ticks to decimal numbers."""
     tick = instrument.terms.tick_units
     return [(money(ticks * tick), volume, count) for ticks, volume, count in side]
 

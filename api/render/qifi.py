@@ -266,7 +266,7 @@ def banks(moves: list[Flow]) -> dict[str, Any]:
 
 
 def transfers(moves: list[Flow]) -> dict[str, Any]:
-    """Render bank transfers, keyed by log index and position among the account's transfers at that index."""
+    """Convert an account's bank transfers to JSON objects, keyed by "<Raft log index>.<number within that entry>"."""
     bodies: dict[str, Any] = {}
     place, index = 0, -1
     for flow in moves:

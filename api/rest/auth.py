@@ -156,8 +156,8 @@ def second_factor_status(principal: Principal) -> str:
 def token_of(call: Call, user: User, grant: Grant, generation: int) -> dict[str, Any]:
     """Issue an access token and return it with its expiry time. Raises Unauthenticated if the session is too old.
 
-    `generation` is the user's revocation counter. After a command, pass the value that the command produced: a higher
-    value comes from a later revocation, which must apply to this token too.
+    `generation` counts the revocations of the user's tokens. If the request itself revoked them, pass the count right
+    after that, not the current one, so that any later revocation also applies to this token.
     """
     token, expires_s = call.services.tokens.issue(user, grant, generation)
     return {"token": token, "expires_at": expires_s}

@@ -138,7 +138,9 @@ async def _look_up(call: Call, contest: Contest, row: RosterRow) -> None:
     if user is None:
         row.username = await call.services.names.for_registration(row.username, "")
     elif user.status == UserStatus.DELETED:
-        raise Refused(rejects.USERNAME_TAKEN, f"{user.username!r} belonged to a deleted user", zh=user.username)
+        raise Refused(
+            rejects.USERNAME_TAKEN, f"username {user.username!r} belonged to a deleted user", zh=user.username
+        )
     else:
         row.username, row.existing_name = user.username, user.real_name
         row.status = "entered" if user.user_id in contest.entrants else "existing"

@@ -65,7 +65,7 @@ def _leaderboard(call: Call) -> bodies.Leaderboard:
     if number > found.round:
         raise NotServed(RECORD_NOT_FOUND, f"the contest has no round {number} yet; it is in round {found.round}")
     if day and number != found.round:
-        raise Malformed("day: daily standings are kept for the current round only", zh="只保留本轮的每日排名")
+        raise Malformed("day: daily standings are kept only for the contest's current round", zh="只保留本轮的每日排名")
     entrants = found.entrants.values()
     longest = max(entrants, key=lambda one: len(one.days), default=None)
     days = [] if longest is None else [score.trading_day for score in longest.day_scores()]

@@ -118,7 +118,10 @@ class ExportQuery(FileQuery, frozen=True, kw_only=True):
 
 
 class QueryBody(Body, frozen=True, kw_only=True):
-    """A history query. `query_type` is {"Sql": …}, {"Structured": …} or {"TimeSeries": …}."""
+    """A query on the history database, in SQL, as structured filters, or as a time series.
+
+    `query_type` is accordingly {"Sql": …}, {"Structured": …} or {"TimeSeries": …}.
+    """
 
     query_type: dict[str, Any]
     time_range: dict[str, int] | None = None

@@ -61,7 +61,9 @@ async def scenario(call: Call) -> Result:
     kind, size, minutes = KINDS[body.kind], 0, body.minutes
     for field, owner in (("change", "trend"), ("factor", "volatility")):
         if getattr(body, field) is not None and body.kind != owner:
-            raise Malformed(f"{field} applies only to the scenario {owner}", zh=f"{field} 仅适用于 {owner} 情景")
+            raise Malformed(
+                f"{field} applies only to a price scenario of kind {owner}", zh=f"{field} 仅适用于 {owner} 情景"
+            )
     if kind == TREND:
         if body.change is None:
             raise Malformed(
@@ -112,7 +114,7 @@ async def _submit(call: Call, command: Command) -> Result:
 
 
 def _scaled(field: str, value: Decimal, least: int, most: int) -> int:
-    """Convert a number to millionths. Raises Malformed unless the result is from `least` to `most`."""
+    """Return `value` times one million, as an integer. Raises Malformed unless that is between `least` and `most`."""
     low, high = _decimal(least), _decimal(most)
     if not (value.is_finite() and low <= value <= high):
         raise Malformed(

@@ -27,9 +27,10 @@ Index = Annotated[int, Meta(ge=0, le=INT64_MAX)]
 
 
 class HistoryRows(Body, frozen=True, kw_only=True):
-    """A request for the history rows with keys in [start, end) that a given range of log entries wrote.
+    """Another node's request for rows that are missing from its history database.
 
-    Keys are hexadecimal. A null `end` means no upper limit.
+    It selects the rows that the Raft log entries `first_index` to `last_index` wrote, and whose storage keys are in
+    [start, end). Keys are hexadecimal. A null `end` means no upper limit.
     """
 
     start: Key

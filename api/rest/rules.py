@@ -56,13 +56,13 @@ async def raise_rules(call: Call) -> Result:
     if level > NEWEST.level:
         raise ApiError(
             RULES_UNKNOWN,
-            f"level {level}: {context.node} runs {context.release}, which supports up to level {NEWEST.level}",
+            f"rules level {level}: {context.node} runs {context.release}, which supports up to level {NEWEST.level}",
             zh=f"节点 {context.node} 最高支持级别 {NEWEST.level}",
         )
     if level < before:
         raise Refused(
             rejects.BAD_RULES_LEVEL,
-            f"level {level}: the cluster is at level {before}, and the level cannot be lowered",
+            f"rules level {level}: the cluster is already at level {before}, and the level cannot be lowered",
             zh=f"当前级别为 {before}，不能降级",
         )
     following = LEVELS[before:level]
@@ -92,8 +92,8 @@ def check(rules: Rules, members: Sequence[MemberRules]) -> None:
         problems = "; ".join(map(_describe_problem, behind))
         raise ApiError(
             RULES_UNKNOWN,
-            f"level {rules.level} needs qaexchange {rules.release} on every member: {problems}. Upgrade them, or "
-            "remove them from the cluster",
+            f"rules level {rules.level} needs qaexchange {rules.release} on every member: {problems}. Upgrade them, "
+            "or remove them from the cluster",
             details={"level": rules.level, "release": rules.release, "members": [member.name for member in behind]},
             zh=f"请先将 {'、'.join(member.name for member in behind)} 升级到 {rules.release} 或移出集群",
         )

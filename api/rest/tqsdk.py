@@ -127,11 +127,11 @@ async def contracts(call: Call) -> Result:
 
 
 async def holidays(call: Call) -> Result:
-    """Get the weekdays without trading, for the TqSdk trading library (`TQ_CHINESE_HOLIDAY_URL`).
+    """Get the list of holidays, for the TqSdk trading library. Point its `TQ_CHINESE_HOLIDAY_URL` here.
 
-    Days before this exchange started follow the published holidays. Without a session calendar, every later weekday is
-    a trading day. TqSdk knows only the years from the first date to the last, so Saturdays of last year and next year
-    are added.
+    The list has the published holidays from before this exchange started, and the holidays that all its trading
+    calendars share. It also has one Saturday of last year and one of next year, because TqSdk handles only the years
+    that the list spans.
     """
     machine = call.context.machine
     closed = [set(calendar.holidays) for calendar in machine.calendars.values()]

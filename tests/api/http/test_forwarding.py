@@ -70,7 +70,7 @@ async def test_a_follower_relays_writes_reads_errors_and_exports(tmp_path):
         # A forwarded request is never forwarded again, and only a member can mark a request as forwarded.
         assert (await http.get("/api/market/instruments", headers=signed(leader, CLIENT))).status_code == 421
         forged = await http.get("/api/market/instruments", headers={forwarded.HEADER: CLIENT})
-        assert (forged.status_code, "not signed by a member" in forged.text) == (503, True)
+        assert (forged.status_code, "not signed by a cluster member" in forged.text) == (503, True)
         with pytest.raises(ConnectionRejected) as rejected:
             async with open_websocket_url(follower.ws_url, extra_headers=[*signed(leader, CLIENT).items()]):
                 pass

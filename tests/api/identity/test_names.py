@@ -77,11 +77,11 @@ async def test_middle_dot_variants_in_a_chinese_name_are_equal(http: httpx.Async
 @pytest.mark.parametrize(
     ("name", "why"),
     [
-        ("p\u0430ypal", "it mixes the scripts CYRILLIC, LATIN"),
-        ("李\u0416", "it mixes the scripts CYRILLIC, HAN"),
-        ("ada★", "it contains '★' (U+2605)"),
-        ("ada\u200b", "it contains '\\u200b' (U+200B)"),
-        ("U00000002", "it looks like an id"),
+        ("p\u0430ypal", "the name mixes the scripts CYRILLIC, LATIN"),
+        ("李\u0416", "the name mixes the scripts CYRILLIC, HAN"),
+        ("ada★", "the name contains '★' (U+2605)"),
+        ("ada\u200b", "the name contains '\\u200b' (U+200B)"),
+        ("U00000002", "the name looks like a user id or an account id"),
     ],
 )
 async def test_a_deceptive_name_is_rejected_with_the_reason(http: httpx.AsyncClient, name: str, why: str) -> None:

@@ -48,7 +48,7 @@ async def test_bad_input_names_the_field_and_changes_nothing(node: Node) -> None
         for body, message in (
             ({"kind": "trend"}, "a trend scenario needs `change`"),
             ({"kind": "trend", "change": 2}, "change is 2; it must be from -0.5 to 0.5"),
-            ({"kind": "limit_up", "factor": 2}, "factor applies only to the scenario volatility"),
+            ({"kind": "limit_up", "factor": 2}, "factor applies only to a price scenario of kind volatility"),
             ({"kind": "volatility", "minutes": 0}, "minutes is 0; it must be from 0.1 to 10080"),
             ({"kind": "volatility", "product": "gold"}, "use one such as SHFE.cu, CFFEX.IF"),
         ):
