@@ -4,6 +4,7 @@
 * Raft itself: `raft` (the `SyncObj` subclass), `transport`, `guards`, `elections`, `lease`, `reads`, `sync_barrier`,
   `leadership_transfer`.
 * Client commands: `group_commit`, `overload` (admission control), `scheduler` (time slices in the event loop).
+* `ticks` aligns the timers of polling tasks.
 * On disk: `journal`, `hard_state`, `entry`, `log_records`, `recovery`; `log_scan` reads the log of a running node.
 * Between nodes: `links`, `tls`, `handshake`, `protocols`, `wire`, `peer_admission`, `cluster_clock`.
 * Members: `membership`, `membership_changes`, `peers`.

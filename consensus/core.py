@@ -65,7 +65,8 @@ _ROUNDS_MAX = 4  # propose-and-tick rounds per step; the rest waits for the next
 _APPLIED_MAX = 250  # approximate limit of commands per step, because heartbeats are sent only when it ends
 _COMMIT_NOTICE_S = 0.02  # followers learn a new commit index within this time, unless an entry carries it sooner
 _EXPIRY_S = 0.05  # interval between checks of submission deadlines
-_IDLE_S = 0.1  # longest time between two full steps, unless the election timeout is short
+_IDLE_S = 0.1  # longest time between two full steps, unless the election timeout is short...
+_QUIET_S = 0.2  # ...or the node has nothing but heartbeats to handle
 _LAZY_S = 0.02  # while entries keep arriving, a follower applies them at this interval...
 _LAZY_BYTES = 16_384  # ...or when this many bytes have arrived
 _GATHER_S = 0.002  # commands wait at most this long for the entry before them to commit...
@@ -108,6 +109,7 @@ class Core:
         self._now = now
         self._wake_driver = wake
         self._full_step_at = lease.NEVER  # until then, a leader may take short steps
+        self._quiet_until = lease.NEVER  # until then, a leader's heartbeat needs no full step
         self._follows: Following | None = None  # set while this node is a follower that may apply entries lazily
         self._tick_wanted = False  # an entry may be ready to commit or to apply
         self.stepped_at = lease.NEVER  # start of the last full step
@@ -117,6 +119,8 @@ class Core:
         self._patience_s = config.election_max_ms / 1000
         self._min_s = config.election_min_ms / 1000
         self._idle_s = min(_IDLE_S, self._min_s / 3)
+        # A follower notices a stall by its overdue step, which must therefore be due well before its election timeout.
+        self._quiet_s = min(_QUIET_S, self._min_s * 2 / 3)
         started = now()
         me = PeerInfo(
             config.me, config.joining, 0, vow_ms=int(lease.guarantee_s(config.election_min_ms)), release=RELEASE
@@ -192,7 +196,7 @@ class Core:
             self._check_leads(now)
             if self._journal.last_index - self.raft.raftLastApplied > _REPLAY_ENTRIES and not self._applied_own_term():
                 raise NotLeader(None, self.raft.term)  # still replaying its log, so it could not answer in time
-            self._may_propose = True
+            self._may_propose, self._quiet_until = True, lease.NEVER
         self.batch.admit(commands, done, now, timeout_s)
         self._wake_driver()
 
@@ -264,7 +268,7 @@ class Core:
         """Schedule a full iteration of the consensus loop: one that also runs elections, timers, reads and membership
         changes.
         """
-        self._full_step_at = lease.NEVER
+        self._full_step_at = self._quiet_until = lease.NEVER
         self._wake_driver()
 
     def _wake_to_commit(self) -> None:
@@ -279,9 +283,9 @@ class Core:
         its entries: 0 for a heartbeat.
         """
         self._unapplied_bytes += size
-        now = self._now()
+        now = self._led_at = self._now()
         # A step that is nearly due runs now, which saves the wake-up for its timer.
-        nearly_due = now >= self.stepped_at + max(self._idle_s - self._heartbeat_s, self._idle_s / 2)
+        nearly_due = now >= self.stepped_at + max(self._quiet_s - self._heartbeat_s, self._quiet_s / 2)
         if self._follows is not self.transport.following or nearly_due:
             self._wake()
         else:
@@ -365,7 +369,7 @@ class Core:
         Frames that arrived meanwhile must be received before the next step.
         """
         now = self._now()
-        self._full_step_at = lease.NEVER
+        self._full_step_at = self._quiet_until = lease.NEVER
         self.elections.discount_stall(stall_s, now)
         self.raft.discount_stall(stall_s, self.peer_set.discount_stall(stall_s, now, self._patience_s))
         if self._lapse is not None:
@@ -379,10 +383,24 @@ class Core:
         """
         now = self._now()
         self._may_propose = False
+        if self._heartbeat_at <= now < self._quiet_until and self._heartbeat_step(now):
+            return
         if now >= self._fanout.hedge_at:
             self._send_to_all()
         if now >= self._full_step_at or now >= self._notice_at or not self._short_step(now):
             self._full_step(now)
+
+    def _heartbeat_step(self, now: float) -> bool:
+        """Send the heartbeat of a leader that has had nothing else to do since its last full step. Return False if a
+        full step is needed after all.
+        """
+        self._watch_majority(now)
+        if self._lapse is not None or not self.raft.is_leader:
+            return False
+        self.raft.send_now()
+        self._led_at, self._heartbeat_at = now, now + self._heartbeat_s
+        self._full_step_at = min(self._heartbeat_at, now + self._idle_s)
+        return True
 
     def _short_step(self, now: float) -> bool:
         """Run the leader's fast path of the consensus loop: commit and apply entries, append queued commands, and
@@ -403,8 +421,9 @@ class Core:
                 return False
             if raft.raftCommitIndex > commit_index:
                 self._committed(now)
-        now, queued = self._now(), batch.queued
-        if now >= self._gathered_at() and self._log_entries():
+            now = self._now()
+        queued = batch.queued
+        if queued and now >= self._gathered_at() and self._log_entries():
             chosen = self._fanout.choose(queued - batch.queued, now)
             raft.send_now(None if chosen is None else {peer.node for peer in chosen})
             if chosen is None:
@@ -440,7 +459,8 @@ class Core:
         """Run a full iteration of the consensus loop: replication, plus elections, timers, reads and membership
         changes.
         """
-        self._full_step_at = now + self._idle_s  # `_wake` resets it
+        self._full_step_at = now + self._idle_s  # `_wake` resets both
+        self._quiet_until = now + self._quiet_s - self._heartbeat_s
         self._tick_wanted, self.stepped_at, self._unapplied_bytes = False, now, 0
         if self.elections.hears_leader(now):
             self.peer_set.clear_removal()
@@ -473,6 +493,8 @@ class Core:
         self._journal.write()
         self._settle(now)
         self._full_step_at = min(self._full_step_at, self._heartbeat_at) if self._leads_steadily() else lease.NEVER
+        if not (self.takes_short_steps and self._is_quiet()):
+            self._quiet_until = lease.NEVER
         steady = self._caught_up_once and self.elections.hears_leader(now) and self.peer_set.settled()
         self._follows = self.transport.following if steady else None
 
@@ -487,6 +509,18 @@ class Core:
             and bool(self.peer_set.own_vote)
             and self.peer_set.settled()
             and not self._awaits_answers()
+        )
+
+    def _is_quiet(self) -> bool:
+        """Return True if this leader has applied and announced its whole log, and no command, learner or snapshot
+        transfer needs its timers.
+        """
+        return (
+            not self.batch.waiting
+            and self._notice_at == _NOT_DUE
+            and self.raft.raftLastApplied == self._journal.last_index
+            and len(self.peer_set.voters) == len(self.peer_set.peers)
+            and self.sending.kept_from() is None
         )
 
     @property
@@ -505,9 +539,9 @@ class Core:
         if self.raft.unfinished:
             return self._now()
         if self.takes_short_steps:
-            gathered_at = max(self._now(), self._gathered_at())
+            gathered_at = max(self._now(), self._gathered_at()) if self.batch.queued else _NOT_DUE
             return min(self._full_step_at, self._notice_at, self._fanout.hedge_at, gathered_at)
-        due = self._now() + (self._idle_s if self._follows is not None else min(self._idle_s, _EXPIRY_S))
+        due = self._now() + (self._quiet_s if self._follows is not None else min(self._idle_s, _EXPIRY_S))
         if self.raft.is_leader:
             return min(due, self._heartbeat_at, self._notice_at, self.transfers.next_time())
         return min(due, self.elections.deadline)
@@ -583,7 +617,7 @@ class Core:
         any_logged = False
         if self.transfers.holding or self._lapse is not None:
             return False
-        while (packed := self.batch.pack()) is not None:
+        while self.batch.queued and (packed := self.batch.pack()) is not None:
             commands, parts = packed
             self._logged_time_ns, self._logged_at = self.log_time_ns(), self._now()
             index = self.raft.append(entry.encode(self._logged_time_ns, commands))
@@ -842,6 +876,8 @@ class Core:
 
     def _check_leads(self, now: float) -> None:
         reachable = self.reachable(now)
+        if self.raft.is_leader and self._lapse is None and reachable >= self.peer_set.membership.quorum:
+            return
         leader = self.leader(now)
         if reachable < self.peer_set.membership.quorum and leader in (None, self._config.node):
             raise NoQuorum(reachable, len(self.peer_set.membership.voters), self.peer_set.membership.quorum)

@@ -9,12 +9,14 @@ and the first follower to answer is chosen from then on.
 from __future__ import annotations
 
 from math import inf
+from operator import attrgetter
 from typing import Final
 
 from consensus.peers import Peer, PeerSet
 
 HEDGE_S: Final = 0.004
 HELD_COMMANDS_MAX: Final = 200  # with this many, the cost of a message no longer matters
+_progress: Final = attrgetter("known_to_raft", "progress.acked")
 
 
 class Fanout:
@@ -34,7 +36,7 @@ class Fanout:
         """
         self._held += commands
         needed = self._peer_set.membership.quorum - 1
-        self._ranked = self._ranked or self._peer_set.voters
+        self._ranked = self._ranked or list(self._peer_set.voters)
         self._ranked.sort(key=_progress, reverse=True)
         if self._held >= HELD_COMMANDS_MAX or not 0 < needed < len(self._ranked):
             self.sent_to_all()
@@ -54,7 +56,3 @@ class Fanout:
 
     def members_changed(self) -> None:
         self._ranked = []
-
-
-def _progress(peer: Peer) -> tuple[bool, int]:
-    return peer.known_to_raft, peer.progress.acked

@@ -65,7 +65,8 @@ class Flusher:
 
         With `patient`, block briefly for the result, because this thread has nothing else to do.
         """
-        self._check()
+        if self._failure is not None:
+            self._check()
         if self._busy or (job := self._begin()) is None:
             return
         self._busy = True

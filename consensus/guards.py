@@ -24,6 +24,11 @@ def rebase(journal: Journal, message: Message) -> int | None:
     Returns the index up to which this log is now known to equal the leader's. Returns None if the previous entry does
     not match; PySyncObj then asks for earlier entries.
     """
+    previous = message["prevLogIdx"]
+    if previous == journal.last_index and message["prevLogTerm"] == journal.last_term:  # the usual case: all are new
+        verified = previous + len(message["entries"])
+        message["commit_index"] = min(message["commit_index"], verified)
+        return int(verified)
     _skip_dropped(journal, message)
     previous = message["prevLogIdx"]
     if previous < journal.base.index:  # all of these entries are committed and already in a snapshot here

@@ -17,11 +17,13 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import deque
+from operator import itemgetter
 
 GUARANTEE_SHARE = 1 / 3  # short, because a killed leader cannot be replaced until the guarantees end
 LEASE_SHARE = 0.9  # allows clock rates to differ by a tenth; real clocks differ by a thousandth of that
 NEVER = float("-inf")
 _GRAIN_S = 0.002  # requests sent within this interval share the send time of the first
+_number = itemgetter(0)
 
 
 def guarantee_s(election_min_s: float) -> float:
@@ -80,9 +82,7 @@ class SentTimes:
         """
         if sequence > self._newest:
             return NEVER
+        if self._marks and sequence >= self._marks[-1][0]:
+            return self._marks[-1][1]
         position = bisect_right(self._marks, sequence, key=_number) - 1
         return self._marks[position][1] if position >= 0 else NEVER
-
-
-def _number(mark: tuple[int, float]) -> int:
-    return mark[0]

@@ -15,6 +15,7 @@ from __future__ import annotations
 import errno
 import logging
 import random
+import select
 import socket
 import ssl
 from collections.abc import Callable
@@ -30,6 +31,7 @@ from consensus.link_errors import LinkRejected, RejectionLog, explain
 from consensus.peer_admission import PeerInfo, PeerRejection
 from consensus.peers import Peer
 from consensus.ports import Member
+from consensus.ticks import next_tick
 from consensus.tls import Identity, LinkSecurity
 from consensus.transport import Transport
 from consensus.wire import Hello, MalformedFrame, UnknownKind
@@ -45,8 +47,8 @@ CONFIRM_S = 0.05  # interval between checks that other nodes confirm a peer's me
 CONFIRM_CHECKS = 10
 UNIDENTIFIED_MAX = 32  # unidentified connections; a new one evicts the oldest
 STUCK_S = 2.0  # a link that accepts no queued bytes for this long is dropped and redialled
-# A live peer sends ten frames a second on the link that it dialled. After this many silent checks, this far apart, the
-# connection may be dead: TCP can take 15 minutes to notice that, and a proxy may never notice.
+# A live peer sends several frames a second on the link that it dialled. After this many silent checks, this far
+# apart, the connection may be dead: TCP can take 15 minutes to notice that, and a proxy may never notice.
 SILENT_CHECKS = 3
 SILENT_S = 1.0
 FRESH_S = SILENT_S * (SILENT_CHECKS - 1)  # a younger link cannot have been found silent yet
@@ -130,7 +132,8 @@ class Links:
     def flush(self) -> None:
         """Write the queued messages to the peers' sockets without blocking."""
         for link in self._outgoing.values():
-            link.flush()
+            if link.outbox.size or link.outbox.overfull:
+                link.flush()
 
     # Outgoing.
 
@@ -359,6 +362,10 @@ class Links:
         buffer = bytearray()
         chunk = memoryview(bytearray(_READ_BYTES))
         grows = protocols.agreed(sock) >= protocols.EXTENSIBLE
+        # Polling is much cheaper than a read that fails. TLS holds back no data: a read takes one whole record from the
+        # socket, and returns all of it.
+        unread = select.poll()
+        unread.register(sock, select.POLLIN)
         while True:
             # Take everything that has arrived, so that one sync and one step serve it all. The limit keeps a peer that
             # never stops sending from monopolising the event loop.
@@ -370,6 +377,8 @@ class Links:
                     total += count
                     buffer += chunk[:count]
                     self._deliver(peer, buffer, grows)
+                    if not unread.poll(0):
+                        break
             except WOULD_BLOCK as error:
                 blocked = error.with_traceback(None)
             except (MalformedFrame, OSError):
@@ -381,7 +390,7 @@ class Links:
             if not count or sock.fileno() < 0:  # closed by the peer, or by a membership change here
                 return
             if blocked is None:
-                await trio.lowlevel.checkpoint()
+                await trio.lowlevel.wait_readable(sock)
             else:
                 await readiness(sock, blocked)
 
@@ -400,6 +409,7 @@ class _Outgoing:
     """
 
     def __init__(self, peer: Peer, sock: socket.socket, transport: Transport, drained: Callable[[], None]) -> None:
+        self.outbox = peer.outbox
         self._peer = peer
         self._socket = sock
         self._transport = transport
@@ -412,11 +422,11 @@ class _Outgoing:
     def flush(self) -> None:
         if self._rest or self._closed:
             return
-        if self._peer.outbox.overfull:
+        if self.outbox.overfull:
             log.error("peer %s is not reading our messages; dropping the link to it", self._peer.member.name)
             self.close()
-        elif self._peer.outbox:
-            self._write(self._peer.outbox.take())
+        elif self.outbox.size:
+            self._write(self.outbox.take())
 
     def _write(self, data: bytes) -> None:
         sent = 0
@@ -462,7 +472,7 @@ class _Outgoing:
         """
         heard, looks = self._peer.heard, 0
         while looks < SILENT_CHECKS:
-            await trio.sleep(SILENT_S)
+            await trio.sleep_until(next_tick(SILENT_S))
             looks = looks + 1 if self._peer.heard == heard else 0
             heard = self._peer.heard
         log.info("peer %s has stopped responding; dropping the link to it", self._peer.member.name)

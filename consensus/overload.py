@@ -127,9 +127,13 @@ class AdmissionController:
         if now - self._adjusted_at >= _ADJUST_S:
             self._adjust(now, taken)
         many = waiting >= WINDOW_MIN
-        standing_queue = many and oldest_s > self.target_delay_s
-        unheard = many and self.unheard_s > self.target_delay_s
-        behind = self.unheard_s > READ_BACKLOG_SHARE * self.target_delay_s
+        if not many and self._refusal is None:
+            self._heard_all_at, self._late_since = now, None
+            return
+        target_s = self.target_delay_s
+        standing_queue = many and oldest_s > target_s
+        unheard = many and self.unheard_s > target_s
+        behind = self.unheard_s > READ_BACKLOG_SHARE * target_s
         if not behind or self._refusal is None:
             self._heard_all_at = now
         if now - self._refused_at > CALM_S:

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
+from operator import attrgetter
 from typing import Final
 
 from pysyncobj.node import Node
@@ -29,6 +30,15 @@ from consensus.ports import Member
 
 PEERS_MAX: Final = 16  # members and non-member peers; more are rejected
 RETIRED_S: Final = 5.0  # time for a removed leader to hand over before its followers disconnect it
+_confirmed_at: Final = attrgetter("progress.confirmed")
+
+
+class NamedNode(str, Node):  # type: ignore[misc]
+    """A PySyncObj node that is hashed and compared as its name. The library's class does that in Python code, dozens
+    of times for each entry.
+    """
+
+    id = property(attrgetter("_id"))
 
 
 @dataclass(slots=True)
@@ -66,6 +76,11 @@ class Peer:
 class PeerSet:
     """The other nodes that this node knows, by name: cluster members, and connected nodes outside its membership."""
 
+    # Subsets of `peers`. The lists are replaced, never modified.
+    members: list[Peer] = []  # noqa: RUF012
+    voters: list[Peer] = []  # noqa: RUF012
+    learners: list[Peer] = []  # noqa: RUF012
+
     def __init__(self, me: PeerInfo, first: Membership, journal: Journal, now: Callable[[], float]) -> None:
         """Create the set of peers. `first` is the list of members from the configuration file, which applies until the
         Raft log has one.
@@ -89,11 +104,6 @@ class PeerSet:
         return iter(self.peers.values())
 
     @property
-    def voters(self) -> list[Peer]:
-        """The cluster's voting members, except this node."""
-        return [peer for peer in self.peers.values() if peer.member.voter]
-
-    @property
     def electorate(self) -> set[Node]:
         """The other voters as PySyncObj node objects. The library computes the size of a majority from this list.
 
@@ -102,13 +112,11 @@ class PeerSet:
         others = self.membership.voters - {self._me.member.name}
         return {self.peers[name].node for name in others}
 
-    @property
-    def learners(self) -> list[Peer]:
-        return [peer for peer in self.peers.values() if not (peer.member.voter or peer.guest)]
-
-    @property
-    def members(self) -> list[Peer]:
-        return [peer for peer in self.peers.values() if not peer.guest]
+    def _regroup(self) -> None:
+        """Rebuild the lists of members, voters and learners. Call this after every change of the peers."""
+        self.members = [peer for peer in self.peers.values() if not peer.guest]
+        self.voters = [peer for peer in self.members if peer.member.voter]
+        self.learners = [peer for peer in self.members if not peer.member.voter]
 
     # Membership.
 
@@ -146,12 +154,14 @@ class PeerSet:
                 known.member, known.guest = one, False
             else:
                 self._remove_peer(known)  # the state of the old disk does not apply to the new one
-                self.peers[one.name] = Peer(one, Node(one.name), silent_since=self._now())
+                self.peers[one.name] = Peer(one, NamedNode(one.name), silent_since=self._now())
+        self._regroup()
 
     def _remove_peer(self, peer: Peer | None) -> None:
         if peer is not None:
             self.part(peer)
             del self.peers[peer.member.name]
+            self._regroup()
 
     def _is_member(self, membership: Membership) -> bool:
         own = membership.get(self._me.member.name)
@@ -206,14 +216,15 @@ class PeerSet:
                 return PeerRejection("stranger", f"this node already has the maximum of {len(self.peers)} peers")
             self._remove_peer(peer)
             peer = self.peers[name] = Peer(
-                replace(card.member, voter=False), Node(name), guest=True, silent_since=self._now()
+                replace(card.member, voter=False), NamedNode(name), guest=True, silent_since=self._now()
             )
             self.on_change()
         member = self.membership.get(name)
         # a non-member peer occupied its name
         if standing == "member" and member is not None and (peer is None or peer.guest):
             self._remove_peer(peer)
-            peer = self.peers[name] = Peer(member, Node(name), silent_since=self._now())
+            peer = self.peers[name] = Peer(member, NamedNode(name), silent_since=self._now())
+            self._regroup()
             self.on_change()
         assert peer is not None
         peer.card = card
@@ -309,7 +320,9 @@ class PeerSet:
 
         Returns NEVER before the first responses of a term.
         """
-        return self._of_majority([peer.progress.confirmed for peer in self.voters], self._now())
+        if self.membership.quorum <= self.own_vote:
+            return self._now()
+        return self._of_majority(list(map(_confirmed_at, self.voters)), NEVER)
 
     def leased_until(self, lease_s: float) -> float:
         """Return when the leader lease ends. Until then, a majority of voters, including this node, has promised not to
@@ -337,7 +350,10 @@ class PeerSet:
 
     def reachable(self, now: float, within_s: float) -> int:
         """Count the voters, including this node, that were heard within the last `within_s` seconds."""
-        return self.own_vote + sum(peer.heard_within(now, within_s) for peer in self.voters)
+        count = self.own_vote
+        for peer in self.voters:
+            count += peer.heard_within(now, within_s)
+        return count
 
     def countable(self, durable_index: int) -> int:
         """Return the highest log index that may be reported to PySyncObj as stored on a follower. The limit is needed

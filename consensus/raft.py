@@ -7,8 +7,10 @@ checked against the pinned version at startup. No library code is patched or cop
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from operator import attrgetter
+from typing import Any
 
 from pysyncobj import SyncObj, SyncObjConf, syncobj
 from pysyncobj.node import Node
@@ -19,6 +21,7 @@ from consensus.config import ReplicaConfig
 from consensus.elections import Elections
 from consensus.errors import Fatal
 from consensus.journal import Journal
+from consensus.peers import NamedNode
 from consensus.transport import Transport
 
 PYSYNCOBJ_VERSION = "0.3.17"
@@ -28,7 +31,8 @@ PRIVATE_ATTRIBUTES = (
     "_SyncObj__raftLog",  # property: our journal instead of the library's (P3)
     "_SyncObj__raftElectionDeadline",  # property: a gate that pre-vote opens, instead of a timer (P9)
     "_SyncObj__newAppendEntriesTime",  # property: the consensus loop decides when to send, instead of a timer
-    "_SyncObj__raftCommitIndex",  # read when applying entries
+    "_SyncObj__raftCurrentTerm",  # read
+    "_SyncObj__raftCommitIndex",  # read
     "_SyncObj__raftLastApplied",  # written when applying entries
     "_SyncObj__raftNextIndex",  # kept from moving back on an acknowledgement (P5), or to before the start of the log
     "_SyncObj__lastResponseTime",  # adjusted after a stall of this process; initialised for a new member
@@ -39,9 +43,7 @@ PRIVATE_ATTRIBUTES = (
     "_poller",  # replaced
 )
 # The first is overridden, the others are called.
-PRIVATE_METHODS = (
-    "_SyncObj__applyLogEntries", "_SyncObj__sendAppendEntries", "_checkCommandsToApply", "_applyCommand", "_isLeader",
-)  # fmt: skip
+PRIVATE_METHODS = ("_SyncObj__applyLogEntries", "_SyncObj__sendAppendEntries", "_isLeader")
 
 APPEND_BYTES = 512 * 1024  # an append_entries ends with the entry that crosses this size
 # Limit per tick, so that replaying a long log does not block the event loop: a node that hears nothing for an election
@@ -71,12 +73,40 @@ class _NoSockets:
         pass
 
 
+class _NextIndexKept:
+    """The context manager that `Raft.next_index_kept` returns. A generator would cost as much as the code inside."""
+
+    __slots__ = ("_before", "_indexes", "_node")
+
+    def __init__(self, indexes: dict[Node, int], node: Node) -> None:
+        self._indexes, self._node, self._before = indexes, node, indexes[node]
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, *_: object) -> None:
+        if self._indexes[self._node] < self._before:
+            self._indexes[self._node] = self._before
+
+
+def _view_of(attribute: str) -> Any:
+    """Return a read-only property for `attribute` that runs no Python code, for values that every step reads often."""
+    return property(attrgetter(attribute))
+
+
 class Raft(SyncObj):  # type: ignore[misc]
     """A PySyncObj node that runs only when we tick it. For each committed entry it calls `apply(index, term, command)`,
     which returns the number of commands in the entry.
 
     It holds no exchange state, so the library's own snapshots ("dumps"; hazards P19 and P20) are turned off.
     """
+
+    is_leader = False
+    term: int = _view_of("_SyncObj__raftCurrentTerm")
+    raftCommitIndex: int = _view_of("_SyncObj__raftCommitIndex")  # noqa: N815
+    raftLastApplied: int = _view_of("_SyncObj__raftLastApplied")  # noqa: N815
+    # The setter ignores the log object that PySyncObj creates in its constructor, so that ours stays in use.
+    _SyncObj__raftLog = _view_of("_journal").setter(lambda _self, _log: None)
 
     def __init__(
         self,
@@ -103,8 +133,13 @@ class Raft(SyncObj):  # type: ignore[misc]
         self._SyncObj__connectedNodes: set[Node]
         transport.attach(self)
         forever = 10**9
+
+        def role_changed(_old: int, _new: int) -> None:
+            self.is_leader = self._isLeader()
+            transport.role_changed()
+
         super().__init__(
-            Node(config.node),
+            NamedNode(config.node),
             [peer.node for peer in transport.peer_set.voters],
             SyncObjConf(
                 autoTick=False,
@@ -120,7 +155,7 @@ class Raft(SyncObj):  # type: ignore[misc]
                 logCompactionMinEntries=forever,
                 logCompactionMinTime=forever,
                 useFork=False,  # P19
-                onStateChanged=lambda _old, _new: transport.role_changed(),
+                onStateChanged=role_changed,
             ),
             nodeClass=Node,
             transport=transport,
@@ -131,16 +166,6 @@ class Raft(SyncObj):  # type: ignore[misc]
             self._SyncObj__raftLastApplied = applied
 
     @property
-    def term(self) -> int:
-        term: int = self.raftCurrentTerm
-        return term
-
-    @property
-    def is_leader(self) -> bool:
-        leading: bool = self._isLeader()
-        return leading
-
-    @property
     def unfinished(self) -> bool:
         """True if PySyncObj has pending work, so that its next tick should run at once."""
         return self._apply_backlog or (self._send_wanted and self.is_leader)
@@ -149,10 +174,8 @@ class Raft(SyncObj):  # type: ignore[misc]
         """Append an entry to the leader's log and return its index."""
         assert self.is_leader
         index = self._journal.last_index + 1
-        self._applyCommand(command, None)
-        while self._journal.last_index < index:  # the library returns early if its thread was preempted
-            self._checkCommandsToApply()
-        self.send_soon()
+        self._journal.add(command, index, self.term)  # all that the library's command queue would do with it
+        self._send_wanted = True
         return index
 
     def drop_prefix(self, index: int) -> None:
@@ -210,16 +233,13 @@ class Raft(SyncObj):  # type: ignore[misc]
         finally:
             self._SyncObj__connectedNodes |= others
 
-    @contextmanager
-    def next_index_kept(self, node: Node) -> Iterator[None]:
+    def next_index_kept(self, node: Node) -> AbstractContextManager[None]:
         """Keep a late acknowledgement from lowering a follower's next index in PySyncObj, which would resend all later
         entries (P5).
 
         Only a rejection may move it back.
         """
-        before = self._SyncObj__raftNextIndex[node]
-        yield
-        self._SyncObj__raftNextIndex[node] = max(before, self._SyncObj__raftNextIndex[node])
+        return _NextIndexKept(self._SyncObj__raftNextIndex, node)
 
     def discount_stall(self, stall_s: float, nodes: list[Node]) -> None:
         """Move the last response times of `nodes` forward by the time that this process was paused, so that they do not
@@ -231,14 +251,6 @@ class Raft(SyncObj):  # type: ignore[misc]
 
     # The name in 0.9.0. Not in aliases.txt: SyncObj reads every attribute at start-up, which would raise the warning.
     forgive = discount_stall
-
-    @property
-    def _SyncObj__raftLog(self) -> Journal:  # noqa: N802
-        return self._journal
-
-    @_SyncObj__raftLog.setter
-    def _SyncObj__raftLog(self, _value: object) -> None:  # noqa: N802
-        """Ignore the log object that PySyncObj creates in its constructor, so that ours stays in use."""
 
     @property
     def _SyncObj__raftElectionDeadline(self) -> float:  # noqa: N802

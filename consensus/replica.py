@@ -36,6 +36,7 @@ from consensus.ports import (
 )
 from consensus.recovery import Opened, open_node
 from consensus.scheduler import Scheduler
+from consensus.ticks import next_tick
 from consensus.tls import LinkSecurity
 from storage.errors import StorageError
 from storage.snapshot_store import SnapshotStore
@@ -96,6 +97,7 @@ class Replica:
         self._stepped = 0.0  # end of the last step
         self._reading = False  # a link reader has the thread, and will run the step that is asked for meanwhile
         self._failure: BaseException | None = None  # of a step that a link reader ran
+        self._now: Callable[[], float] = trio.current_time
         self._scheduler = Scheduler(trio.current_time, self._wake_up)
         self._pulse = trio.lowlevel.ParkingLot()
         self._ready = trio.Event()
@@ -138,6 +140,7 @@ class Replica:
 
     async def _run_with(self, opened: Opened, listener: socket.socket, task_status: trio.TaskStatus[None]) -> None:
         journal = opened.journal
+        self._now = trio.lowlevel.current_clock().current_time  # the same time, in one call instead of three
         try:
             core = Core(
                 self._config,
@@ -145,7 +148,7 @@ class Replica:
                 self._machine,
                 clock_ns=self._clock_ns,
                 rng=self._rng,
-                now=trio.current_time,
+                now=self._now,
                 wake=self._wake_up,
                 sound=opened.sound,
                 store=opened.store,
@@ -162,7 +165,7 @@ class Replica:
         self._links = Links(self._config, core.transport, self._rng, self._wake_up, self._arrived, self._security)
         self._links.on_reading = self._set_reading
         core.add_member_listener(self._links.members_changed)
-        self._flusher = Flusher(core.begin_sync, self._synced, self._wake_up)
+        self._flusher = Flusher(journal.begin_sync, self._synced, self._wake_up)
         core.unshipped_after = self._unshipped_after
         core.send_early = self._send_early
         self._core = core
@@ -262,7 +265,7 @@ class Replica:
         """Wait for the next full iteration of the consensus loop. A task can poll with this instead of a timer, and so
         causes no extra wake-ups.
 
-        A leader runs a full iteration with every heartbeat, and at most 20 ms after a commit.
+        A leader runs a full iteration at least every 200 ms, and at most 20 ms after a commit.
         """
         await self._pulse.park()
 
@@ -576,11 +579,11 @@ class Replica:
                         await trio.lowlevel.checkpoint()
                     if self._failure is not None:
                         raise self._failure
-                    if trio.current_time() >= self._due:
+                    if self._now() >= self._due:
                         break
                     if self._woken is not None:
                         self._step(core)
-            now, due = trio.current_time(), self._due
+            now, due = self._now(), self._due
             if now - due > STALL_S:
                 self._notice_stall(core)
                 # The link readers became runnable together with this task: let them deliver their frames first.
@@ -600,16 +603,17 @@ class Replica:
         """Run one iteration of the consensus loop, and start the network and disk I/O that it produces. PySyncObj ticks
         only here.
         """
-        now = trio.current_time()
+        now = self._now()
         wanted = min(due, now if self._woken is None else self._woken)
-        self._note_delay(now - max(self._stepped, wanted), now)
-        self._notice_stall(core)
+        if now - self._due > STALL_S:
+            self._notice_stall(core)
         self._woken, self._due = None, inf  # callbacks during the step must not see it as a stall
         core.admission.unheard_s = self._scheduler.waiting_s
         with self.around_steps:
             core.step()
             self._links.flush()  # send first, so that followers sync in parallel with this node
         self._flusher.kick(patient=core.is_idle())
+        self._note_delay(now - max(self._stepped, wanted), now)
         if core.disk_jobs:
             self._disk_wanted.set()
         if core.installed is not None:
@@ -619,7 +623,7 @@ class Replica:
         self._scheduler.renew()
         if core.stepped_at >= now:
             self._pulse.unpark_all()
-        self._stepped, self._due = trio.current_time(), core.next_step()
+        self._stepped, self._due = self._now(), core.next_step()
         if self._due != self._alarm.deadline:
             self._alarm.deadline = self._due
 
@@ -634,7 +638,7 @@ class Replica:
         """Detect that this process was paused. Call it before deciding that a peer is unreachable, because any task may
         be the first to run after a pause.
         """
-        now = trio.current_time()
+        now = self._now()
         if now - self._due > STALL_S:
             core.stalled(now - self._due)
             self._due = now
@@ -643,7 +647,7 @@ class Replica:
         """Write a snapshot whenever one is due or requested, one at a time, and trim the log."""
         pause_s, due_since = _SNAPSHOT_POLL_S, inf
         while True:
-            with trio.move_on_after(pause_s):
+            with trio.move_on_at(next_tick(pause_s)):
                 await self._snapshot_asked.wait()
             self._snapshot_asked = trio.Event()
             pause_s = _SNAPSHOT_POLL_S
@@ -706,9 +710,10 @@ class Replica:
         if core is None or self._failure is not None:
             return
         try:
-            self._flusher.kick(patient=True)
+            if not core.takes_short_steps:  # otherwise only acknowledgements have arrived, which write nothing
+                self._flusher.kick(patient=True)
             self._links.flush()
-            if self._woken is not None and trio.current_time() < self._due and core.installed is None:
+            if self._woken is not None and self._now() < self._due and core.installed is None:
                 self._step(core)
         except Exception as error:  # the reader would take an OSError for a broken link
             self._failure = error
@@ -717,15 +722,15 @@ class Replica:
     def _synced(self, job: SyncJob) -> None:
         core = self._core
         if core is not None:
-            core.admission.sync.add(self._flusher.latency.newest_s, trio.current_time())
             core.synced(job)
+            self._links.flush()  # send acknowledgements now rather than after the next step
+            core.admission.sync.add(self._flusher.latency.newest_s, self._now())
             if self._heard_sync is not None:
                 self._heard_sync(core.durable_index, self._flusher.latency.newest_s)
-            self._links.flush()  # send acknowledgements now rather than after the next step
 
     def _wake_up(self) -> None:
         if self._woken is None:
-            self._woken = trio.current_time()
+            self._woken = self._now()
             self._wake_loop()
 
     def _wake_loop(self) -> None:

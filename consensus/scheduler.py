@@ -84,6 +84,8 @@ class Scheduler:
         elif self._worked >= self._at_a_time:
             self._at_a_time *= 2
         self._until, self._worked, self._sent_back = None, 0, 0
+        if not (self._resting or self._waiting):
+            return
         now = self._now()
         while self._resting and self._resting[0][1] <= now:
             self._waiting.append((self._resting.popleft()[0], now))

@@ -264,7 +264,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         if self._sending.occupies(peer):
             message = message | {"entries": []}  # they would be rejected, and would compete with the snapshot
         heartbeat = None if message["entries"] else f"heartbeat {message['term']} {message['prevLogIdx']}"
-        frame = self._encode(message, self.sequence)
+        frame = wire.encode(message, self._raft.term, self.sequence)
         if not self._journal.hard_state_durable:
             # A sole voter elects itself at once. If a crash lost the term, it would lead the same term again with other
             # entries.
@@ -295,8 +295,8 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         following.owed = index < following.verified
         leader = self.peers.get(following.leader)
         if leader is not None:
-            message = {"type": "next_node_idx", "next_node_idx": index + 1, "reset": False, "success": True}
-            self._post(leader, self._encode(message, following.sequence), "acknowledgement")
+            frame = wire.encode_acknowledgement(index, following.term, following.sequence)
+            self._post(leader, frame, "acknowledgement")
 
     # Durability.
 
@@ -344,7 +344,14 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
             following = self.following = Following(peer.member.name, term)
         following.sequence = frame.sequence
         following.commit_index = max(following.commit_index, message["commit_index"])
-        size = sum([len(command) for command, _, _ in message["entries"]])
+        size = 0
+        for command, _, _ in message["entries"]:
+            size += len(command)
+        if not size and self._is_known(message, following):
+            following.owed = True
+            self._acknowledge()
+            self.on_append(0)
+            return
         verified = guards.rebase(self._journal, message)
         self._inject(peer, message)
         if verified is None:
@@ -357,6 +364,17 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         if not size or self._journal.durable_index >= following.verified:
             self._acknowledge()
         self.on_append(size)
+
+    def _is_known(self, heartbeat: Message, following: Following) -> bool:
+        """Return True if a heartbeat would change nothing in PySyncObj, which already follows this leader and has its
+        last entry and commit index.
+        """
+        return bool(
+            heartbeat["prevLogIdx"] == following.verified == self._journal.last_index
+            and heartbeat["prevLogTerm"] == self._journal.last_term
+            and heartbeat["commit_index"] <= self._raft.raftCommitIndex
+            and following.term == self._raft.term
+        )
 
     def _on_acknowledgement(self, peer: Peer, frame: Frame) -> None:
         raft, message, progress = self._raft, frame.message, peer.progress

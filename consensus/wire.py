@@ -26,6 +26,7 @@ _AFTER_LENGTH = struct.Struct("<BQQ")
 _APPEND = struct.Struct("<QQQI")  # commit index, previous index, previous term, number of entries
 _ENTRY = struct.Struct("<QI")  # term, bytes
 _ACK = struct.Struct("<QBB")  # next index, reset, success
+_ACK_FRAME = struct.Struct(_ENVELOPE.format + _ACK.format[1:])
 _CANDIDACY = struct.Struct("<QQQ")  # term, last log index, last log term
 _TERM = struct.Struct("<Q")
 _CLOCK = struct.Struct("<q")  # signed and unchecked: a clock that is off by a century must not break the link
@@ -161,6 +162,11 @@ def encode(message: Message, term: int, sequence: int) -> bytes:
     else:
         raise ValueError(f"a message of type {kind!r} cannot be sent")
     return _ENVELOPE.pack(_AFTER_LENGTH.size + len(body), _KINDS[kind], term, sequence) + body
+
+
+def encode_acknowledgement(index: int, term: int, sequence: int) -> bytes:
+    """Encode the frame that acknowledges the entries up to `index`. This is a shortcut for `encode`."""
+    return _ACK_FRAME.pack(_ACK_FRAME.size - LENGTH.size, _KINDS["next_node_idx"], term, sequence, index + 1, 0, 1)
 
 
 def decode(data: bytes) -> Frame:

@@ -17,6 +17,7 @@ from api.leader import Leadership
 from api.limits.connections import mark_known
 from api.ports import ReplicaPort
 from consensus.errors import ConsensusError
+from consensus.ticks import next_tick
 from node.exchange.cancel_on_disconnect import key_of
 from node.exchange.codec import encode_command
 from node.exchange.commands import LoseSession
@@ -85,7 +86,7 @@ class SessionRegistry:
         """
         while True:
             armed = self._machine.presence.armed
-            with trio.move_on_after(CHECK_INTERVAL_S if armed or leadership.leads else IDLE_INTERVAL_S):
+            with trio.move_on_at(next_tick(CHECK_INTERVAL_S if armed or leadership.leads else IDLE_INTERVAL_S)):
                 await self._left.wait()
             self._left = trio.Event()
             gone = self._gone() if leadership.leads else []

@@ -17,6 +17,7 @@ from api.diff.continuous import MAIN_PREFIX
 from api.diff.push_scheduler import PushScheduler
 from api.diff.quotes import QuoteFeed
 from api.sockets.feed import FeedKey
+from consensus.ticks import next_tick
 
 PREFIX: Final = MAIN_PREFIX
 KEY: Final[FeedKey] = ("diff.main", 0)
@@ -59,7 +60,7 @@ class MainContractTracker:
         """Poll for changes of the products' main contracts and notify the listeners, until cancelled."""
         known: object = None
         while True:
-            await trio.sleep(POLL_S)
+            await trio.sleep_until(next_tick(POLL_S))
             if not self.listeners:
                 continue
             now = self.now(), self._backend.ask(AllListed()).edition, self._backend.ask(ImportVersion())

@@ -14,6 +14,7 @@ from typing import Final, Protocol
 import trio
 
 from api.supervisor import Supervisor
+from consensus.ticks import next_tick
 
 log = logging.getLogger(__name__)
 
@@ -132,7 +133,7 @@ class PushScheduler:
 
     async def _revalue(self) -> None:
         while True:
-            await trio.sleep(REVALUE_S)
+            await trio.sleep_until(next_tick(REVALUE_S))
             for number, client in enumerate(tuple(self.clients), 1):
                 call_or_disconnect(client, client.revalue)
                 if not number % BATCH_SIZE:

@@ -12,10 +12,10 @@ from contextlib import contextmanager
 from unittest import mock
 
 import pysyncobj.syncobj
-from pysyncobj.node import Node
 
 from chaos.sim.disk import recording
 from consensus import core, snapshot_receiver, snapshot_sender
+from consensus.peers import NamedNode
 
 CHUNK_BYTES = 2048  # small, so that even the snapshots of short runs need several chunks
 
@@ -43,7 +43,7 @@ def virtual_time() -> Iterator[None]:
         mock.patch.multiple(snapshot_sender, CHUNK_BYTES=CHUNK_BYTES, WINDOW_BYTES=4 * CHUNK_BYTES),
         mock.patch.multiple(snapshot_receiver, CHUNK_BYTES=CHUNK_BYTES, WINDOW_BYTES=4 * CHUNK_BYTES),
         mock.patch.object(core, "_HELD_S", HELD_S),
-        mock.patch.object(Node, "__hash__", lambda node: zlib.crc32(node.id.encode())),
+        mock.patch.object(NamedNode, "__hash__", lambda node: zlib.crc32(node.id.encode())),
         recording(),
     ):
         yield

@@ -18,6 +18,7 @@ import msgspec
 import trio
 
 from consensus.ports import Member
+from consensus.ticks import next_tick
 from node.history import repair_source
 from node.history.repair_source import RepairResponse
 from node.history.store import History, delete_quarantined
@@ -98,7 +99,7 @@ class HistoryRepairer:
             elif not whole:
                 whole = True
                 await trio.to_thread.run_sync(delete_quarantined, self._history.directory)
-            await trio.sleep(POLL_INTERVAL_S)
+            await trio.sleep_until(next_tick(POLL_INTERVAL_S))
 
     async def once(self) -> None:
         """Fetch all missing history that the other nodes can supply. Raises StorageError."""

@@ -16,6 +16,8 @@ from typing import Final
 
 import trio
 
+from consensus.ticks import next_tick
+
 YOUNG_COMMANDS: Final = 1_000  # commands between young collections, which take about 1 ms each
 YOUNG_S: Final = 1.0  # maximum interval, because sockets and requests also create garbage
 FULL_S: Final = 60.0
@@ -45,5 +47,5 @@ class Collector:
                 gc.collect()
                 gc.freeze()
             for _ in range(int(FULL_S / YOUNG_S)):
-                await trio.sleep(YOUNG_S)
+                await trio.sleep_until(next_tick(YOUNG_S))
                 gc.collect(0)

@@ -16,6 +16,7 @@ from typing import Final, Protocol
 import trio
 
 from consensus.errors import ConsensusError, Fatal
+from consensus.ticks import next_tick
 from node.history.store import History
 from storage.errors import StorageError
 
@@ -68,7 +69,7 @@ class SnapshotScheduler:
     async def run(self) -> None:
         """Take snapshots when they are due. Raises Fatal if the history cannot be written."""
         while True:
-            await trio.sleep(POLL_S)
+            await trio.sleep_until(next_tick(POLL_S))
             if not self.due():
                 continue
             await self._turn()

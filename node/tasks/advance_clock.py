@@ -17,6 +17,7 @@ import trio
 
 from consensus.errors import ConsensusError
 from consensus.ports import Receipt, ReplicaStatus
+from consensus.ticks import next_tick
 from node.exchange import timers
 from node.exchange.codec import encode_command
 from node.exchange.commands import AdvanceClock
@@ -86,7 +87,7 @@ class ClockAdvancer:
         """Submit an AdvanceClock command whenever this node is the leader and a timer is due, until cancelled."""
         while True:
             if not self._replica.leads():
-                with trio.move_on_after(FOLLOWER_POLL_S):
+                with trio.move_on_at(next_tick(FOLLOWER_POLL_S)):
                     await self._elected.wait()
                 self._elected = trio.Event()
                 continue

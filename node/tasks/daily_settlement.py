@@ -15,6 +15,7 @@ from typing import Final
 import trio
 
 from consensus.errors import ConsensusError
+from consensus.ticks import next_tick
 from node.exchange import sessions
 from node.exchange.calendar import DAY_SECONDS, SECOND_NS, Calendar, day_number, moment, trading_day_at
 from node.exchange.codec import encode_command
@@ -98,7 +99,7 @@ class DailySettlement:
             await trio.sleep_forever()
         retry_at = 0.0
         while True:
-            await trio.sleep(POLL_S)
+            await trio.sleep_until(next_tick(POLL_S))
             day = self._machine.trading_day
             if day == self._rejected[0] and trio.current_time() < retry_at:
                 continue

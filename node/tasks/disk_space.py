@@ -19,6 +19,7 @@ import trio
 from api.ports import DiskLevel, DiskSpace, MemberRules
 from consensus.errors import ConsensusError
 from consensus.ports import ReplicaStatus, Role
+from consensus.ticks import next_tick
 from node.config.schema import DiskConfig
 from node.runtime.logs import fields
 
@@ -89,7 +90,7 @@ class DiskMonitor:
             self._limits = thresholds_for(self._limits, self._directory)
         while True:
             await self.check()
-            await trio.sleep(POLL_S)
+            await trio.sleep_until(next_tick(POLL_S))
 
     async def check(self) -> None:
         """Measure free space once, then warn, transfer leadership or reject orders as needed."""

@@ -15,6 +15,7 @@ import trio
 from msgspec.structs import replace
 
 from consensus.errors import ConsensusError
+from consensus.ticks import next_tick
 from node.config.schema import DemoConfig
 from node.exchange import market_data
 from node.exchange.codec import encode_command
@@ -79,7 +80,7 @@ class MarketGenerator:
 
     async def run(self) -> None:
         """Run the generated market whenever this node is the leader, until cancelled."""
-        due = trio.current_time()
+        due = next_tick(STEP_S) - STEP_S
         while True:
             due = max(due + STEP_S, trio.current_time() + STEP_S / 10)  # never catch up in a burst
             await trio.sleep_until(due)
@@ -97,6 +98,9 @@ class MarketGenerator:
             self._market = None
             return
         if machine.settlements.running is not None or not machine.trading_day:
+            return
+        if not (settings.running or self._demo_run() or self._withdrawals()):
+            self._market = None
             return
         if not (self._can_play() and self._replica.status().can_commit):
             return

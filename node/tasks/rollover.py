@@ -22,6 +22,7 @@ import trio
 from msgspec.structs import replace
 
 from consensus.errors import ConsensusError
+from consensus.ticks import next_tick
 from node.exchange.calendar import DAY_SECONDS, SECOND_NS, Calendar, trading_day_at
 from node.exchange.codec import encode_command
 from node.exchange.commands import ListInstrument, ModifyInstrument, modification
@@ -229,7 +230,7 @@ class Rollover:
         logged: list[str] = []
         seen: tuple[object, ...] = ()  # the last inputs for which nothing was due
         while True:
-            await trio.sleep(POLL_S)
+            await trio.sleep_until(next_tick(POLL_S))
             while self._leads() and (inputs := self._inputs()) != seen:
                 texts = self._warnings()
                 for text in texts:

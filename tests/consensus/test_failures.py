@@ -123,7 +123,8 @@ async def test_a_sync_that_fails_in_any_way_stops_the_node(tmp_path: Path, monke
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(submit)
-        with pytest.raises(Fatal, match=r"syncing the log failed \(MemoryError\(\)\).*Nothing"), trio.fail_after(100):
+        expected = r"syncing the log failed \(MemoryError\(\)\).*No unsynced data was acknowledged"
+        with pytest.raises(Fatal, match=expected), trio.fail_after(100):
             await one.run()
     assert [type(outcome) for outcome in outcomes] == [OutcomeUnknown]
 

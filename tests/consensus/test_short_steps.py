@@ -141,3 +141,34 @@ def test_a_follower_applies_a_stream_of_entries_in_groups_and_the_last_ones_too(
     assert 2 < len(applied) < 10
     steady.advance(0.02)
     assert [len(node.machine.commands) for node in steady.followers] == [50, 50]
+
+
+def test_an_idle_cluster_keeps_its_lease_with_few_full_steps(steady: Steady) -> None:
+    cores = [node.core for node in (steady.leader, *steady.followers)]
+    full_steps: list[set[float]] = [set() for _ in cores]
+    for _ in range(40):
+        sent = cores[0].transport.sequence
+        steady.advance(HEARTBEAT_MS / 1000)
+        assert cores[0].transport.sequence == sent + len(steady.followers)
+        assert cores[0].read_by_lease() is not None
+        for times, core in zip(full_steps, cores, strict=True):
+            times.add(core.stepped_at)
+    assert all(3 < len(times) < 25 for times in full_steps), full_steps
+
+
+def test_an_idle_leader_notices_at_once_that_its_lease_has_ended(steady: Steady) -> None:
+    core, clock = steady.leader.core, steady.simulation.clock
+    while core.holds_lease(clock()):  # no heartbeat is delivered
+        clock.seconds = core.next_step()
+        steady.leader.step()
+    assert not core.takes_short_steps
+
+
+def test_a_command_after_an_idle_heartbeat_commits_everywhere(steady: Steady) -> None:
+    for count in range(1, 9):
+        for _ in range(count):
+            steady.advance(HEARTBEAT_MS / 1000)
+        steady.propose()
+        steady.advance(0.001)
+        steady.advance(0.02)
+        assert [len(node.machine.commands) for node in steady.followers] == [count, count]
