@@ -26,6 +26,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -71,6 +72,7 @@ class Lsm:
         self._readers = Readers(options.views_max)
         self._maybe_committed: list[int] = []  # tables of failed commits; obsolete after the next successful commit
         self._counters = Counters()
+        self._waiters = 0  # threads that wait for the running compaction to end
         # The last state and options that needed no compaction; saves scanning every table again.
         self._nothing_to_compact: tuple[State | None, Options | None] = (None, None)
         self._deferring = replace(options, level0_tables=max(options.level0_tables, options.level0_tables_max // 4))
@@ -162,7 +164,7 @@ class Lsm:
         """
         if index <= self.last_index:
             return
-        with self._compacting:
+        with self._between_compactions():
             self.flush()
             gap = Missing(b"", None, self.last_index + 1, index)
             self._commit(Edit(index, self._next_number, missing=coalesce_missing((*self._state.missing, gap))))
@@ -182,6 +184,15 @@ class Lsm:
         later compaction runs.
         """
         return len(self._state.levels[0]) < self._options.level0_tables_max // 4
+
+    def compaction_urgency(self) -> float:
+        """Return how urgently the running compaction must finish, from 0 to 1.
+
+        The urgency rises as level 0 goes from a quarter to three quarters full. It is 1 while another thread waits.
+        """
+        if self._waiters:
+            return 1.0
+        return min(1.0, max(0.0, 2 * len(self._state.levels[0]) / self._options.level0_tables_max - 0.5))
 
     # Reading (any thread)
 
@@ -315,7 +326,7 @@ class Lsm:
             raise ValueError(
                 f"cannot delete an empty range: the start key {start!r} must be less than the end key {end!r}"
             )
-        with self._compacting:
+        with self._between_compactions():
             self.flush()
             state = self._state
             erasure = Erasure(start, end, state.durable_index)
@@ -336,7 +347,7 @@ class Lsm:
 
         This is safe only for keys that are written once; otherwise an older version may reappear. Raises WriteFailed.
         """
-        with self._compacting:
+        with self._between_compactions():
             if damage.path.name in (manifest.NAME, manifest.TWIN):
                 with self._committing:
                     self._manifest.renew()
@@ -356,7 +367,7 @@ class Lsm:
         means the whole range. Raises ValueError if the range is not missing, and DamagedHistory or WriteFailed with
         nothing changed.
         """
-        with self._compacting:
+        with self._between_compactions():
             state = self._state
             if missing not in state.missing:
                 raise ValueError(f"cannot fill in rows for a range that is not missing from the history: {missing}")
@@ -380,7 +391,7 @@ class Lsm:
 
         Return False if the range lies entirely within `by`, or if there would be too many ranges. Raises WriteFailed.
         """
-        with self._compacting:
+        with self._between_compactions():
             parts = missing.divided(by)
             kept = [one for one in self._state.missing if one != missing]
             if len(parts) == 1 or len(kept) == len(self._state.missing) or len(kept) + len(parts) > MISSING_MAX:
@@ -451,6 +462,16 @@ class Lsm:
         self._directory_lock.release()
 
     # Internals
+
+    @contextmanager
+    def _between_compactions(self) -> Iterator[None]:
+        """Hold `_compacting`, after making a running compaction finish at full speed."""
+        with self._lock:
+            self._waiters += 1
+        with self._compacting:
+            with self._lock:
+                self._waiters -= 1
+            yield
 
     def _freeze(self) -> None:
         """Make the active memtable read-only, ready to be flushed, and start a new one. The caller holds `_lock`."""

@@ -2,11 +2,13 @@
 
 Child processes encode the tables of large flushes and compactions (`table_worker`), and this thread writes them. For
 the rest of its work it shares the GIL with the matching thread. A busy thread holds the GIL for 5 ms at a time, so this
-one sleeps after every block, as long as its rate limit requires and at least `_YIELD_S`. Flushes have priority and run
-even in the middle of a compaction.
+one lets go of it after `_HOLD_S`, and sleeps as long as its rate limit requires. Flushes have priority and run even in
+the middle of a compaction.
 
 Under heavy writes, scrubbing pauses, and level 0 is compacted only when a quarter of its space is used. That saves
-work, because each such compaction rewrites nearly all of level 1 however little it adds.
+work, because each such compaction rewrites nearly all of level 1 however little it adds. All nodes of a cluster reach
+that point together, so the compaction starts slowly and speeds up as level 0 fills. At full speed it would take a large
+share of the CPU from trading for several seconds.
 """
 
 from __future__ import annotations
@@ -24,20 +26,26 @@ log = logging.getLogger(__name__)
 
 BYTES_PER_SECOND = 32 * 1024 * 1024
 BUSY_S = 30.0  # writes count as heavy this long after a memtable fills: a few thousand orders per second
+SLOWDOWN_MAX = 64  # under heavy writes, the rate limit of a compaction that is not urgent is divided by this
 SCRUB_BYTES_PER_SECOND = 1024 * 1024  # costs 2 % of a core, and 10 GB take three hours
 SCRUB_PAUSE_S = 60.0  # between scrub rounds
 _YIELD_S = 0.00005  # long enough to hand the GIL to a waiting thread
+_HOLD_S = 0.001  # work between two such yields; getting the GIL back from a busy thread takes 5 ms
+_PIECE_BYTES = 32 * 1024  # a slowed compaction checks for flushes and for its urgency after this many bytes
 _IDLE_S = 1.0  # interval between checks for expired views
 _RETRY_S = (1.0, 2.0, 5.0, 10.0, 30.0)  # backoff on a full disk; the last value repeats
 _LONG_S = 0.01  # longer sleeps can be interrupted by a stop; for shorter ones the event costs too much
 _DEBT_S = 0.2  # maximum unused time that is credited, so that a long pause allows no burst
+_yielded = threading.local()
 
 
 def yield_gil(_size: int) -> None:
-    """Let other threads run briefly. Use this as the throttling callback for work that a caller is waiting for, because
-    it applies no rate limit.
+    """Let other threads run briefly, unless this thread has just done so. Use this as the throttling callback for work
+    that a caller is waiting for, because it applies no rate limit.
     """
-    time.sleep(_YIELD_S)
+    if time.monotonic() >= getattr(_yielded, "at", 0.0) + _HOLD_S:
+        time.sleep(_YIELD_S)
+        _yielded.at = time.monotonic()
 
 
 class Stopped(Exception):
@@ -180,10 +188,17 @@ class Maintenance:
             self._lsm.flush(rotate=False, pace=self._pace_flush)
 
     def _pace_flush(self, size: int) -> None:
-        time.sleep(0 if self._lsm.backlog() else _YIELD_S)
+        if not self._lsm.backlog():
+            yield_gil(size)
 
     def _pace_compaction(self, size: int) -> None:
-        if self._stopping.is_set():
-            raise Stopped
-        self._flush()
-        self._compaction.spend(size)
+        while True:
+            if self._stopping.is_set():
+                raise Stopped
+            self._flush()
+            urgency = self._lsm.compaction_urgency() if time.monotonic() < self._busy_until else 1.0
+            piece = size if urgency == 1 else min(size, _PIECE_BYTES)
+            self._compaction.spend(round(piece * SLOWDOWN_MAX ** (1 - urgency)))
+            size -= piece
+            if not size:
+                return

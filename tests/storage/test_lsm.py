@@ -310,7 +310,8 @@ def test_tables_without_a_manifest_are_damage(tmp_path: Path) -> None:
     assert len(list(tmp_path.glob("*.sst"))) == 1
 
 
-def test_maintenance_runs_concurrently_with_readers(tmp_path: Path) -> None:
+def test_maintenance_runs_concurrently_with_readers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("storage.maintenance.BUSY_S", 0.1)  # the scrubber waits this long after the last write
     lsm = Lsm.open(tmp_path, SMALL)
     errors: list[Exception] = []
     maintenance = Maintenance(
@@ -370,6 +371,45 @@ def test_compaction_is_deferred_under_heavy_writes(tmp_path: Path) -> None:
         pass
     assert lsm.stats().tables[0] == 0 and len(everything(lsm)) == index
     lsm.close()
+
+
+def test_compaction_under_heavy_writes_speeds_up_as_level_0_fills(tmp_path: Path) -> None:
+    lsm = Lsm.open(tmp_path, replace(SMALL, level0_tables_max=8))
+    maintenance = Maintenance(lsm, lambda error: pytest.fail(str(error)))
+
+    def slowdown() -> float:
+        with mock.patch.object(maintenance._compaction, "spend") as spend:
+            maintenance._pace_compaction(100_000)
+        return round(sum(call.args[0] for call in spend.call_args_list) / 100_000, 1)
+
+    assert slowdown() == 1  # no heavy writes
+    maintenance._busy_until, found = float("inf"), []
+    for index in range(1, 8):
+        fill(lsm, index, index)
+        lsm.flush()
+        found.append(slowdown())
+    assert found == [64, 64, 22.6, 8, 2.8, 1, 1]
+    lsm.close()
+
+
+def test_a_compaction_is_urgent_while_an_erasure_waits_for_it(lsm: Lsm) -> None:
+    for index in range(1, 5):
+        fill(lsm, index, index)
+        lsm.flush()
+    eraser = threading.Thread(target=lsm.delete_range, args=(key(1), key(2)))
+
+    def pace(_size: int) -> None:
+        if eraser.ident is None:
+            assert lsm.compaction_urgency() == 0
+            eraser.start()
+            deadline = time.monotonic() + 60
+            while lsm.compaction_urgency() < 1:
+                assert time.monotonic() < deadline
+                time.sleep(0.001)
+
+    assert lsm.compact_once(pace=pace)
+    eraser.join()
+    assert lsm.compaction_urgency() == 0 and len(everything(lsm)) == 3
 
 
 def test_a_full_disk_loses_nothing_and_is_tried_again(tmp_path: Path) -> None:
