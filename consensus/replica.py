@@ -147,7 +147,7 @@ class Replica:
                 journal,
                 self._machine,
                 clock_ns=self._clock_ns,
-                rng=self._rng,
+                rng=random.Random(self._rng.getrandbits(64)),  # noqa: S311 (timeouts; saves a system call per append)
                 now=self._now,
                 wake=self._wake_up,
                 sound=opened.sound,

@@ -2,6 +2,7 @@
 
 All members apply the same log, so their snapshots fall due together. Writing them at once would slow down a majority,
 and with it every commit. A member that writes one says so a few times a second, and the others wait until that stops.
+They then rest for twice as long as it took, so that members that share a machine or a disk spread the load over time.
 
 This is advice, not a lock: a lost message or a peer of an earlier release only lets two snapshots overlap, and no
 member waits longer than `WAIT_MAX_S`.
@@ -20,6 +21,8 @@ POLL_S: Final = 0.1  # how often the driver asks while it waits
 ANNOUNCE_S: Final = 0.25
 SILENCE_S: Final = 1.0  # without an announcement for this long, the peer has finished or died
 RANK_S: Final = 0.25  # members that wait together start this far apart, in the order of their names
+REST_FACTOR: Final = 2
+REST_MAX_S: Final = 10.0
 WAIT_MAX_S: Final = 60.0  # meanwhile the log grows, and with it the time that a restart takes
 
 
@@ -31,7 +34,9 @@ class SnapshotTurns:
         self._transport = transport
         self._now = now
         self._announced_at = NEVER
+        self._peer_began_at = self._peer_heard_at = NEVER  # a peer's first and last announcement of its latest snapshot
         self.writing = False  # set by the driver
+        transport.heard_snapshotting = self._heard
 
     def may_begin(self, due_since: float, size: int) -> bool:
         """Return True if this node may start writing a snapshot of about `size` bytes now, rather than wait for a peer
@@ -41,8 +46,15 @@ class SnapshotTurns:
             return True
         now, peers = self._now(), self._transport.peers
         rank = sum(name < self._node for name in peers)
-        free_since = max(due_since, self._transport.peer_snapshotting_at + SILENCE_S)
+        took_s = 0.0 if self._peer_heard_at == NEVER else self._peer_heard_at - self._peer_began_at
+        free_since = max(due_since, self._peer_heard_at + max(SILENCE_S, min(REST_FACTOR * took_s, REST_MAX_S)))
         return now >= min(free_since + rank * RANK_S, due_since + WAIT_MAX_S)
+
+    def _heard(self) -> None:
+        now = self._now()
+        if now - self._peer_heard_at >= SILENCE_S:
+            self._peer_began_at = now
+        self._peer_heard_at = now
 
     def announce(self) -> None:
         """Tell the peers that this member is writing a snapshot, unless they were told a moment ago."""

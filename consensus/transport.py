@@ -99,7 +99,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         self.on_copy: Callable[[], None] = wake  # a follower's acknowledgement may commit an entry
         self.on_append: Callable[[int], None] = lambda _: wake()  # an append was accepted; gets the size of its entries
         self.held = 0  # no reachable member needs the log up to here (`snapshots`)
-        self.peer_snapshotting_at = lease.NEVER  # when a peer last said that it is writing a snapshot
+        self.heard_snapshotting: Callable[[], None] = lambda: None  # a peer says that it is writing a snapshot
         self.sequence = 0  # counts the append_entries sent, over all peers
         self._journal = journal
         self._elections = elections
@@ -519,7 +519,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         self._clocks.said(peer, frame.message["time_ns"])
 
     def _on_snapshotting(self, peer: Peer, frame: Frame) -> None:
-        self.peer_snapshotting_at = self._now()
+        self.heard_snapshotting()
 
     def _on_note(self, peer: Peer, frame: Frame) -> None:
         self.heard_note(frame.message["data"])

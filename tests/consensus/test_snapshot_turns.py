@@ -29,7 +29,7 @@ def test_snapshots_that_fall_due_together_are_written_one_after_another(simulati
     due_since = simulation.clock()
     turns = {name: node.core.snapshot_turns for name, node in simulation.nodes.items()}
     began: dict[str, float] = {}
-    for _ in range(120):
+    for _ in range(150):
         for name, turn in turns.items():
             if name not in began and turn.may_begin(due_since, LARGE):
                 began[name] = simulation.clock()
@@ -37,6 +37,7 @@ def test_snapshots_that_fall_due_together_are_written_one_after_another(simulati
         assert sum(turn.writing for turn in turns.values()) <= 1
         simulation.run_calmly(snapshot_turns.POLL_S)
     assert list(began) == ["a", "b", "c"]
+    assert began["b"] - began["a"] > 4.5 and began["c"] - began["b"] > 4.5  # each rests after the one before
 
 
 def test_a_member_that_never_finishes_delays_the_others_for_a_limited_time(simulation: Simulation) -> None:
@@ -53,7 +54,7 @@ def test_a_member_that_dies_while_writing_frees_the_turn(simulation: Simulation)
     simulation.run_calmly(2.0)
     assert not simulation.nodes["b"].core.snapshot_turns.may_begin(due_since, LARGE)
     simulation.restart("a")
-    simulation.run_calmly(2.0)
+    simulation.run_calmly(2.0 * snapshot_turns.REST_FACTOR + 0.5)
     assert simulation.nodes["b"].core.snapshot_turns.may_begin(due_since, LARGE)
 
 
