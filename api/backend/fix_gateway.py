@@ -5,13 +5,13 @@ state.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
+from functools import partial
 from typing import Final
 
-from msgspec.structs import replace
-
 from api.backend import fix_reports, handlers, plain_commands
+from api.backend.fix_executions import terms_of
 from api.backend.fix_reports import Execution
-from api.backend.fix_streams import Stream, terms_of
+from api.backend.fix_streams import Stream
 from api.backend.requests import Order as OrderRequest
 from api.backend.requests import OrderRow, SubmitOrder
 from api.backend.values import Caller, caller_of
@@ -103,15 +103,20 @@ class FixGateway:
         """Return True if the caller may place orders, and this node has the disk space for them."""
         return not (handlers.ALLOWED[SubmitOrder].any_of.isdisjoint(caller.permissions) or self._context.disk().refusal)
 
-    def plain_command_for(self, caller: Caller, row: OrderRow) -> Command | None:
-        """Build the command for a valid limit order on the fast path, or return None if it needs the full validation of
-        `command_for`. The caller must check `may_place` first.
+    def plain_builder(self, caller: Caller) -> Callable[[OrderRow], Command | None]:
+        """Return the function that builds the command for a limit order on the fast path.
+
+        It returns None if the order needs the full validation of `command_for`. The caller must check `may_place`.
         """
-        user = self._machine.users[caller.user_id]
-        if not row.account_id and len(user.accounts) == 1:
-            (account,) = user.accounts.values()
-            row = replace(row, account_id="" if account.closed else account.account_id)
-        return plain_commands.place_row(self._machine, user, row)
+        return partial(plain_commands.place_row, self._machine, self._machine.users[caller.user_id])
+
+    def default_account_id(self, caller: Caller) -> str:
+        """Return the account for orders that name none: the caller's only account if it is open, or else ""."""
+        accounts = self._machine.users[caller.user_id].accounts
+        if len(accounts) != 1:
+            return ""
+        (account,) = accounts.values()
+        return "" if account.closed else account.account_id
 
     def propose(self, advance: AdvanceFixSession, commands: Sequence[Command], done: Callable[[Outcome], None]) -> None:
         """Submit a FIX session's commands to the Raft log, preceded by a command that records its sequence numbers.

@@ -1,23 +1,28 @@
 """Splits a byte stream into FIX messages, and wraps outgoing ones in their length and checksum.
 
-Messages are handled as Latin-1 text, in which each character is one byte.
+Messages are handled as Latin-1 text, in which each character is one byte. This module is compiled (`node.native`).
 """
 
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import Any, Final
 from zlib import adler32
 
 VERSION: Final = "FIX.4.4"
 SOH: Final = "\x01"  # ends each field
 _START: Final = b"8=FIX"
-_HEAD: Final = re.compile(rb"8=(FIX[^\x01]{0,8})\x019=([0-9]{1,9})\x01(?=35=)")
+_match_head: Final[Any] = re.compile(rb"8=(FIX[^\x01]{0,8})\x019=([0-9]{1,9})\x01(?=35=)").match
 _HEAD_BYTES_MAX: Final = 29
-_TRAILERS: Final = [b"\x0110=%03d\x01" % checksum for checksum in range(256)]  # from the end of the last field
-_IS_TRAILER: Final = frozenset(_TRAILERS).__contains__
+_USUAL_HEAD: Final = b"8=FIX.4.4\x019="
+_CHECKSUMS: Final = [b"10=%03d\x01" % checksum for checksum in range(256)]
+_TRAILERS: Final = [b"\x01" + field for field in _CHECKSUMS]  # from the end of the last field
+_ANY_TRAILER: Final = frozenset(_TRAILERS)
 _TRAILER_BYTES: Final = 7
-_ADLER_BYTES_MAX: Final = 65_520 // 127
+_ADLER_BYTES_MAX: Final = 65_520 // 127  # of ASCII
+_adler32: Final[Any] = adler32
+_is_ascii: Final[Any] = bytes.isascii
+_sum: Final[Any] = sum
 
 
 class UnreadableStream(Exception):
@@ -46,31 +51,35 @@ class Framer:
 
         A body starts at tag 35 and ends before the last field separator.
         """
-        data, start, bodies = self._buffer + data, 0, []
+        data, start = self._buffer + data, 0
+        bodies: list[str] = []
         while start < len(data) and self.failure is None:
-            head = _HEAD.match(data, start)
-            if head is None:
-                if len(data) - start < _HEAD_BYTES_MAX and _START.startswith(data[start : start + len(_START)]):
-                    break
-                start = self._skip(data, start)
-                continue
-            length = int(head[2])
+            version = b""  # stays empty for FIX 4.4
+            first, length = _usual_head(data, start)
+            if not first:
+                head = _match_head(data, start)
+                if head is None:
+                    if len(data) - start < _HEAD_BYTES_MAX and _START.startswith(data[start : start + len(_START)]):
+                        break
+                    start = self._skip(data, start)
+                    continue
+                version, first, length = head[1], head.end(), int(head[2])
             if length > self._body_bytes_max:
                 self.failure = UnreadableStream(f"BodyLength (9) is {length}; the limit is {self._body_bytes_max}")
                 break
-            end = head.end() + length
+            end = first + length
             if len(data) < end + _TRAILER_BYTES:
                 break
             trailer = data[end - 1 : end + _TRAILER_BYTES]
-            if not _IS_TRAILER(trailer):
+            if trailer not in _ANY_TRAILER:
                 start = self._skip(data, start)
                 continue
             if trailer != _TRAILERS[_checksum(data[start:end])]:
                 self.garbled += 1
-            elif head[1] != b"FIX.4.4":
-                self.failure = UnreadableStream(f"BeginString (8) is {head[1].decode('latin-1')}; use {VERSION}")
+            elif version:
+                self.failure = UnreadableStream(f"BeginString (8) is {version.decode('latin-1')}; use {VERSION}")
             else:
-                bodies.append(data[head.end() : end - 1].decode("latin-1"))
+                bodies.append(data[first : end - 1].decode("latin-1"))
             start = end + _TRAILER_BYTES
         self._buffer = data[start:] if self.failure is None else b""
         return bodies
@@ -81,8 +90,25 @@ class Framer:
         found = data.find(_START, start + 1)
         if found >= 0:
             return found
-        tail = range(max(start + 1, len(data) - len(_START) + 1), len(data))
-        return next((place for place in tail if _START.startswith(data[place:])), len(data))
+        for place in range(max(start + 1, len(data) - len(_START) + 1), len(data)):
+            if _START.startswith(data[place:]):
+                return place
+        return len(data)
+
+
+def _usual_head(data: bytes, start: int) -> tuple[int, int]:
+    """Return the position and length of the body of the FIX 4.4 message at `start`, or zeros if none begins there.
+
+    Compiled, this is several times faster than `_match_head`.
+    """
+    digits = place = start + len(_USUAL_HEAD)
+    if data[start:place] != _USUAL_HEAD:
+        return 0, 0
+    length, end = 0, min(len(data), digits + 9)
+    while place < end and 48 <= data[place] <= 57:  # "0" to "9"
+        length = length * 10 + data[place] - 48
+        place += 1
+    return (place + 1, length) if place > digits and data[place : place + 4] == b"\x0135=" else (0, 0)
 
 
 def _checksum(data: bytes) -> int:
@@ -90,7 +116,8 @@ def _checksum(data: bytes) -> int:
 
     Adler-32 computes the sum much faster, as long as it stays below 65,521.
     """
-    return (adler32(data, 0) if len(data) <= _ADLER_BYTES_MAX and data.isascii() else sum(data)) & 255
+    total: int = _adler32(data, 0) if len(data) <= _ADLER_BYTES_MAX and _is_ascii(data) else _sum(data)
+    return total & 255
 
 
 def frame(body: str) -> bytes:
@@ -102,9 +129,4 @@ def frame(body: str) -> bytes:
     b'8=FIX.4.4|9=5|35=0|10=163|'
     """
     data = f"8=FIX.4.4\x019={len(body)}\x01{body}".encode("latin-1")
-    if len(data) <= _ADLER_BYTES_MAX and body.isascii():  # `_checksum`, without the call
-        return data + _CHECKSUMS[adler32(data, 0) & 255]
-    return data + _CHECKSUMS[sum(data) & 255]
-
-
-_CHECKSUMS: Final = [trailer[1:] for trailer in _TRAILERS]
+    return data + _CHECKSUMS[_checksum(data)]

@@ -207,6 +207,10 @@ class MarketData:
         self._count = 0
         self.by_type: dict[str, Callable[[Message], Iterable[str]]] = {"V": self._market_data, "e": self._status}
 
+    @property
+    def has_subscriptions(self) -> bool:
+        return self._count > 0
+
     def close(self) -> None:
         for key in tuple(self._requests):
             self._unsubscribe(key)

@@ -45,8 +45,8 @@ class Batch:
     __slots__ = ("commands", "items", "next_in", "proposed_at")
 
     def __init__(self) -> None:
-        # For each message, its reply or else the message (perhaps unparsed) with its number of commands.
-        self.items: list[tuple[Message | str, int] | str] = []
+        # In order: a reply, a message with its number of commands, or unparsed orders that have one command each.
+        self.items: list[str | tuple[Message, int] | list[str]] = []
         self.commands: list[Command] = []
         self.next_in = 0  # the sequence number after its last message
         self.proposed_at = 0.0
@@ -64,6 +64,7 @@ class OrderEntry:
         self._stream = stream
         self._sender = sender
         self._plain = PlainOrders()
+        self._build_plain = gateway.plain_builder(caller)
         self._batch = Batch()
         self._proposed: deque[Batch] = deque()
         self._in_flight = 0  # commands
@@ -74,7 +75,7 @@ class OrderEntry:
 
     @property
     def is_full(self) -> bool:
-        return len(self._batch.items) >= BATCH_MESSAGES_MAX
+        return max(len(self._batch.items), len(self._batch.commands)) >= BATCH_MESSAGES_MAX
 
     def must_wait(self, message: Message) -> bool:
         """Return True if a FIX cancel or replace request must wait until the earlier orders are committed."""
@@ -96,22 +97,34 @@ class OrderEntry:
             batch.items.append((message, len(commands)))
             batch.commands += commands
 
-    def take_plain(self, body: str, next_in: int, now_s: int) -> bool:
-        """Queue a FIX message on the fast path if it is a simple limit order. Return False if it needs full parsing.
+    def take_plain(self, bodies: list[str], first: int, next_in: int, now_s: int) -> int:
+        """Queue the simple limit orders that start at `bodies[first]` on the fast path, and return their number.
 
         The caller must have checked `FixGateway.may_place`.
         """
-        row = self._plain.read(body, next_in, now_s)
-        if row is None or (command := self._gateway.plain_command_for(self._caller, row)) is None:
+        batch, account_id = self._batch, self._gateway.default_account_id(self._caller)
+        some = bodies[first : first + BATCH_MESSAGES_MAX - len(batch.commands)]
+        commands = self._plain.commands(some, next_in, now_s, account_id, self._build_plain)
+        if len(commands) > 1 and self._admit_together(len(commands)):
+            batch.items.append(some[: len(commands)])
+            batch.commands += commands
+            return len(commands)
+        for body, command in zip(some, commands, strict=False):
+            try:
+                self._admit(self._rates.orders, cancels=False)
+            except ApiError as error:
+                self._refuse(parse(body), error)
+            else:
+                batch.items.append([body])
+                batch.commands.append(command)
+        return len(commands)
+
+    def _admit_together(self, count: int) -> bool:
+        """Admit `count` new orders at once. Return False, and charge nothing, if some may have to be rejected."""
+        bucket, check = self._rates.orders.of(self._caller.user_id), self._context.replica.check_admission
+        if check(0, insists=self._ignores_overload) or (bucket.rate and count > bucket.size) or bucket.take(count):
             return False
-        try:
-            self._admit(self._rates.orders, cancels=False)
-        except ApiError as error:
-            self._refuse(parse(body), error)
-            return True
-        batch = self._batch
-        batch.items.append((body, 1))
-        batch.commands.append(command)
+        check(count, insists=self._ignores_overload)  # counts them; the first call has shown that there is room
         return True
 
     def _refuse(self, message: Message, error: ApiError) -> None:
@@ -159,8 +172,9 @@ class OrderEntry:
     def _find(self, message: Message) -> Execution | None:
         """Look up the order that a FIX message refers to. Raises InvalidMessage."""
         account_id, is_new = message.identifier("1"), message["35"] == "D"
-        client_order_id, order_id = message.identifier("11" if is_new else "41"), message.identifier("37")
-        return self._gateway.find(self._caller, self._stream, account_id, client_order_id, "" if is_new else order_id)
+        client_order_id = message.identifier("11" if is_new else "41")
+        order_id = "" if is_new else message.identifier("37")
+        return self._gateway.find(self._caller, self._stream, account_id, client_order_id, order_id)
 
     def _was_answered(self, message: Message) -> bool:
         """Return True if a resent FIX message was already executed, so its execution report is already in the Raft
@@ -198,27 +212,33 @@ class OrderEntry:
             self._resolve(self._proposed.popleft(), [])
 
     def _resolve(self, batch: Batch, receipts: list[Receipt]) -> None:
-        replies, place = [], 0
+        replies: list[str] = []
+        place = 0
         for item in batch.items:
             if isinstance(item, str):
                 replies.append(item)
-                continue
-            message, count = item
-            if isinstance(message, str):
-                if type(receipts[place].result[0]) is OrderAccepted:
+            elif isinstance(item, list):
+                for body in item:
+                    if type(receipts[place].result[0]) is not OrderAccepted:
+                        replies += self._replies(parse(body), receipts[place : place + 1])
                     place += 1
-                    continue
-                message = parse(message)
-            if message["35"] == "q":
-                replies.append(self._mass_cancelled(message, receipts[place : place + count]))
-            elif type(answer := receipts[place].result[0]) in (CommandRejected, RequestRepeated):
-                if answer.code:
-                    replies.append(self._rejection(message, Refused(answer.code, answer.detail)))
-                elif message.get("43") != "Y":
-                    replies.append(self._duplicate(message, answer.order_id))
-            place += count
+            else:
+                message, count = item
+                replies += self._replies(message, receipts[place : place + count])
+                place += count
         self.unlogged = self.unlogged or bool(batch.items)
         self._sender.handled(batch.next_in, replies)
+
+    def _replies(self, message: Message, receipts: list[Receipt]) -> list[str]:
+        """Return the reply to an executed message, unless an execution report from the log answers it."""
+        if message["35"] == "q":
+            return [self._mass_cancelled(message, receipts)]
+        answer = receipts[0].result[0]
+        if type(answer) not in (CommandRejected, RequestRepeated):
+            return []
+        if answer.code:
+            return [self._rejection(message, Refused(answer.code, answer.detail))]
+        return [] if message.get("43") == "Y" else [self._duplicate(message, answer.order_id)]
 
     def _mass_cancelled(self, message: Message, receipts: list[Receipt]) -> str:
         count, error = 0, None

@@ -2,13 +2,12 @@
 
 A client's orders nearly always have the same tags in the same order. The expression is built from an order that
 passed the general path. Whatever it does not match takes the general path, which gives the same command or the error.
+This module is compiled (`node.native`).
 """
 
 from __future__ import annotations
 
 import re
-from functools import lru_cache
-from operator import itemgetter
 from typing import Any, Final
 
 from api.backend.requests import OrderRow
@@ -35,14 +34,41 @@ _VALUES: Final = {
 _OPTIONAL: Final = {"1": "account", "59": "lasts", "77": "offset"}
 _LITERAL: Final = ("35", "49", "56")
 _GENERAL_ONLY: Final = frozenset((*UNUSUAL_TAGS, *DATA_AFTER, "43"))
-_GROUPS: Final = ("number", "sent", "made", "name", "account", "symbol", "side", "lots", "price", "lasts", "offset")
+_SIDES: Final[dict[str, Any]] = SIDES
+_OFFSETS: Final[dict[str, Any]] = {"": OFFSETS["O"], **OFFSETS}
+_TIME_CONDITIONS: Final[dict[str, Any]] = {"": TIME_CONDITIONS["0"], **TIME_CONDITIONS}
+_SKEW_S_MAX: Final[int] = CLOCK_SKEW_S_MAX
+_order_row: Final[Any] = OrderRow
+
+
+class Layout:
+    """The expression for one sequence of tags. The other attributes are the positions of its groups."""
+
+    def __init__(self, pattern: Any) -> None:
+        self.match: Any = pattern.fullmatch
+        groups: dict[str, int] = dict(pattern.groupindex)
+        self.number = groups["number"] - 1
+        self.sent = groups["sent"] - 1
+        self.made = groups["made"] - 1
+        self.name = groups["name"] - 1
+        self.account = groups["account"] - 1
+        self.symbol = groups["symbol"] - 1
+        self.side = groups["side"] - 1
+        self.lots = groups["lots"] - 1
+        self.price = groups["price"] - 1
+        self.lasts = groups["lasts"] - 1
+        self.offset = groups["offset"] - 1
 
 
 class PlainOrders:
     """A fast parser for the simple limit orders of one FIX connection."""
 
     def __init__(self) -> None:
-        self._layouts: dict[tuple[str, ...], tuple[Any, Any]] = {}  # by tags: the matcher, and the order of its groups
+        self._layouts: dict[tuple[str, ...], Layout] = {}  # by tags
+        # Consecutive orders mostly have the same time and price, so the last ones are kept with their values.
+        self._sent = self._price = ""
+        self._sent_s = 0
+        self._units: Any = 0
 
     def learn(self, message: Message) -> None:
         """Remember the tag order of a valid NewOrderSingle, so that later orders like it can take the fast path."""
@@ -51,34 +77,52 @@ class PlainOrders:
             return
         if "44" in message and not message.groups and _GENERAL_ONLY.isdisjoint(tags):
             values = _VALUES | {tag: re.escape(message[tag]) for tag in _LITERAL}
-            fields = (tag + "=" + values.get(tag, "[^\x01]+") for tag in tags)
-            absent = "".join(f"(?P<{name}>)" for tag, name in _OPTIONAL.items() if tag not in message)
-            pattern = re.compile("\x01".join(fields) + absent)
-            self._layouts[tags] = pattern.fullmatch, itemgetter(*(pattern.groupindex[name] - 1 for name in _GROUPS))
+            fields = [tag + "=" + values.get(tag, "[^\x01]+") for tag in tags]
+            absent = [f"(?P<{name}>)" for tag, name in _OPTIONAL.items() if tag not in message]
+            self._layouts[tags] = Layout(re.compile("\x01".join(fields) + "".join(absent)))
 
-    def read(self, body: str, next_in: int, now_s: int) -> OrderRow | None:
-        """Parse a FIX message on the fast path. Return None unless it is a valid, simple limit order with the expected
-        sequence number.
+    def commands(self, bodies: list[str], next_in: int, now_s: int, account_id: str, build: Any) -> list[Any]:
+        """Return the commands for the leading messages of `bodies` that can take the fast path.
 
-        The order's account may be empty.
+        `build` turns an `OrderRow` into its command, or into None if the order needs the general path.
         """
-        for match, in_order in self._layouts.values():
-            if (found := match(body)) is not None:
-                values = in_order(found.groups())
+        commands: list[Any] = []
+        for body in bodies:
+            row = self.read(body, next_in + len(commands), now_s, account_id)
+            command = None if row is None else build(row)
+            if command is None:
                 break
-        else:
-            return None
-        number, sent, made, name, account, symbol, side, lots, price, lasts, offset = values
-        sent_s = epoch_seconds(sent)
-        if int(number) != next_in or sent_s is None or abs(sent_s - now_s) > CLOCK_SKEW_S_MAX:
+            commands.append(command)
+        return commands
+
+    def read(self, body: str, next_in: int, now_s: int, account_id: str = "") -> OrderRow | None:
+        """Parse a FIX message. Return None unless it is a valid, simple limit order with the sequence number `next_in`.
+
+        An order that names no account gets `account_id`.
+        """
+        for layout in self._layouts.values():
+            match = layout.match
+            found = match(body)
+            if found is not None:
+                return self._row(found.groups(), layout, next_in, now_s, account_id)
+        return None
+
+    def _row(
+        self, values: tuple[str, ...], layout: Layout, next_in: int, now_s: int, account_id: str
+    ) -> OrderRow | None:
+        sent, made, price = values[layout.sent], values[layout.made], values[layout.price]
+        if sent != self._sent:
+            self._sent, self._sent_s = sent, epoch_seconds(sent) or 0
+        if values[layout.number] != str(next_in) or abs(self._sent_s - now_s) > _SKEW_S_MAX:
             return None
         if made != sent and epoch_seconds(made) is None:
             return None
-        condition = TIME_CONDITIONS[lasts or "0"]
-        return OrderRow(account, symbol, SIDES[side], OFFSETS[offset or "O"], int(lots), _units(price), condition, name)
-
-
-@lru_cache(maxsize=4_096)
-def _units(price: str) -> Any:
-    whole, _, decimals = price.partition(".")
-    return int(whole + decimals.ljust(4, "0"))
+        if price != self._price:
+            whole, _, decimals = price.partition(".")
+            self._price, self._units = price, int(whole + decimals.ljust(4, "0"))
+        row: OrderRow = _order_row(
+            values[layout.account] or account_id, values[layout.symbol], _SIDES[values[layout.side]],
+            _OFFSETS[values[layout.offset]], int(values[layout.lots]), self._units,
+            _TIME_CONDITIONS[values[layout.lasts]], values[layout.name],
+        )  # fmt: skip
+        return row

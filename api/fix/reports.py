@@ -1,15 +1,15 @@
-"""Encodes the reports of `api.backend.fix_reports` as FIX messages. This is a hot path."""
+"""Encodes the reports of `api.backend.fix_reports` as FIX messages. This module is compiled (`node.native`)."""
 
 from __future__ import annotations
 
-from functools import lru_cache
 from typing import Any, Final
 
 from msgspec.structs import astuple
 
 from api.backend.fix_reports import STATUS, TRADE, Execution, OrderTerms, Reply, Report
+from api.fix.framing import SOH, frame
 from api.fix.messages import compose, decimal, plain, timestamp
-from api.render.objects import CANCEL_REASONS, OFFSETS, SOURCES, order_id, trade_id
+from api.render.fields import CANCEL_REASONS, OFFSETS, SOURCES, order_id, trade_id
 from node.exchange.types import Offset, OrderState, VolumeCondition, half_even
 
 ORDER_STATUS: Final = "0124C"  # OrdStatus (39) by types.OrderState
@@ -20,14 +20,49 @@ ALL: Final = int(VolumeCondition.ALL)
 CLOSE: Final = int(Offset.CLOSE)
 PARTIALLY_FILLED: Final = int(OrderState.PARTIALLY_FILLED)
 
+_EXECUTION: Final[Any] = Execution
+_STATUS: Final[str] = STATUS
+_TRADE: Final[str] = TRADE
+_CL_ORD_ID: Final = "\x0111="
+_MAKER: Final = "\x01851=1"
+_TAKER: Final = "\x01851=2"
+_astuple: Final[Any] = astuple
+_terms_cache: Final[dict[Any, tuple[str, str, str, bool]]] = {}
+_progress_cache: Final[dict[Any, str]] = {}
+_trade_cache: Final[dict[Any, str]] = {}
+_time_cache: Final[dict[Any, str]] = {}
 
-def encode(report: Report) -> str:
-    """Encode an execution report, a reply stored in the Raft log, or a notice of lost reports as a FIX message."""
-    if type(report) is Execution:
-        return execution_report(report)
-    if isinstance(report, Reply):
-        return report.message
-    return reports_lost(f"{report.count} reports")  # type: ignore[union-attr]
+
+def frame_message(message: str, header: str, number: int) -> bytes:
+    """Return the bytes of an outgoing message. `header` has the fields between MsgType (35) and MsgSeqNum (34)."""
+    kind, _, body = message.partition(SOH)
+    return frame(f"35={kind}\x01{header}34={number}\x01{body}")
+
+
+def frame_report(report: Report, header: str, number: int, is_copy: bool) -> bytes:
+    """Return the bytes of an execution report, a reply stored in the Raft log, or a notice of lost reports."""
+    stored: Any = report
+    if type(stored) is _EXECUTION:
+        return frame(_execution(stored, f"35=8\x01{header}34={number}\x01", "", "", "797=Y\x01" if is_copy else ""))
+    message = stored.message if isinstance(stored, Reply) else reports_lost(f"{stored.count} reports")
+    return frame_message(message, header, number)
+
+
+def frame_consecutive(
+    reports: list[Report], numbers: list[int], number: int, header: str, is_copy: bool, room: int
+) -> list[bytes]:
+    """Return the bytes of the leading `reports` whose sequence `numbers` count up from `number` without a gap.
+
+    Stop once they fill `room` bytes.
+    """
+    frames: list[bytes] = []
+    for place, report in enumerate(reports):
+        if room <= 0 or numbers[place] != number + place:
+            break
+        data = frame_report(report, header, number + place, is_copy)
+        frames.append(data)
+        room -= len(data)
+    return frames
 
 
 def reports_lost(which: str) -> str:
@@ -38,48 +73,64 @@ def reports_lost(which: str) -> str:
 
 def execution_report(report: Execution, *, exec_id: str = "", text: str = "") -> str:
     """Build a FIX ExecutionReport (type 8). `exec_id` and `text` override the default ExecID and Text fields."""
-    order, kind, filled = report.order, report.kind, report.filled
-    number, name, volume = order.order_id, order.client_order_id, order.volume
-    terms, exchange, side = _terms(astuple(order)[2:])
-    if not (name.isascii() and name.isprintable()):
-        name = plain(name)
-    optional = f"11={name}\x01" if name else ""
-    if report.trade_id:
-        trade = _trade_id(report.trade_id)
-        exec_id = f"{exchange}-{trade}-{side}"
-        last = _last_trade(report.last_volume, report.last_price_units, report.fee_units)
-        if kind == TRADE:
-            optional = f"{optional}527={trade}\x01{last}851={'2' if report.is_taker else '1'}\x01"
+    return _execution(report, "8\x01", exec_id, text, "")
+
+
+def _execution(report: Any, head: str, exec_id: str, text: str, tail: str) -> str:
+    """Return the fields of an execution report, between `head` and `tail`."""
+    fields: tuple[str, Any, Any, Any, Any, Any, int, int, str, int, int, Any, Any, Any, bool] = _astuple(report)
+    (
+        kind, order, state, filled, cost_units, time_ns, log_index, position, previous_id, cancel_reason, trade_number,
+        last_volume, last_price_units, fee_units, is_taker,
+    ) = fields  # fmt: skip
+    values: tuple[Any, ...] = _astuple(order)
+    number: int = values[0]
+    name: str = values[1]
+    volume = values[6]
+    terms, exchange, side, is_unusual = _terms(values[2:])
+    if trade_number:
+        trade, last = trade_id(trade_number), _last_trade((last_volume, last_price_units, fee_units))
+        if kind == _TRADE:
+            ids = f"{exchange}{trade}{side}\x01527={trade}{last}{_TAKER if is_taker else _MAKER}"
         else:
-            optional = f"{optional}527={trade}\x01{last}19={exec_id}\x01"
-            exec_id += "-BUST"
-    elif not exec_id:
-        exec_id = "0" if kind == STATUS else f"{report.log_index}-{report.position}"
-    if report.previous_id:
-        optional += f"41={plain(report.previous_id)}\x01"
-    if text or report.cancel_reason or order.source or order.offset > CLOSE or number < 0:
-        optional += f"58={plain(text or _remarks(report))}\x01"
+            ids = f"{exchange}{trade}{side}-BUST\x01527={trade}{last}\x0119={exchange}{trade}{side}"
+    else:
+        ids = exec_id or ("0" if kind == _STATUS else f"{log_index}-{position}")
+    if previous_id:
+        tail = f"41={_printable(previous_id)}\x01{tail}"
+    if text or cancel_reason or is_unusual or number < 0:
+        tail = f"58={plain(text or _remarks(report))}\x01{tail}"
+    progress = _progress((kind, state, volume, filled, cost_units))
     return (
-        f"8\x0137={_order_id(number)}\x0117={exec_id}\x01150={kind}\x01{terms}"
-        f"{_progress(report.state, volume, filled, report.cost_units)}60={timestamp(report.time_ns)}\x01{optional}"
+        f"{head}37={order_id(number) if number else 'NONE'}{_CL_ORD_ID if name else ''}{_printable(name)}\x0117={ids}"
+        f"{progress}{terms}{_time(time_ns)}{tail}"
     )
 
 
-@lru_cache(maxsize=CACHED_MAX)
-def _order_id(number: int) -> str:
-    return order_id(number) if number else "NONE"
+def _printable(name: str) -> str:
+    """Return a client order id as printable ASCII. One from another protocol may contain any character."""
+    for place in range(len(name)):
+        if not 32 <= ord(name[place]) < 127:
+            return plain(name)
+    return name
 
 
-_trade_id: Final = lru_cache(maxsize=CACHED_MAX)(trade_id)  # both sides and their drop copies need it
+def _remember(cache: dict[Any, Any], key: object, value: Any) -> Any:
+    if len(cache) >= CACHED_MAX:
+        cache.clear()
+    cache[key] = value
+    return value
 
 
-@lru_cache(maxsize=CACHED_MAX)
-def _terms(values: tuple[Any, ...]) -> tuple[str, str, str]:
-    """Encode an order's account, symbol, side, quantity, type and price as FIX fields. Also return its exchange and
-    side.
+def _terms(values: Any) -> tuple[str, str, str, bool]:
+    """Encode an order's account, symbol, side, quantity, type and price as FIX fields.
 
+    Also return the prefix and suffix of its trades' ExecIDs, and whether its reports need `_remarks`.
     `values` are the fields of `OrderTerms` without its two ids.
     """
+    known = _terms_cache.get(values)
+    if known is not None:
+        return known
     order = OrderTerms(0, "", *values)
     side = "1" if order.direction > 0 else "2"
     lasts = "4" if order.volume_condition == ALL else TIMES_IN_FORCE[order.time_condition]
@@ -91,19 +142,32 @@ def _terms(values: tuple[Any, ...]) -> tuple[str, str, str]:
         fields += f"44={decimal(order.price_units)}\x01"
     if order.gtd_day:
         fields += f"432={order.gtd_day}\x01"
-    return fields, order.instrument_id.partition(".")[0], side
+    exchange, is_unusual = order.instrument_id.partition(".")[0], bool(order.source or order.offset > CLOSE)
+    return _remember(_terms_cache, values, (fields, f"{exchange}-", f"-{side}", is_unusual))
 
 
-@lru_cache(maxsize=CACHED_MAX)
-def _progress(state: int, volume: int, filled: int, cost_units: int) -> str:
+def _progress(values: Any) -> str:
+    known = _progress_cache.get(values)
+    if known is not None:
+        return known
+    kind, state, volume, filled, cost_units = values
     left = volume - filled if state <= PARTIALLY_FILLED else 0
-    average = decimal(half_even(cost_units, filled)) if filled else 0
-    return f"39={ORDER_STATUS[state]}\x01151={left}\x0114={filled}\x016={average}\x01"
+    average = decimal(half_even(cost_units, filled)) if filled else "0"
+    fields = f"\x01150={kind}\x0139={ORDER_STATUS[state]}\x01151={left}\x0114={filled}\x016={average}\x01"
+    return _remember(_progress_cache, values, fields)
 
 
-@lru_cache(maxsize=CACHED_MAX)
-def _last_trade(volume: int, price_units: int, fee_units: int) -> str:
-    return f"32={volume}\x0131={decimal(price_units)}\x0112={decimal(fee_units)}\x0113=3\x01"
+def _last_trade(values: Any) -> str:
+    known = _trade_cache.get(values)
+    if known is not None:
+        return known
+    volume, price_units, fee_units = values
+    fields = f"\x0132={volume}\x0131={decimal(price_units)}\x0112={decimal(fee_units)}\x0113=3"
+    return _remember(_trade_cache, values, fields)
+
+
+def _time(time_ns: Any) -> str:
+    return _time_cache.get(time_ns) or _remember(_time_cache, time_ns, f"60={timestamp(time_ns)}\x01")
 
 
 def _remarks(report: Execution) -> str:
@@ -117,4 +181,4 @@ def _remarks(report: Execution) -> str:
         "source": "expiry" if order.order_id < 0 else SOURCES[order.source] if order.source else "",
         "cancel_reason": CANCEL_REASONS.get(report.cancel_reason, ""),
     }
-    return " ".join(f"{name}={value}" for name, value in remarks.items() if value)
+    return " ".join([f"{name}={value}" for name, value in remarks.items() if value])

@@ -3,6 +3,9 @@
 Reports get their numbers from the log (`api.backend.fix_streams`), and are read from there as fast as the client takes
 them. Every other message is *unlogged*. It takes the next number at once if no report can claim that number. Otherwise
 it is deferred until then, or until the next `AdvanceFixSession` command leaves a number free for it.
+
+A busy session uses automatic numbering, which saves a commit for each fill of a resting order. Its next unlogged
+message must then wait for a command that turns it off. Sessions with market data therefore never use it.
 """
 
 from __future__ import annotations
@@ -17,11 +20,9 @@ from typing import Final
 import trio
 
 from api.backend.fix_gateway import FixGateway
-from api.backend.fix_reports import Execution, Report
 from api.backend.fix_streams import UNLOGGED_MAX, Stream, claim_of
 from api.context import ApiContext
 from api.fix import reports
-from api.fix.framing import SOH, frame
 from api.fix.messages import timestamp
 from api.ports import Outcome
 from api.sockets.connection import CONGESTED_BYTES
@@ -34,6 +35,7 @@ log = logging.getLogger(__name__)
 
 BURST_MESSAGES: Final = 500  # written before other tasks get a turn
 REPLIES_PER_COMMAND: Final = 100  # a command takes no further batch of replies once it has this many
+AUTOMATIC_AFTER: Final = 4  # commands without an unlogged message between them
 RENEW_S: Final = 3_600  # an idle session is logged this often, so that it does not expire
 
 
@@ -54,7 +56,9 @@ class Sender:
         self._turn = context.replica.turn
         self._counts: Counter[str] = context.hub.fix.counts
         self._gateway = gateway
+        self._streams = gateway.streams
         self._stream = stream
+        self._is_copy = bool(stream.scope)
         self._outbox = outbox
         self._header = header
         self._abort = abort
@@ -67,7 +71,10 @@ class Sender:
         self._unreserved = 0  # deferred messages for which no command has left a number free
         self._in_flight = 0  # proposed commands
         self._resending = False
-        self._ending = False  # reports get no more numbers
+        self._streak = 0  # commands proposed since the last unlogged message
+        self._automatic = False  # as last proposed
+        self._holding = False  # reports get no numbers for now
+        self.has_subscriptions = False  # to market data
         self._closed = False
         self._work = trio.Event()
         self._progress: trio.Event | None = None
@@ -83,6 +90,7 @@ class Sender:
         self._deferred.append(message)
         self._deferred_bytes += len(message)
         self._unreserved += 1
+        self._streak = 0
         if self._deferred_bytes > OUTBOX_BYTES_MAX:
             self._fail("the client reads too slowly")
         elif len(self._deferred) == 1:
@@ -105,55 +113,56 @@ class Sender:
             self._replies += len(replies)
             self._work.set()
 
-    def reports_waiting(self) -> None:
-        if not self._in_flight:
-            self._work.set()
+    def reports_added(self) -> None:
+        try:
+            self._write()
+            self._outbox.release()  # the client need not wait for the rest of the consensus step
+        except Exception:
+            self._crashed()
 
     def _write(self) -> None:
-        """Write the pending FIX messages whose sequence numbers are final, unless the connection's send queue is
-        full.
-        """
-        stream, deferred, number = self._stream, self._deferred, self._next_out
-        if self._closed or self._resending:
-            return
-        if stream.evicted_to >= number:
-            self._fail("the client reads too slowly")
-            return
-        numbers, header = stream.numbers, f"{self._header}52={timestamp(self._clock.wall_ns())}\x0134="
-        place, frames, room = bisect_left(numbers, number), [], CONGESTED_BYTES - self._outbox.queued_bytes
-        encode = self._encode if stream.scope else reports.encode
-        while True:
-            if place < len(numbers) and numbers[place] == number:
-                is_report = True
-            elif number < stream.next_out or (
-                deferred and not self._in_flight and number < stream.next_out + UNLOGGED_MAX
-            ):
-                is_report = False
-            else:
+        """Write the messages whose sequence numbers are final, and wake `run` if more remains to be done."""
+        stream, deferred = self._stream, self._deferred
+        if not (self._closed or self._resending) and (deferred or self._next_out < stream.next_out):
+            if stream.evicted_to >= self._next_out:
+                self._fail("the client reads too slowly")
+                return
+            if frames := self._frames():
+                self._put(frames)
+        if self._needs_command:
+            self._work.set()
+
+    def _frames(self) -> list[bytes]:
+        """Take the next messages to write, until the burst is complete or the connection's send queue is full."""
+        stream, deferred, numbers = self._stream, self._deferred, self._stream.numbers
+        header = f"{self._header}52={timestamp(self._clock.wall_ns())}\x01"
+        end = stream.next_out  # of the numbers that are final
+        if deferred and not (self._in_flight or self._streams.is_automatic(stream)):
+            end += UNLOGGED_MAX
+        place, room = bisect_left(numbers, self._next_out), CONGESTED_BYTES - self._outbox.queued_bytes
+        frames: list[bytes] = []
+        while (number := self._next_out) < end:
+            is_report = place < len(numbers) and numbers[place] == number
+            if not (is_report or deferred):
                 break
             if room <= 0 or len(frames) == BURST_MESSAGES:
                 self._work.set()
                 break
             if is_report:
-                message = encode(stream.numbered[place])
-                place += 1
+                part = slice(place, place + BURST_MESSAGES - len(frames))
+                new = reports.frame_consecutive(
+                    stream.numbered[part], numbers[part], number, header, self._is_copy, room
+                )
+                place += len(new)
             else:
                 message = deferred.popleft()
                 self._deferred_bytes -= len(message)
                 self._unreserved -= number >= stream.next_out
-            kind, _, body = message.partition(SOH)
-            frames.append(frame(f"35={kind}\x01{header}{number}\x01{body}"))
-            room -= len(message)
-            number += 1
-        self._next_out = number
-        if frames:
-            self._put(frames)
-        if self._running_out:
-            self._work.set()
-
-    def _encode(self, report: Report) -> str:
-        message = reports.encode(report)
-        return message + "797=Y\x01" if self._stream.scope and type(report) is Execution else message
+                new = [reports.frame_message(message, header, number)]
+            frames += new
+            room -= sum(map(len, new))
+            self._next_out += len(new)
+        return frames
 
     def _put(self, frames: list[bytes]) -> None:
         self._counts["sent"] += len(frames)
@@ -176,13 +185,13 @@ class Sender:
             while number < end and len(frames) < BURST_MESSAGES:
                 following = min(stream.numbers[place], end) if place < len(stream.numbers) else end
                 if following > number:
-                    message, time_ns = f"4\x01123=Y\x0136={following}\x01", now_ns
+                    gap_fill = f"4\x01123=Y\x0136={following}\x01"
+                    frames.append(reports.frame_message(gap_fill, f"{header}{timestamp(now_ns)}\x01", number))
                 else:
                     report = stream.numbered[place]
-                    message, time_ns = self._encode(report), min(report.time_ns, now_ns)
+                    resent = f"{header}{timestamp(min(report.time_ns, now_ns))}\x01"
+                    frames.append(reports.frame_report(report, resent, number, self._is_copy))
                     place, following = place + 1, number + 1
-                kind, _, body = message.partition(SOH)
-                frames.append(frame(f"35={kind}\x01{header}{timestamp(time_ns)}\x0134={number}\x01{body}"))
                 number = following
             self._counts["resent"] += len(frames)
             self._put(frames)
@@ -197,8 +206,14 @@ class Sender:
     # The log
 
     @property
-    def _running_out(self) -> bool:
-        return not self._in_flight and self._next_out > self._stream.next_out + UNLOGGED_MAX // 2
+    def _needs_command(self) -> bool:
+        """True if messages cannot get their sequence numbers, or soon cannot, without another command."""
+        stream = self._stream
+        if self._in_flight or self._closed:
+            return False
+        if (stream.waiting and not self._holding) or (self._unreserved and self._streams.is_automatic(stream)):
+            return True
+        return self._next_out > stream.next_out + UNLOGGED_MAX // 2
 
     def _command(self, claims: list[str], skip: int, *, closes: bool = False) -> AdvanceFixSession:
         last_in, replies = self._next_in, []
@@ -208,8 +223,9 @@ class Sender:
         self._replies -= len(replies)
         stream = self._stream
         return AdvanceFixSession(
-            stream.user_id, stream.name, last_in, self._next_in, self._next_out, skip, claims, replies, closes
-        )
+            stream.user_id, stream.name, last_in, self._next_in, self._next_out, skip, claims, replies, closes,
+            self._automatic and not closes,
+        )  # fmt: skip
 
     def advance(self, commands: Sequence[Command] = (), done: Callable[[list[Receipt]], None] | None = None) -> None:
         """Propose a Raft log entry that saves the FIX session's sequence numbers and then executes `commands`.
@@ -218,6 +234,8 @@ class Sender:
         """
         if self._closed:
             return
+        self._automatic = self._streak >= AUTOMATIC_AFTER and not (self.has_subscriptions or self._holding)
+        self._streak += 1
         command = self._command(list(map(claim_of, commands)), self._unreserved)
         try:
             self._gateway.propose(command, commands, partial(self._committed, done))
@@ -245,19 +263,16 @@ class Sender:
                 if done is not None:
                     done(outcome[1:])
                 self._write()
-                if self._stream.waiting:
-                    self.reports_waiting()
                 self._notify()
         except Exception:
-            log.exception("failed to send FIX reports to user %s", self._stream.user_id)
-            self._fail("internal error")
+            self._crashed()
 
     def checkpoint(self, *, urgent: bool) -> None:
         """Save the FIX session's sequence numbers in the Raft log if the last save was over `RENEW_S` seconds ago.
 
         With `urgent`, also save them if the client's sequence number has advanced.
         """
-        if (urgent and self._handled) or trio.current_time() - self._logged_at > RENEW_S:
+        if not self._holding and ((urgent and self._handled) or trio.current_time() - self._logged_at > RENEW_S):
             self.advance()
 
     async def run(self) -> None:
@@ -265,7 +280,7 @@ class Sender:
         while True:
             while self._replies and not self._closed:
                 self.advance()
-            if self._running_out or (self._stream.waiting and not self._in_flight and not self._ending):
+            if self._needs_command:
                 self.advance()
             self._write()
             self._notify()
@@ -295,14 +310,25 @@ class Sender:
         return self._replies > REPLIES_PER_COMMAND
 
     async def catch_up(self) -> None:
-        """Assign FIX sequence numbers to all pending replies and reports, so that they are sent before the next
-        message.
+        """Wait until the pending replies and reports have their sequence numbers, and no command is in flight.
+
+        A message that is sent right after this call follows those reports, and precedes all newer ones. An order's
+        status therefore never arrives after a report that outdates it.
         """
-        while self._replies and not self._closed:
-            self.advance()
-        if self._stream.waiting:
-            self.advance()
-        await trio.lowlevel.checkpoint()
+        self._holding = True
+        try:
+            while self._replies and not self._closed:
+                self.advance()
+            stream = self._stream
+            if stream.waiting or (self._automatic and (self._in_flight or self._streams.is_automatic(stream))):
+                self.advance()
+            await trio.lowlevel.checkpoint()
+            while self._in_flight:
+                await self.progress()
+        finally:
+            self._holding = False
+            if self._needs_command:
+                self._work.set()
 
     async def drained(self) -> None:
         """Wait until the FIX client has read all messages that bypass the Raft log, such as query replies."""
@@ -313,11 +339,15 @@ class Sender:
     async def send_last(self, message: str) -> None:
         """Send a FIX Logout as the last message, after all messages that already have a sequence number."""
         await self.catch_up()
-        self._ending = True
+        self._holding = True
         while self._in_flight or self._next_out < self._stream.next_out:
             await self.progress()
         self.send(message)
         await self.drained()
+
+    def stop(self) -> None:
+        """Send and propose nothing more."""
+        self._closed = True
 
     def close(self) -> None:
         """Stop sending, and save the next FIX sequence number in the Raft log, so that the next Logon sees no gap."""
@@ -326,6 +356,10 @@ class Sender:
             self._gateway.propose(self._command([], 0, closes=True), (), lambda _: None)
         except ConsensusError:
             pass  # the next Logon skips the numbers that may have been used
+
+    def _crashed(self) -> None:
+        log.exception("failed to send FIX reports to user %s", self._stream.user_id)
+        self._fail("internal error")
 
     def _fail(self, reason: str) -> None:
         self._closed = True

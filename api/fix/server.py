@@ -151,8 +151,11 @@ class Connection:
                 return
             self._server.connected.add(key)
             try:
+                term = self._services.leadership.term
                 session = await self._admit(logon, caller)
-                await session.run(bodies[1:], self._receive, self._server.refusals.pop(_client(message), 0))
+                with session.claimed():  # before arming, or cancel on disconnect could see the client as gone
+                    await self._arm(logon, caller, term)
+                    await session.run(bodies[1:], self._receive, self._server.refusals.pop(_client(message), 0))
             finally:
                 self._server.connected.remove(key)
             log.info("FIX session %s of %s ended: %s", logon.name, caller.user_id, session.end_reason or "Logout")
@@ -169,7 +172,6 @@ class Connection:
         Raises ApiError or ConsensusError.
         """
         server, backend, user_id = self._server, self._services.backend, caller.user_id
-        term = self._services.leadership.term
         for allow in MAY_COPY[logon.scope]:
             caller.require(allow)
         if backend.ask(OtherSessionCount(user_id, logon.name)) >= (most := self._context.settings.user_sockets_max):
@@ -182,11 +184,16 @@ class Connection:
         command = OpenFixSession(user_id, logon.name, logon.scope, reset, "", user_id, self._address)
         stream = await server.gateway.open(command, server.connected)
         _check_number(logon, stream.next_in)
-        await backend.do(Arm(user_id, logon.name, logon.grace_ms))
-        await backend.do(Admit(caller))
+        return Session(self._services, server.gateway, server.feeds, self._outbox, logon, caller, stream)
+
+    async def _arm(self, logon: Logon, caller: Caller, term: int) -> None:
+        """Apply the Logon's cancel-on-disconnect setting, then check that the credentials and the leadership of `term`
+        still hold. Raises ApiError or ConsensusError.
+        """
+        await self._services.backend.do(Arm(caller.user_id, logon.name, logon.grace_ms))
+        await self._services.backend.do(Admit(caller))
         if not self._services.leadership.leads or self._services.leadership.term != term:
             raise ConsensusError("the leader changed during the Logon")
-        return Session(self._services, server.gateway, server.feeds, self._outbox, logon, caller, stream)
 
     def _refuse(self, logon: Message, text: str) -> None:
         """Reject a FIX Logon by sending a Logout message that says what to correct."""

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Generator, Iterable
+from contextlib import contextmanager
 from typing import Final
 
 import trio
@@ -80,14 +81,22 @@ class Session:
         self._queries = {**Queries(services, gateway, caller, stream).by_type, **self._market.by_type}
         self._next_in = stream.next_in
         self._asked_from, self._asked_at = 0, 0.0  # the last ResendRequest to the client
-        self._silent_ticks = (
-            0  # of the timer rather than seconds, so that a stall of this node is not blamed on the client
-        )
+        self._silent_ticks = 0  # timer ticks, not seconds, so that a stall of this node is not blamed on the client
         self._whole = trio.CancelScope()
         self._reading = trio.CancelScope()
         self.end_reason = ""
 
     # Lifecycle
+
+    @contextmanager
+    def claimed(self) -> Generator[None]:
+        """Hold the session's name, which marks it as connected for cancel on disconnect."""
+        claim = SessionClaim(self._caller.user_id, self._logon.name, self._caller.key_id)
+        self._backend.listen(claim, self)
+        try:
+            yield
+        finally:
+            self._backend.leave(claim, self)
 
     async def run(self, bodies: list[str], receive: Callable[[], Awaitable[list[str]]], refusals: int) -> None:
         """Serve the FIX session until the client or the server ends it.
@@ -95,10 +104,8 @@ class Session:
         `bodies` are the messages that came with the Logon, and `receive` returns further ones. `refusals` is the
         number of Logouts with which this node has refused the client since its last session.
         """
-        backend, sender, caller, logon = self._backend, self._sender, self._caller, self._logon
-        claim = SessionClaim(caller.user_id, logon.name, caller.key_id)
+        backend, sender, logon = self._backend, self._sender, self._logon
         backend.listen(NodeEvents(), self)
-        backend.listen(claim, self)
         self._streams.listeners[self._stream] = sender
         try:
             with self._whole:
@@ -117,7 +124,6 @@ class Session:
             sender.close()
             self._market.close()
             del self._streams.listeners[self._stream]
-            backend.leave(claim, self)
             backend.leave(NodeEvents(), self)
 
     async def _serve(self, bodies: list[str], receive: Callable[[], Awaitable[list[str]]]) -> None:
@@ -146,6 +152,7 @@ class Session:
         would make it skip that report.
         """
         self.end_reason = self.end_reason or reason
+        self._sender.stop()
         self._whole.cancel()
 
     def _log_out(self, reason: str) -> None:
@@ -197,12 +204,15 @@ class Session:
         orders, now_ns = self._orders, self._context.clock.wall_ns()
         self._streams.counts["received"] += len(bodies)
         now_s, may_place = now_ns // 10**9, self._gateway.may_place(self._caller)
-        for body in bodies:
-            is_plain = may_place and orders.take_plain(body, self._next_in, now_s)
-            if is_plain or await self._handle(parse(body), now_ns):
-                self._next_in += 1
-                if orders.is_full:
-                    orders.flush(self._next_in)
+        place = 0
+        while place < len(bodies):
+            is_order = may_place and bodies[place].startswith("35=D\x01")
+            plain = orders.take_plain(bodies, place, self._next_in, now_s) if is_order else 0
+            if plain or await self._handle(parse(bodies[place]), now_ns):
+                self._next_in += plain or 1
+            place += plain or 1
+            if orders.is_full:
+                orders.flush(self._next_in)
         orders.flush(self._next_in)
 
     async def _handle(self, message: Message, now_ns: int) -> bool:
@@ -245,6 +255,9 @@ class Session:
         kind = message["35"]
         if kind == "4" and message.get("123", "N") == "N":
             await self._out_of_sequence(message, self._reset_sequence)
+        elif kind == "A" and message.get("43") != "Y":
+            self._next_in += number == self._next_in
+            raise LogOut("this session is already logged on; to reset sequence numbers, log on again with tag 141")
         elif number == self._next_in:
             return True
         elif number < self._next_in:
@@ -292,11 +305,12 @@ class Session:
         requests = self._services.rates.socket_requests
         requests.of(self._caller.user_id).owe(1)
         await requests.cleared(self._caller.user_id)
+        self._alive()  # the client's heartbeats are waiting behind this message
 
     async def _dispatch(self, message: Message) -> None:
         """Handle an in-sequence FIX message other than an order. Raises InvalidMessage or LogOut."""
         kind = message["35"]
-        if kind in ("0", "3", "j"):
+        if kind in ("0", "3", "j", "A"):  # a Logon gets here only if it is resent
             return
         await self._pace()
         if kind == "1":
@@ -312,8 +326,6 @@ class Session:
         elif kind == "5":
             self._next_in += 1
             raise LogOut
-        elif kind == "A":
-            raise LogOut("this session is already logged on; to reset sequence numbers, log on again with tag 141")
         elif kind in self._queries:
             await self._answer(message, self._queries[kind])
         elif kind in ORDER_TYPES:
@@ -367,3 +379,4 @@ class Session:
                 await self._sender.drained()
                 await self._context.replica.turn()
                 self._alive()
+        self._sender.has_subscriptions = self._market.has_subscriptions

@@ -542,9 +542,10 @@ class AdvanceFixSession(Command, frozen=True, tag=121):
     next_in: int  # every earlier message of the client has had its effect
     next_out: int  # the leader has not used this number or any later one
     skip: int  # numbers to leave free for messages that are not logged
-    claims: list[str]  # the account and ClOrdID of each of the session's commands that follow
+    claims: list[str]  # the ClOrdID of each of the session's commands that follow
     replies: list[str]  # encoded messages that must survive a failover, such as rejections
     closes: bool = False  # the connection has ended, so no report gets a number
+    automatic: bool = False  # the reports of later entries get their numbers too, for a few seconds
 
 
 # Rules levels

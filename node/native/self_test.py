@@ -5,6 +5,7 @@ results.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from hashlib import blake2b
 from random import Random
 from types import SimpleNamespace
@@ -12,12 +13,17 @@ from typing import Any, Final
 
 from api.backend import plain_commands
 from api.backend import requests as rq
+from api.backend.fix_streams import Scope, claim_of
 from api.backend.hub import Hub
 from api.backend.submissions import AS_ROW, replies
 from api.backend.values import PrivateEvents
 from api.commands.results import ResultBuilder
 from api.commands.trading import CANCELS
 from api.commands.trading import ORDERS as ORDER_COMMANDS
+from api.fix.framing import Framer
+from api.fix.messages import compose, decimal, parse, timestamp
+from api.fix.plain_orders import PlainOrders
+from api.fix.reports import frame_consecutive, frame_message
 from api.render.fields import order_id
 from api.schemas.encoding import encode
 from api.schemas.trading import Units
@@ -26,7 +32,7 @@ from api.ws import packing
 from api.ws.private_events import to_broadcast, to_packed_broadcast
 from consensus.ports import Receipt
 from node.exchange.codec import decode_command, encode_command
-from node.exchange.commands import Command, ModifyOrder, RaiseRules
+from node.exchange.commands import AdvanceFixSession, Command, ModifyOrder, OpenFixSession, RaiseRules
 from node.exchange.machine import Machine
 from node.exchange.rules import NEWEST
 from node.history.rows import Recorder
@@ -64,6 +70,7 @@ class Outputs:
         for user_id in list(machine.users)[::2]:  # the events of the others are built only by `digest`
             self._hub.private.listen(self, user_id)
         summary = EntrySummary(results)
+        self._hub.fix.observe(index, machine.time_ns, raws, results)
         self._hub.private.observe(index, machine.time_ns, summary.events)
         quotes = self._quotes.observe(machine, machine.time_ns, [summary.notable])
         self._hash.update(encode(self._recorder.observe(index, machine.time_ns, raws, results, quotes)))
@@ -92,6 +99,10 @@ class Outputs:
             stream = self._hub.private.of(user_id)
             kept = stream.since(stream.seq - len(stream.kept), len(stream.kept)) or []
             whole.update(encode(to_broadcast(PrivateEvents(1, kept)).messages))
+            for session in self._hub.fix.of_user(user_id).values():
+                reports = session.numbered + session.waiting
+                numbers = list(range(len(reports)))
+                whole.update(b"".join(frame_consecutive(reports, numbers, 0, "", bool(session.scope), 2**30)))
         whole.update(self.machine.digest())
         return whole.hexdigest()
 
@@ -108,18 +119,29 @@ def digest() -> str:
         apply([RaiseRules(level, "")])
     assert machine.rules is NEWEST
     apply(list(setup_commands(AccountAllocator(ACCOUNTS))))
+    trader = machine.accounts[account_id(0)].user.user_id
+    apply([OpenFixSession(trader, scope.name, scope, False) for scope in Scope])
     waiting: list[Command] = []
     for command in _trade(machine, Random(1)):  # noqa: S311
         waiting.append(command)
         if len(waiting) == ENTRY:
-            apply(waiting)
+            apply([AdvanceFixSession(trader, Scope.OWN.name, 1, 1, 1, 0, list(map(claim_of, waiting)), []), *waiting])
             waiting = []
     assert machine.instruments[INSTRUMENT_ID].day_volume, "the self-test workload produced no trades"
     return outputs.digest()
 
 
+def _fix_order(order: rq.OrderRow, number: int) -> bytes:
+    """Return an order as a FIX message with the sequence number `number`."""
+    now, lasts = timestamp(BEGAN_NS), 3 if order.time_condition == "IOC" else None
+    terms = (54, 1 if order.direction == "BUY" else 2), (38, order.volume), (40, 2), (44, decimal(order.price))
+    fields = (11, order.client_order_id), (55, order.instrument_id), *terms, (59, lasts), (77, order.offset[0])
+    return frame_message(compose("D", *fields, (60, now)), f"49=a\x0156=b\x0152={now}\x01", number)
+
+
 def _trade(machine: Machine, rng: Random) -> Iterator[Command]:
     tick = machine.instruments[INSTRUMENT_ID].terms.tick_units
+    framer, plain = Framer(1_000), PlainOrders()
     for number in range(1, ORDERS + 1):
         account, side = machine.accounts[account_id(rng.randrange(ACCOUNTS))], rng.choice((1, -1))
         order = rq.OrderRow(
@@ -134,7 +156,14 @@ def _trade(machine: Machine, rng: Random) -> Iterator[Command]:
         )
         past = rng.choice([0, *account.orders])
         cancel = rq.CancelRow(account.account_id, order_id(past))
-        if number % 2:
+        if number % 10 == 1 and order.offset != "CLOSETODAY":
+            (body,) = framer.feed(b"noise" + _fix_order(order, number))
+            plain.learn(parse(body))
+            build = partial(plain_commands.place_row, machine, account.user)
+            (command,) = plain.commands([body], number, BEGAN_NS // 10**9, account.account_id, build)
+            assert command == build(order), "an order changed on its way through FIX"
+            yield command
+        elif number % 2:
             yield plain_commands.place_row(machine, account.user, order)
         else:
             yield plain_commands.place_order(machine, account.user, plain_commands.request_of(order))

@@ -7,6 +7,7 @@ from typing import Any, Self
 
 import trio
 
+from api.fix.sender import AUTOMATIC_AFTER
 from chaos.workload.fix_initiator import Field, Received, encode, now, take_messages
 from node.exchange.commands import PlaceOrder
 from tests.api.exchange import COPPER, Node
@@ -75,6 +76,12 @@ class Peer:
 
     async def order(self, client_order_id: str, *changes: Field, kind: str = "D") -> None:
         await self.send(kind, *self.order_fields(client_order_id, *changes))
+
+    async def get_busy(self) -> None:
+        """Place resting orders for one lot each, until the session's reports are numbered automatically."""
+        for _ in range(AUTOMATIC_AFTER + 1):
+            await self.order(f"{self.name}{self.next_out}")
+            await self.expect("8", (150, 0))
 
     async def read(self) -> Received | None:
         """Return the next message, or None if the exchange has closed the connection."""

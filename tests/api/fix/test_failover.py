@@ -97,6 +97,33 @@ async def test_every_request_is_answered_once_through_leader_changes_and_lost_co
     assert {kind for _, kind in expected} == {"0", "8", "F"}
 
 
+async def test_automatic_numbers_survive_a_leader_change_and_end_with_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("api.backend.fix_streams.AUTOMATIC_NS", 10**12)
+    async with exchange(tmp_path, 3) as cluster:
+        old = await cluster.leader()
+        await old.raise_rules()
+        alice, (_, bob) = await Peer.trader(old), await old.add_trader("bob")
+        await alice.get_busy()
+        await old.apply(sell(bob))
+        unread = await alice.read()
+        assert unread is not None
+        monkeypatch.setattr("api.fix.sender.Sender.close", lambda _: None)  # as if the leader had died
+        await old.replica.transfer(timeout_s=30)
+        new = alice.node = await cluster.leader()
+        await new.apply(sell(bob))
+        stream = new.hub.fix.of_user(alice.user_id)["fix:QAEXCHANGE:desk"]
+        assert (stream.numbers[-1], len(stream.waiting)) == (int(unread[34]), 1)  # so a reset would not lose it
+
+        assert await alice.ask_logon() is not None
+        assert await alice.read() is not None
+        await alice.send("2", (7, alice.next_in), (16, 0))
+        await alice.expect("8", (17, unread[17]), (43, "Y"))
+        await alice.expect("4")
+        assert (await alice.expect("8", (150, "F")))[17] != unread[17]
+
+
 async def test_a_rejection_is_not_logged_without_its_sequence_number(node: Node) -> None:
     user_id, _ = await node.add_trader("alice")
     after_a_lost_command = AdvanceFixSession(user_id, "s", 5, 6, 1, 0, [], ["3\x01"])
@@ -118,8 +145,8 @@ def test_a_node_restored_from_a_snapshot_derives_the_same_reports() -> None:
     for place, (index, time_ns, commands) in enumerate(log):
         if machine.rules.has_fix and machine.users:
             user_id, scope = next(iter(machine.users)), rng.randrange(3)
-            claims = [claim_of(one) for one in map(decode_command, commands) if isinstance(one, PlaceOrder)]
-            extra = AdvanceFixSession(user_id, f"s{scope}", 1, 1, 0, scope, claims, [])
+            claims = [claim_of(one) if isinstance(one, PlaceOrder) else "" for one in map(decode_command, commands)]
+            extra = AdvanceFixSession(user_id, f"s{scope}", 1, 1, 0, scope, claims, [], automatic=place % 3 > 0)
             opened = OpenFixSession(user_id, f"s{scope}", scope, False)
             commands = [encode_command(opened if rng.random() < 0.1 else extra), *commands]
         results = machine.apply(index, time_ns, commands)
@@ -136,7 +163,7 @@ def test_a_node_restored_from_a_snapshot_derives_the_same_reports() -> None:
     streams = list(whole.fix._all())
     assert whole.fix.kept == sum(len(one.numbered) + len(one.waiting) for one in streams) <= 200
     assert any(one.evicted_to for one in streams)
-    assert all(machine.orders[order_id].alive for order_id in whole.fix._orders)
+    assert all(machine.orders[order_id].alive for order_id in whole.fix._executions.orders)
 
 
 def test_an_unused_session_is_deleted() -> None:

@@ -9,6 +9,7 @@ from unittest import mock
 import pytest
 import trio
 
+from api.backend.fix_gateway import FixGateway
 from chaos.workload.fix_initiator import Field, now
 from consensus.errors import Overloaded
 from node.exchange.commands import AdvanceClock, Deposit, ForceLiquidate, OpenAccount, PlaceOrder
@@ -257,4 +258,75 @@ async def test_cancel_on_disconnect(node: Node, grace_ms: int | None) -> None:
     await alice.log_on()
     if grace_ms:
         await alice.expect("8", (150, 4), (11, "a"), (58, "cancel_reason=disconnected"))
+    await alice.expect_nothing()
+
+
+async def test_a_session_is_not_seen_as_disconnected_during_its_logon(node: Node) -> None:
+    read_now, gone = node.replica.read_now, []
+
+    async def checked() -> None:
+        gone.extend(node.hub.session_registry._gone())
+        await read_now()
+
+    with mock.patch.object(node.replica, "read_now", checked):
+        await Peer.trader(node, "alice", (9001, 1))
+    assert node.machine.presence.armed
+    assert not gone
+
+
+async def test_a_cancel_is_reported_to_its_sender_although_another_session_used_its_id(node: Node) -> None:
+    first = await Peer.trader(node)
+    second = Peer(node, first.user_id, first.account_id, "second")
+    await second.log_on()
+    await second.order("a")
+    await second.expect("8", (150, 0))
+    await first.order("1")
+    await first.expect("8", (150, 0))
+    await second.order("1", (41, "a"), kind="F")
+    await second.send("1", (112, "end"))
+    await second.expect("8", (150, 4), (11, "1"), (41, "a"))
+    await first.expect_nothing()
+
+
+async def test_a_reused_id_is_rejected_whatever_an_ignored_field_holds(node: Node) -> None:
+    alice = await Peer.trader(node)
+    await alice.order("a")
+    await alice.expect("8", (150, 0))
+    await alice.order("a", (38, 2), (37, "x" * 65))
+    await alice.expect("8", (150, 8), (103, 6))
+
+
+async def test_a_status_is_not_older_than_the_report_before_it(node: Node) -> None:
+    alice, (_, bob) = await Peer.trader(node), await node.add_trader("bob")
+    await alice.order("a", (38, 3))
+    await alice.expect("8", (150, 0))
+    propose = FixGateway.propose
+
+    def with_a_fill(gateway: FixGateway, advance: Any, commands: Any, done: Any) -> None:
+        propose(gateway, advance, [*commands, sell(bob)], done)
+
+    async def after_a_fill() -> None:
+        await node.apply(sell(bob))
+
+    with (
+        mock.patch.object(FixGateway, "propose", with_a_fill),
+        mock.patch.object(node.replica, "read_now", after_a_fill),
+    ):
+        await alice.send("H", (11, "a"), (55, COPPER), (54, 1))
+        filled = 0
+        while (report := await alice.expect("8"))[150] != "I":
+            filled = int(report[14])
+    assert int(report[14]) >= filled >= 2
+
+
+async def test_one_read_answers_each_accepted_and_rejected_order_once(node: Node) -> None:
+    alice = await Peer.trader(node)
+    prices = [(69_000, 69_000, 69_000, 69_001, 69_000, 1_000)[number % 6] for number in range(250)]
+    orders = (alice.order_fields(f"o{number}", (44, price)) for number, price in enumerate(prices))
+    await node.apply(Deposit(alice.account_id, 10**13))
+    await alice.stream.send_all(b"".join(alice.message("D", *fields) for fields in orders))
+    answers = [await alice.expect("8") for _ in prices]
+    for kind, is_valid in (("0", True), ("8", False)):
+        expected = [f"o{number}" for number, price in enumerate(prices) if (price == 69_000) == is_valid]
+        assert [one[11] for one in answers if one[150] == kind] == expected
     await alice.expect_nothing()

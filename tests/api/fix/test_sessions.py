@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import time
 from typing import Any
+from unittest import mock
 
 import pytest
 import trio
 
 from api.backend import fix_streams
+from api.backend.fix_gateway import FixGateway
+from api.limits.rate import Buckets
 from chaos.workload.fix_initiator import Field, encode, now
-from node.exchange.commands import RevokeTokens
+from node.exchange.commands import Deposit, RevokeTokens
 from tests.api.exchange import COPPER, PASSWORD, Node, client
 from tests.api.fix.peer import Peer, sell
 
@@ -107,6 +110,36 @@ async def test_heartbeats_cost_no_log_entries(node: Node, monkeypatch: pytest.Mo
     for _ in range(300):  # beyond the reserved numbers
         await alice.expect_nothing()
     assert before < node.machine.index <= before + 2
+
+
+async def test_a_fill_of_a_busy_session_needs_no_further_commit(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(fix_streams, "AUTOMATIC_NS", 10**12)
+    alice, (_, bob) = await Peer.trader(node, "alice"), await node.add_trader("bob")
+    await node.apply(Deposit(alice.account_id, 10**12))
+
+    async def commands_for_a_fill() -> int:
+        with mock.patch.object(FixGateway, "propose", autospec=True, side_effect=FixGateway.propose) as propose:
+            await node.apply(sell(bob))
+            await alice.expect("8", (150, "F"))
+        return propose.call_count
+
+    await alice.get_busy()
+    assert await commands_for_a_fill() == 0
+    (sender,) = node.hub.fix.listeners.values()
+    sender.send("0\x01")  # type: ignore[attr-defined]  # a heartbeat must not take the number of the next fill
+    await alice.expect("0")
+    assert await commands_for_a_fill() == 1
+    await alice.get_busy()
+    await alice.expect_nothing()
+    assert await commands_for_a_fill() == 1
+    monkeypatch.setattr(fix_streams, "AUTOMATIC_NS", 1)
+    await alice.get_busy()
+    assert await commands_for_a_fill() == 1
+    monkeypatch.setattr(fix_streams, "AUTOMATIC_NS", 10**12)
+    await alice.send("e", (324, "s"), (55, COPPER), (263, 1))  # market data must not wait for commits
+    await alice.expect("f")
+    await alice.get_busy()
+    assert await commands_for_a_fill() == 1
 
 
 async def test_a_silent_client_gets_a_heartbeat_and_a_test_request_and_is_disconnected(node: Node) -> None:
@@ -282,3 +315,25 @@ async def test_a_client_is_told_when_reports_were_evicted(node: Node) -> None:
     await alice.send("2", (7, 2), (16, 2))
     assert (await alice.read() or {})[36] == "3"
     assert "numbered 2 to 2" in (await alice.expect("B"))[58]
+
+
+async def test_a_second_logon_says_how_to_reset_the_sequence_numbers(node: Node) -> None:
+    alice = await Peer.trader(node)
+    await alice.send("A", (98, 0), (108, 30), (141, "Y"), header={34: 1})
+    await alice.expect_logout("log on again with tag 141")
+
+
+async def test_a_client_whose_requests_wait_for_the_rate_limit_is_not_silent(node: Node) -> None:
+    alice = await Peer.trader(node)
+    (session,) = node.hub.sockets
+    ticks = []
+
+    async def cleared(_buckets: Buckets, _user_id: str) -> None:  # takes one tick of the heartbeat timer
+        session._silent_ticks += 1  # type: ignore[attr-defined]
+        ticks.append(session._silent_ticks)  # type: ignore[attr-defined]
+
+    with mock.patch.object(Buckets, "cleared", cleared):
+        await alice.stream.send_all(b"".join(alice.message("1", (112, number)) for number in range(20)))
+        for number in range(20):
+            await alice.expect("0", (112, number))
+    assert min(ticks[10:]) == 1
