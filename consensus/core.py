@@ -71,7 +71,6 @@ _LAZY_S = 0.02  # while entries keep arriving, a follower applies them at this i
 _LAZY_BYTES = 16_384  # ...or when this many bytes have arrived
 _GATHER_S = 0.002  # commands wait at most this long for the entry before them to commit...
 _GATHER_COMMANDS = 100  # ...unless there are this many
-_PING_S = 0.1  # a link that is idle for this long is pinged
 _AHEAD_PACE = 0.1  # speed of log time while it is ahead of the clocks: they catch up, and timers still fire
 _HELD_S = 0.5  # interval of the message with the index that all members have on disk
 _NOT_DUE = float("inf")
@@ -487,7 +486,7 @@ class Core:
         self.receiving.tick(now)
         if self.snapshot_turns.writing:
             self.snapshot_turns.announce()
-        self.transport.ping_silent(now, _PING_S)
+        self.transport.ping_silent(now, self._quiet_s / 2)
         self.transport.broadcast_clock(now, 0.0 if self.clocks.was_set() else BROADCAST_S)
         self.clocks.watch(now, self._applied_time_ns)
         self._journal.write()
