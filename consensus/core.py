@@ -67,7 +67,8 @@ _COMMIT_NOTICE_S = 0.02  # followers learn a new commit index within this time, 
 _EXPIRY_S = 0.05  # interval between checks of submission deadlines
 _IDLE_S = 0.1  # longest time between two full steps, unless the election timeout is short...
 _QUIET_S = 0.2  # ...or the node has nothing but heartbeats to handle
-_LAZY_S = 0.02  # while entries keep arriving, a follower applies them at this interval...
+# A little more than `_COMMIT_NOTICE_S`, or a follower would apply entries just before each notice, and again for it.
+_LAZY_S = 0.025  # while entries keep arriving, a follower applies them at this interval...
 _LAZY_BYTES = 16_384  # ...or when this many bytes have arrived
 _GATHER_S = 0.002  # commands wait at most this long for the entry before them to commit...
 _GATHER_COMMANDS = 100  # ...unless there are this many
@@ -256,10 +257,12 @@ class Core:
 
     def synced(self, job: SyncJob) -> None:
         """Record that a sync of the write-ahead log has finished."""
+        # Entries that were committed before they reached this disk have waited already (`fanout`).
+        late = self.raft.raftCommitIndex > self._journal.durable_index
         self._journal.finish_sync(job)
         self.transport.on_durable()
         if not self.raft.is_leader:
-            self._apply_lazily(self._now() >= self.stepped_at + _LAZY_S)
+            self._apply_lazily(late or self._now() >= self.stepped_at + _LAZY_S)
         elif self.raft.raftCommitIndex > self.raft.raftLastApplied or self.peer_set.membership.quorum == 1:
             self._wake_to_commit()  # only this node's own copy was missing
 

@@ -50,6 +50,7 @@ from storage.view import View
 BACKLOG_COMMANDS: Final = 20_000  # commands queued without rows yet: about 0.1 s of work
 SLICE_S: Final = 0.002
 GATHER_S: Final = 0.05
+NEARLY_GATHERED_S: Final = 0.04  # an entry after this long ends batching, which saves a wake-up for the timer
 GATHERED_COMMANDS: Final = 250  # enough to fill a time slice, so batching ends early
 RETRY_MS: Final = 50
 DISK_RETRY_MS: Final = 500
@@ -112,6 +113,7 @@ class History:
         self._waiting = 0  # commands whose rows are not in the engine yet
         self._noted = trio.Event()
         self._wanted = trio.Event()  # ends batching early
+        self._gathering_since: float | None = None
         self._written = trio.Event()
         self._lsm: Lsm | None = None
         self._archive: Archive | None = None
@@ -210,7 +212,9 @@ class History:
             self.settle(self._backlog_max)
         elif not self._noted.is_set():
             self._noted.set()
-        elif self._waiting >= GATHERED_COMMANDS:
+        elif self._waiting >= GATHERED_COMMANDS or (
+            self._gathering_since is not None and trio.current_time() >= self._gathering_since + NEARLY_GATHERED_S
+        ):
             self._wanted.set()
 
     def drain(self, *, until: Callable[[], bool] = lambda: False) -> bool:
@@ -279,8 +283,12 @@ class History:
     async def _drain_always(self) -> None:
         while True:
             await self._noted.wait()
-            with trio.move_on_after(GATHER_S):
-                await self._wanted.wait()
+            self._gathering_since = trio.current_time()
+            try:
+                with trio.move_on_after(GATHER_S):
+                    await self._wanted.wait()
+            finally:
+                self._gathering_since = None
             if self._failure is not None:
                 raise self._failure
             end = time.perf_counter() + SLICE_S

@@ -27,8 +27,8 @@ from node.runtime.logs import fields
 
 log = logging.getLogger(__name__)
 
-POLL_S: Final = 0.02  # the leader's polling interval; commands can move the deadline and clocks can jump
-NEAR_S: Final = 0.2  # a deadline further away than this is checked at the pace of consensus, without a timer
+POLL_S: Final = 0.02  # the leader's pause before it tries again
+NEAR_S: Final = 0.2  # a deadline further away than this needs no timer, because a pulse comes first
 FOLLOWER_POLL_S: Final = 0.5  # a follower's polling interval; an election also wakes it
 BACK_OFF_S: Final = 1.0  # maximum delay after a failed proposal; the delay starts at POLL_S and doubles
 
@@ -66,7 +66,8 @@ class ClockAdvancer:
           it.
         * `bar_ends_ns` returns the end of the next open K-line, or 0. A K-line must close on time even without trades.
         * `tick_due_ns` returns when the next postponed snapshot of a book is due, or 0.
-        * `pulse` waits until the next check while no deadline is near (`Replica.pulse`); by default, for `POLL_S`.
+        * `pulse` waits until the deadline should be checked again, because commands can move it and clocks can jump
+          (`Replica.pulse`). By default, it waits for `POLL_S`.
         """
         self._pulse = pulse or partial(trio.sleep, POLL_S)
         self._replica = replica
@@ -92,16 +93,17 @@ class ClockAdvancer:
                 self._elected = trio.Event()
                 continue
             wait_s = self._wait_s()
-            if wait_s <= 0:
-                wait_s = await self._propose()
             if wait_s == inf:
                 await self._pulse()
             elif wait_s > 0:
+                with trio.move_on_after(wait_s):
+                    await self._pulse()
+            elif (wait_s := await self._propose()) > 0:
                 await trio.sleep(wait_s)
 
     def _wait_s(self) -> float:
-        """Return the seconds to wait before checking the exchange's timers again: 0 if one is due now, and infinity if
-        none is due soon.
+        """Return the longest wait in seconds before the exchange's timers are checked again: 0 if one is due now, and
+        infinity if none is due soon.
         """
         machine = self._machine
         due_ns = timers.due_ns(machine)
@@ -116,7 +118,7 @@ class ClockAdvancer:
         left_ns = due_ns - max(self._clock.wall_ns(), machine.real_ns + 1)  # the earliest timestamp of the next entry
         left_s = left_ns / 1e9
         if left_s > 0:
-            return inf if left_s > NEAR_S else min(left_s, POLL_S)
+            return inf if left_s > NEAR_S else left_s
         if not self._replica.status().can_commit or (machine.trading_day == 0 and not self._begun()):
             return POLL_S
         return 0
