@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ import trio
 from api.backend.fix_streams import IDLE_DAYS, UNLOGGED_MAX, FixStreams, claim_of
 from api.backend.hub import Hub
 from chaos.workload.fix_initiator import Initiator, Received, now
+from consensus.errors import ConsensusError
 from node.exchange.codec import decode_command, encode_command
 from node.exchange.commands import AdvanceFixSession, OpenFixSession, PlaceOrder, RaiseRules, RegisterUser
 from node.exchange.machine import Machine
@@ -60,8 +62,9 @@ async def test_a_new_leader_resends_exactly_what_the_client_lacks(tmp_path: Path
 
 @pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.slow), pytest.param(3, marks=pytest.mark.slow)])
 async def test_every_request_is_answered_once_through_leader_changes_and_lost_connections(
-    tmp_path: Path, seed: int
+    tmp_path: Path, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("api.fix.sender.AUTOMATIC_AFTER", 1)
     rng, received, count = random.Random(seed), list[Received](), 0
     async with exchange(tmp_path, 3) as cluster, trio.open_nursery() as nursery:
         leader = await cluster.leader()
@@ -73,6 +76,7 @@ async def test_every_request_is_answered_once_through_leader_changes_and_lost_co
         await nursery.start(client.run)
         for step in range(8):
             await until(lambda: client.logged_on)
+            leader = await cluster.leader()
             for _ in range(40):
                 count += 1
                 price = rng.choice((70_000, 69_000, 69_001, 1_000))  # fills, rests, fails before the log, fails in it
@@ -80,6 +84,9 @@ async def test_every_request_is_answered_once_through_leader_changes_and_lost_co
                 if rng.random() < 0.2:
                     client.send("1", (112, "ping"))
                     await trio.sleep(rng.random() * 0.002)
+                elif rng.random() < 0.1:  # fills a resting order
+                    with suppress(ConsensusError):
+                        await leader.apply(sell(bob, 1, 6_900))
             if step % 3:
                 client.disconnect()
             else:
