@@ -141,7 +141,9 @@ class ExchangeStateMachine:
         return self._snapshotter.cpu_s
 
     def apply(self, index: int, term: int, time_ns: int, commands: Sequence[bytes]) -> list[list[Event]]:
-        began, used = time.perf_counter(), time.thread_time()
+        used = time.thread_time()
+        self._collector.applied(len(commands))  # first, so that a collection need not scan this entry's events
+        began = time.perf_counter()
         try:
             results = self._machine.apply(index, time_ns, commands)
         except LaterRelease as later:
@@ -161,7 +163,6 @@ class ExchangeStateMachine:
         self._meter.count(time_ns, summary)
         self._history.observe(index, exchange_ns, commands, results, summary.notable)
         self._entries.observe(index, time_ns, digest, applied - began, time.perf_counter() - applied)
-        self._collector.applied(len(commands))
         self.replay_s += time.thread_time() - used
         return results
 

@@ -80,9 +80,12 @@ class Changes:
             if not subjects:
                 self._watchers.pop(channel, None)
 
-    def observe(self, index: int, events: Sequence[Event]) -> None:
-        """Notify subscribers of the orders, risk alerts, logins and notices that a just-applied log entry changed."""
-        for user_id, occurrences in self.notices.observe(index, events).items():
+    def observe(self, index: int, events: Sequence[Event], notable: Sequence[Event] | None = None) -> None:
+        """Notify subscribers of the orders, risk alerts, logins and notices that a just-applied log entry changed.
+
+        `notable` is the events without routine order events (`EntrySummary`), if the caller has that list.
+        """
+        for user_id, occurrences in self.notices.observe(index, events, notable).items():
             if owners := self._watchers.get(NOTICES, {}).get(user_id):
                 notices = [self.notices.render(one) for one in occurrences]
                 for owner in tuple(owners):

@@ -97,7 +97,7 @@ class Hub:
             self.fix.observe(index, time_ns, commands, summary.results)
             self.private.observe(index, time_ns, events)
             self.market.observe(index, time_ns, notable)
-            self.changes.observe(index, events)
+            self.changes.observe(index, events, notable)
             for event in notable:
                 if type(event) in REVOKING:
                     self._revoke(event.user_id)

@@ -66,15 +66,19 @@ class AccountNotices:
         self._recent: OrderedDict[str, deque[Occurrence]] = OrderedDict()
         self._day = self._previous_day = 0
 
-    def observe(self, index: int, events: Sequence[Event]) -> dict[str, list[Occurrence]]:
+    def observe(
+        self, index: int, events: Sequence[Event], notable: Sequence[Event] | None = None
+    ) -> dict[str, list[Occurrence]]:
         """Record the account notices, such as margin calls, that a just-applied log entry caused, and return them by
         user.
+
+        `notable` is a shorter list for a quick first check: the events without routine order events (`EntrySummary`).
         """
         machine = self._machine
         if machine.trading_day != self._day:
             self._previous_day, self._day = self._day, machine.trading_day
         found: dict[str, list[Occurrence]] = {}
-        if DESCRIBERS.keys().isdisjoint(map(type, events)):
+        if DESCRIBERS.keys().isdisjoint(map(type, events if notable is None else notable)):
             return found
         for position, event in enumerate(events):
             if type(event) not in DESCRIBERS or _is_routine(event):

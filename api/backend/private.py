@@ -23,6 +23,8 @@ from collections.abc import Mapping
 from itertools import islice
 from typing import Any, Final, Protocol
 
+from mypy_extensions import mypyc_attr
+
 from api.backend.contracts import Contracts
 from api.backend.private_update import PrivateUpdate
 from api.backend.saved_orders import SavedOrder
@@ -62,6 +64,8 @@ _CANCELLED: Final[Any] = OrderCancelled
 _MODIFIED: Final[Any] = OrderModified
 _TRADED: Final[Any] = TradeExecuted
 _trade_side: Final[Any] = TradeSide
+_position_change: Final[Any] = PositionChange
+_account_change: Final[Any] = AccountChange
 
 
 class Listener(Protocol):
@@ -106,19 +110,30 @@ class UserStream:
         return [one.change() if isinstance(one, SavedOrder) else one for one in islice(self.kept, first, first + count)]
 
 
+@mypyc_attr(acyclic=True)
+class EventRun:
+    """The number of a user's private events from one log entry that are still kept for reconnecting clients."""
+
+    def __init__(self, stream: UserStream, count: int) -> None:
+        self.stream = stream
+        self.count = count
+
+
 class PrivateStreams:
     """The private event streams of all users, updated from every applied log entry."""
 
     def __init__(self, machine: Machine, kept_max: int = EVENTS_KEPT_MAX) -> None:
         self._machine = machine
         self._contracts = Contracts(machine)
-        self._accounts: dict[str, TouchedAccount] = {}  # this and the next three belong to the current entry
+        self._accounts: dict[str, TouchedAccount] = {}  # this and the next four belong to the current entry
+        self._entry_contracts: dict[str, object] = {}
         self._held: dict[str, dict[str, None]] = {}
         self._orders: dict[Any, TouchedAccount] = {}
         self._new: dict[UserStream, list[Any]] = {}
         self._streams: dict[str, UserStream] = {}
-        self._ages: deque[UserStream] = deque()  # the stream of each kept event, oldest first
-        self._spared: deque[UserStream] = deque()  # the same for spared events, which are older
+        self._ages: deque[EventRun] = deque()  # the kept events that are not spared, oldest first
+        self._spared: deque[UserStream] = deque()  # the stream of each spared event; these are older
+        self._kept = 0  # of both kinds
         self._kept_max = kept_max
         self._share = kept_max // SPARED_PARTS
         self._count_before = 0  # below this log index, events are counted but not built
@@ -148,6 +163,7 @@ class PrivateStreams:
         This drops the events kept so far, so that the kept events never have a gap.
         """
         self._count_before = index
+        self._kept = 0
         self._ages.clear()
         self._spared.clear()
         for stream in self._streams.values():
@@ -169,15 +185,17 @@ class PrivateStreams:
         """Add the trades, order changes and account changes of a just-applied log entry to the users' event streams,
         and notify the listeners.
         """
-        self._accounts, self._held, self._orders, self._new = {}, {}, {}, {}
+        self._accounts, self._entry_contracts, self._held, self._orders, self._new = {}, {}, {}, {}, {}
         builds = index >= self._count_before
+        boxed_index: object = index  # as objects, which all events of the entry share
+        boxed_ns: object = time_ns
         for event in events:
             kind: Any = type(event)
             if kind is _ACCEPTED or kind is _CANCELLED or kind is _MODIFIED:
                 self._orders[event.order_id] = self._touch(event.account_id)
             elif kind is _TRADED:
-                self._trade(event, 1, event.buy_order_id, event.buy_account_id, index, time_ns)
-                self._trade(event, -1, event.sell_order_id, event.sell_account_id, index, time_ns)
+                self._trade(event, 1, event.buy_order_id, event.buy_account_id, boxed_index, boxed_ns)
+                self._trade(event, -1, event.sell_order_id, event.sell_account_id, boxed_index, boxed_ns)
             else:
                 self._other(event)
         orders: dict[Any, Order] = self._machine.orders
@@ -186,7 +204,7 @@ class PrivateStreams:
             if order is not None:  # None: the same entry evicted it (before rules level 4)
                 touched.events.append(SavedOrder(order, index))
         for touched in self._accounts.values():
-            touched.events.append(self._account_change(touched, index) if builds else None)
+            touched.events.append(self._account_change(touched, boxed_index) if builds else None)
         for stream, new in self._new.items():
             if builds:
                 self._publish(stream, new)
@@ -202,7 +220,7 @@ class PrivateStreams:
             touched = self._accounts[account_id] = TouchedAccount(account, stream, events, held)
         return touched
 
-    def _trade(self, trade: Any, direction: int, number: Any, account_id: str, index: int, time_ns: int) -> None:
+    def _trade(self, trade: Any, direction: int, number: Any, account_id: str, index: object, time_ns: object) -> None:
         """Add a trade to the event stream of its buyer or seller. Skip the account that owns the orders of a simulated
         or replayed market, which has no stream.
         """
@@ -210,7 +228,13 @@ class PrivateStreams:
             instrument_id: str = trade.instrument_id
             touched = self._orders[number] = self._touch(account_id)
             touched.held[instrument_id] = None
-            touched.events.append(_trade_side(trade, direction, self._contracts.of(instrument_id), time_ns, index))
+            touched.events.append(_trade_side(trade, direction, self._contract(instrument_id), time_ns, index))
+
+    def _contract(self, instrument_id: str) -> object:
+        contract = self._entry_contracts.get(instrument_id)
+        if contract is None:
+            contract = self._entry_contracts[instrument_id] = self._contracts.of(instrument_id)
+        return contract
 
     def _other(self, event: Any) -> None:
         kind: Any = type(event)
@@ -221,18 +245,18 @@ class PrivateStreams:
         elif kind in ACCOUNT_EVENTS:
             self._touch(event.account_id)
 
-    def _account_change(self, touched: TouchedAccount, index: int) -> AccountChange:
+    def _account_change(self, touched: TouchedAccount, index: object) -> object:
         account = touched.account
-        positions: list[PositionChange] = []
+        positions: list[object] = []
         for instrument_id in touched.held:
-            contract = self._contracts.of(instrument_id)
+            contract = self._contract(instrument_id)
             last_ticks = self._machine.instruments[instrument_id].last_ticks
             position = account.positions.get(instrument_id)
             if position is None:  # removed by its final settlement
-                positions.append(PositionChange(contract, last_ticks, NO_LOTS, NO_LOTS))
+                positions.append(_position_change(contract, last_ticks, NO_LOTS, NO_LOTS))
             else:
-                positions.append(PositionChange(contract, last_ticks, lots(position.long), lots(position.short)))
-        return AccountChange(
+                positions.append(_position_change(contract, last_ticks, lots(position.long), lots(position.short)))
+        return _account_change(
             account.account_id,
             account.user.user_id,
             account.account_name,
@@ -253,20 +277,29 @@ class PrivateStreams:
         first = stream.seq + 1
         stream.seq += len(events)
         stream.kept.extend(events)
-        ages = self._ages
-        ages.extend([stream] * len(events))
-        over = len(ages) + len(self._spared) - self._kept_max
-        while over > 0:
-            oldest = ages.popleft()
-            if oldest.spared < self._share:
-                over -= self._spare(oldest)
-            else:
-                oldest.kept.popleft()
-                over -= 1
+        self._ages.append(EventRun(stream, len(events)))
+        self._kept += len(events)
+        while self._kept > self._kept_max:
+            self._evict(self._ages[0], self._kept - self._kept_max)
         if stream.listeners:
             update = PrivateUpdate(first, events)
             for listener in tuple(stream.listeners):
                 listener.private(update)
+
+    def _evict(self, run: EventRun, most: int) -> None:
+        """Evict up to `most` of the oldest kept events, or spare one of them if its user has few left."""
+        stream = run.stream
+        if stream.spared < self._share:
+            run.count -= 1
+            self._kept -= self._spare(stream)
+        else:
+            count, evict = min(most, run.count), stream.kept.popleft
+            run.count -= count
+            self._kept -= count
+            for _ in range(count):
+                evict()
+        if not run.count:
+            self._ages.popleft()
 
     def _spare(self, stream: UserStream) -> int:
         """Protect a user's event from eviction, so that busier users cannot push it out of the buffer.

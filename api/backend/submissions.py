@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
+from mypy_extensions import mypyc_attr
+
 from api.backend import handlers, plain_commands
 from api.backend.interface import Done
 from api.backend.replies import OrderResponse
@@ -24,7 +26,7 @@ from api.limits.rate import Rates
 from api.ports import Outcome
 from consensus.errors import ConsensusError
 from consensus.ports import Receipt
-from node.exchange.codec import encode_command
+from node.exchange.codec import decode_command, encode_command
 from node.exchange.commands import CancelAll, Command
 from node.exchange.events import OrderAccepted, OrderCancelled
 from node.exchange.state import State
@@ -37,6 +39,8 @@ Pending = list[tuple[MessageId, Command]]
 
 _SUBMIT: Final[Any] = SubmitOrder
 _CANCEL: Final[Any] = CancelOrder
+_PLACING: Final[Any] = handlers.ALLOWED[SubmitOrder].any_of
+_CANCELLING: Final[Any] = handlers.ALLOWED[CancelOrder].any_of
 _ACCEPTED: Final[Any] = OrderAccepted
 _CANCELLED: Final[Any] = OrderCancelled
 _ORDER_ROW: Final[Any] = OrderRow
@@ -44,8 +48,10 @@ _CANCEL_ROW: Final[Any] = CancelRow
 _response: Final[Any] = OrderResponse
 _outcome: Final[Any] = OrderOutcome
 AS_ROW: Final[Any] = object()  # in place of a message id: the request was a row
+_ROW: Final[Any] = (AS_ROW, None)  # a pending row; its command is decoded again only if the reply needs it
 
 
+@mypyc_attr(acyclic=True)
 class RowReply:
     """The compact reply to an order or cancel from a `packed_orders` message: the commit receipt, and the result's
     fields as a tuple.
@@ -74,8 +80,9 @@ class Submissions:
         """
         machine: State = self._machine
         user: User = principal.user
-        may_place = _may(principal, _SUBMIT) and not self._context.disk().refusal
-        may_cancel = _may(principal, _CANCEL)
+        permissions = principal.permissions
+        may_place = not _PLACING.isdisjoint(permissions) and not self._context.disk().refusal
+        may_cancel = not _CANCELLING.isdisjoint(permissions)
         commands: list[bytes] = []
         pending: list[Any] = []
         refusals: dict[int, OrderResponse] = {}
@@ -99,10 +106,10 @@ class Submissions:
                     refusals[place] = refused(order.id, error)
                     continue
             commands.append(encode_command(command))
-            pending.append((AS_ROW if kind is _ORDER_ROW or kind is _CANCEL_ROW else order.id, command))
+            pending.append(_ROW if kind is _ORDER_ROW or kind is _CANCEL_ROW else (order.id, command))
         if commands:
             try:
-                self._replica.propose(commands, partial(self._committed, principal, pending, done))
+                self._replica.propose(commands, partial(self._committed, principal, pending, commands, done))
             except ConsensusError as error:
                 why = self._leadership.error(error)
                 return {place: refused(order.id, why) for place, order in enumerate(orders)} | refusals
@@ -119,7 +126,9 @@ class Submissions:
             request_cost.charge_cancel_scan(self._rates, account, command.instrument_id)
         return command
 
-    def _committed(self, principal: Principal, pending: Pending, done: Done, outcome: Outcome) -> None:
+    def _committed(
+        self, principal: Principal, pending: Pending, commands: list[bytes], done: Done, outcome: Outcome
+    ) -> None:
         """Deliver the replies to a committed batch of orders. Must not raise: an exception in a commit callback stops
         the node.
         """
@@ -129,7 +138,7 @@ class Submissions:
                 why = self._leadership.error(outcome)
                 answered = [refused(None if message_id is AS_ROW else message_id, why) for message_id, _ in pending]
             else:
-                answered = replies(self._answers, pending, outcome)
+                answered = replies(self._answers, pending, outcome, commands)
         except Exception:
             log.exception("failed to build replies for user %s", principal.user_id)
             done(None)
@@ -142,11 +151,15 @@ def _may(principal: Principal, kind: type) -> bool:
 
 
 def replies(
-    answers: ResultBuilder, pending: Sequence[tuple[MessageId, Command | None]], receipts: Sequence[Receipt]
+    answers: ResultBuilder,
+    pending: Sequence[tuple[MessageId, Command | None]],
+    receipts: Sequence[Receipt],
+    encoded: Sequence[bytes] = (),
 ) -> list[OrderResponse]:
     """Build the WebSocket replies to executed commands.
 
-    A command may be given as None. Its reply then omits the details that are reported for a duplicate request.
+    A command that is None in `pending` is decoded from `encoded`. Without `encoded`, its reply omits the details that
+    are reported for a duplicate request.
     """
     replied: list[Any] = []
     machine: Any = answers.machine
@@ -169,7 +182,7 @@ def replies(
             else:
                 replied.append(_response(id=message_id, success=True, data=_outcome(*values), receipt=body))
             continue
-        answer = answers.of(command, receipt)
+        answer = answers.of(decode_command(encoded[place]) if command is None and encoded else command, receipt)
         error = answer.error
         replied.append(
             OrderResponse(

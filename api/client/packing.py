@@ -6,18 +6,23 @@ It takes less CPU on the client and the server than one message per order. See a
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from decimal import Context, Decimal
 from typing import Any, Final
 
-from msgspec import UNSET
+from msgspec import UNSET, Raw
 from msgspec.structs import astuple
 
 from api.bodies.events import OrderEvent, TradeEvent
-from api.bodies.packed import PackedEvents, PackedResults
+from api.bodies.packed import UNITS_PER_ONE, PackedEvents, PackedResults
 from api.client import wire
 from api.client.codec import Form
 from api.client.models import Cancel, Modify, NewOrder, OrderResult
 
 FIELD_NAMES_BYTES: Final = 200  # an ordinary message is longer than its row by at most this much
+HEAD_BYTES_MAX: Final = 64  # the part of a packed frame that is not its rows
+ID_DIGITS: Final = 10  # order and trade numbers are padded to this length
+DECIMALS_CACHED: Final = 4_096
+_EXACT: Final = Context(prec=40)  # independent of the precision that the program has set
 
 
 class PackedRequests(Sequence[bytes]):
@@ -27,38 +32,41 @@ class PackedRequests(Sequence[bytes]):
     read packed frames gets those.
     """
 
-    def __init__(self, requests: Sequence[Any], rows: list[tuple[Any, ...]], number: int, form: Form) -> None:
+    def __init__(self, requests: Sequence[Any], rows: list[Any], number: int, form: Form) -> None:
         self._requests = requests
-        self._rows = rows
+        self.rows = rows
         self._number = number
         self._form = form
-        self._whole = self._encode(number, rows)
+        self._encoded_rows = form.encode(rows)
+        self.rows_bytes = len(self._encoded_rows)
 
     @property
     def unpacked_bytes(self) -> int:
         """An upper bound on the frame's size if its requests were sent as ordinary, unpacked messages."""
-        return len(self._whole) + len(self._rows) * FIELD_NAMES_BYTES
+        return self.rows_bytes + HEAD_BYTES_MAX + len(self.rows) * FIELD_NAMES_BYTES
 
     def frame(self, indexes: Sequence[int], request_ids: Mapping[int, str]) -> bytes:
         """Encode the requests at `indexes` as one WebSocket frame in the compact format without field names.
 
         `request_ids` holds the idempotency keys generated for order modifications, by index.
         """
-        rows = self._rows
+        rows = self.rows
         if len(indexes) == len(rows) and not request_ids:
-            return self._whole
+            return frame_of(self._number, Raw(self._encoded_rows), self._form)
         chosen = [(*rows[at][:-1], request_ids[at]) if at in request_ids else rows[at] for at in indexes]
-        return self._encode(self._number + indexes[0], chosen)
-
-    def _encode(self, number: int, rows: list[tuple[Any, ...]]) -> bytes:
-        return self._form.encode({"type": "packed_orders", "id": number, "rows": rows})
+        return frame_of(self._number + indexes[0], chosen, self._form)
 
     def __len__(self) -> int:
-        return len(self._rows)
+        return len(self.rows)
 
     def __getitem__(self, index: Any) -> Any:
         request = self._requests[index]
-        return wire.order_message(request, self._number + index, lambda: self._rows[index][-1], self._form)
+        return wire.order_message(request, self._number + index, lambda: self.rows[index][-1], self._form)
+
+
+def frame_of(number: int, rows: list[Any] | Raw, form: Form) -> bytes:
+    """Encode a `packed_orders` message whose first row has the message id `number`."""
+    return form.encode({"type": "packed_orders", "id": number, "rows": rows})
 
 
 def pack(requests: Iterable[Any], number: int, new_id: Callable[[], str], form: Form) -> PackedRequests | None:
@@ -67,7 +75,8 @@ def pack(requests: Iterable[Any], number: int, new_id: Callable[[], str], form: 
     Return None if any request is of another kind.
     """
     requests = tuple(requests)  # the caller may reuse its list
-    rows: list[tuple[Any, ...]] = []
+    rows: list[Any] = []
+    unnamed: list[list[Any]] = []
     for request in requests:
         kind = type(request)
         if kind is NewOrder:
@@ -77,21 +86,26 @@ def pack(requests: Iterable[Any], number: int, new_id: Callable[[], str], form: 
             ) = astuple(request)  # fmt: skip
             if (
                 price is UNSET
+                or (type(price) is Decimal and not price.is_finite())
                 or price_type != "LIMIT"
                 or volume_condition != "ANY"
                 or not (min_volume is post_only is self_trade is gtd_day is deadline_ns is UNSET)
             ):
                 return None
-            rows.append(("O", account_id, instrument_id, direction, offset, volume, price, time_condition, name))
+            row = ["O", account_id, instrument_id, direction, offset, volume, price, time_condition, name]
+            rows.append(row)
+            if not name:
+                unnamed.append(row)
         elif kind is Cancel:
             rows.append(("C", request.account_id, request.order_id, request.request_id or ""))
-        elif kind is Modify:
+        elif kind is Modify and (type(request.price) is not Decimal or request.price.is_finite()):
             price, volume = (None if value is UNSET else value for value in (request.price, request.volume))
             rows.append(("M", request.account_id, request.order_id, price, volume, request.request_id or ""))
         else:
             return None
     # Draw the keys last: those drawn for a frame that cannot be packed would advance the sequence unused.
-    rows = [(*row[:-1], new_id()) if row[0] == "O" and not row[-1] else row for row in rows]
+    for row in unnamed:
+        row[-1] = new_id()
     return PackedRequests(requests, rows, number, form)
 
 
@@ -100,13 +114,44 @@ def results_of(message: PackedResults) -> list[OrderResult]:
     return [OrderResult(*(row + rest)) for row in message.rows]
 
 
+class _Decimals(dict[int | None, Any]):
+    """A cache of the exact values of prices and amounts that arrive as integers. Most events share a few of them."""
+
+    def __missing__(self, units: int | None) -> Decimal | None:
+        if len(self) >= DECIMALS_CACHED:
+            self.clear()
+        value = self[units] = None if units is None else _EXACT.divide(units, UNITS_PER_ONE)
+        return value
+
+
+_decimals: Final = _Decimals()
+
+
 def events_of(message: PackedEvents) -> list[wire.Event]:
-    seq, index = message.prev_seq, message.log_index
-    events: list[wire.Event] = [
-        TradeEvent(*row, event_seq=before + 1, prev_seq=before) for before, row in enumerate(message.trades, seq)
-    ]
-    events += [
-        OrderEvent(*row, event_seq=before + 1, prev_seq=before, log_index=index)
-        for before, row in enumerate(message.orders, seq + len(events))
-    ]
+    """Return the ordinary events that a `packed_events` message stands for. Raises IndexError for a bad group index."""
+    events: list[wire.Event] = []
+    seq, log_index, decimals = message.prev_seq, message.log_index, _decimals
+    trade_groups, order_groups = message.trade_groups, message.order_groups
+    for group, trade, order, cost, volume, commission, profit in message.trades:
+        exchange_id, account_id, instrument_id, direction, offset, is_taker, time_ns = trade_groups[group]
+        events.append(
+            TradeEvent(
+                "T" + str(trade).zfill(ID_DIGITS), exchange_id, "O" + str(order).zfill(ID_DIGITS), account_id,
+                instrument_id, direction, offset, decimals[cost], volume, decimals[commission], decimals[profit],
+                is_taker, time_ns, log_index, prev_seq=seq, event_seq=(seq := seq + 1),
+            )
+        )  # fmt: skip
+    for group, order, client_order_id, price, volume, left, average, insert_ns in message.orders:
+        (
+            account_id, user_id, instrument_id, direction, offset, price_type, time_condition, volume_condition,
+            min_volume, post_only, status, cancel_reason, update_ns, qifi_status, gtd_day, source,
+        ) = order_groups[group]  # fmt: skip
+        events.append(
+            OrderEvent(
+                "O" + str(order).zfill(ID_DIGITS), client_order_id, account_id, user_id, instrument_id, direction,
+                offset, price_type, decimals[price], volume, left, volume - left, decimals[average], time_condition,
+                volume_condition, min_volume, post_only, status, cancel_reason, insert_ns, update_ns, qifi_status,
+                gtd_day, source, prev_seq=seq, event_seq=(seq := seq + 1), log_index=log_index,
+            )
+        )  # fmt: skip
     return events

@@ -282,7 +282,10 @@ class ReconnectingSocket:
             if isinstance(message, wire.Event):
                 self._private([message])
             elif isinstance(message, wire.PackedEvents):
-                self._private(packing.events_of(message))
+                try:
+                    self._private(packing.events_of(message))
+                except IndexError:
+                    raise LinkLost("the node sent a packed event that refers to an unknown group") from None
             elif isinstance(message, ChannelMessage):
                 if self.nearby is None:
                     self.deliver(message)

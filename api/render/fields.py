@@ -5,6 +5,7 @@ This module is compiled (`node.native`). `api.render.objects` exports its names,
 
 from __future__ import annotations
 
+import sys
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final, cast
 
@@ -47,8 +48,9 @@ _SIDE_KEYS: Final = (
     "volume_{}_frozen_today", "volume_{}_frozen_his", "volume_{}_frozen", "open_price_{}", "open_cost_{}",
     "position_price_{}", "position_cost_{}", "float_profit_{}", "position_profit_{}", "margin_{}",
 )  # fmt: skip
-_LONG_KEYS: Final = [key.format("long") for key in _SIDE_KEYS]
-_SHORT_KEYS: Final = [key.format("short") for key in _SIDE_KEYS]
+# Interned, because msgspec matches other keyword names to fields by comparing their text with that of every field.
+_LONG_KEYS: Final = [sys.intern(key.format("long")) for key in _SIDE_KEYS]
+_SHORT_KEYS: Final = [sys.intern(key.format("short")) for key in _SIDE_KEYS]
 
 
 FRACTIONS_CACHED: Final = 4_096  # most orders share a few prices

@@ -58,7 +58,7 @@ def _json_array(payloads: Sequence[bytes]) -> bytes:
 
 
 def _is_json_array(payload: Payload) -> bool:
-    return bytes(payload[:64]).lstrip()[:1] == b"["
+    return payload[:1] != b"{" and bytes(payload[:64]).lstrip()[:1] == b"["
 
 
 _read_cached_number: Final = lru_cache(NUMBERS_CACHED, typed=True)(read_number)

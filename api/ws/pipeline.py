@@ -151,6 +151,9 @@ class Pipeline:
     def take(self, message: Any) -> None:
         """Queue the requests of one parsed WebSocket frame for execution."""
         packed_id: int | None = None
+        if type(message) is rq.PackedOrders and len(message.rows) == 1 and self._submits_rows:
+            self._take_row(message.id, message.rows[0])
+            return
         if type(message) is rq.PackedOrders or type(message) is Packed:
             self.uses_packing, packed_id, message = True, message.id, message.rows
         refusals = charge(self._services.rates, self._caller.user_id, message)
@@ -171,6 +174,19 @@ class Pipeline:
             self._take(message, frame, 0, refusals)
         self._frames.append(frame)
         self._count(len(frame.slots))
+
+    def _take_row(self, packed_id: int, row: Any) -> None:
+        """Accept a `packed_orders` message with a single row, which is what a client that does not batch sends."""
+        self.uses_packing = self.uses_arrays = True
+        frame = Frame(1, self._connection.heard_at, is_array=True)
+        frame.packed_id, frame.only_orders = packed_id, True
+        refusals = charge(self._services.rates, self._caller.user_id, row)
+        if refusals:
+            self._take(_expanded(row), frame, 0, refusals)
+        else:
+            self._admit(row, frame, 0)
+        self._frames.append(frame)
+        self._count(1)
 
     def _count(self, replies: int) -> None:
         self._waiting += replies
@@ -240,15 +256,19 @@ class Pipeline:
                     )
                     frame.slots[slot] = failed(ms.QueryResponse, request.id, error)
             return
-        insists = self._ignores_overload
-        overloaded = self._replica.check_admission(relief=kind in CANCELS or self._idle, insists=insists)
+        self._admit(request, frame, slot)
+
+    def _admit(self, order: Any, frame: Frame, slot: int) -> None:
+        """Queue one order request for the next Raft proposal, or reject it if the node is overloaded."""
+        is_cancel, ignores_overload = type(order) in _CANCELS_AND_ROWS, self._ignores_overload
+        overloaded = self._replica.check_admission(relief=is_cancel or self._idle, insists=ignores_overload)
         if overloaded is not None:
             self._refused, self._priority_ends = True, 0.0
-            frame.slots[slot] = refused(self._codec, request.id, overloaded)
+            frame.slots[slot] = refused(self._codec, order.id, overloaded)
             return
-        if kind not in CANCELS and (insists or not (self._in_flight or self._orders)):
+        if not is_cancel and (ignores_overload or not (self._in_flight or self._orders)):
             self._priority_ends = self._connection.heard_at + PRIORITY_S
-        self._orders.append(request)
+        self._orders.append(order)
         self._pending.append((frame, slot, 1))
         frame.missing += 1
 

@@ -8,7 +8,7 @@ from api.bodies.events import AccountEvent, OrderEvent, TradeEvent
 from api.bodies.positions import Position
 from api.render.objects import account_fields, order_fields, own_trade_fields, position_fields
 from api.sockets.encoding import Broadcast
-from api.ws import packing
+from api.ws.packed_events import packed_events
 
 
 def to_broadcast(update: PrivateEvents) -> Broadcast:
@@ -17,7 +17,7 @@ def to_broadcast(update: PrivateEvents) -> Broadcast:
 
 def to_packed_broadcast(update: PrivateEvents) -> Broadcast:
     """Convert a user's events from one log entry to `/ws` messages, combining trades and order updates into one."""
-    packed, count = packing.packed_events(update.first, update.events)
+    packed, count = packed_events(update.first, list(update.events))
     rest = [message(event, seq) for seq, event in enumerate(update.events[count:], update.first + count)]
     return Broadcast(packed, *rest) if count else Broadcast(*rest)
 

@@ -7,7 +7,7 @@ cancels. `ping` and malformed messages are free, because rejecting them costs as
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from operator import attrgetter
 from typing import Any, Final
 
@@ -27,12 +27,9 @@ def charge(rates: Rates, user_id: str, message: Any) -> dict[type, ApiError]:
     """Count a request, or a list of them, against the user's rate limits. Return the resulting errors by request
     type.
     """
-    if type(message) is list:
-        kinds = Counter(map(type, message)) if len(message) != 1 else {type(message[0]): 1}
-    else:
-        kinds = {type(message): 1}
+    kinds = _counted(message) if type(message) is list else ((type(message), 1),)
     refusals: dict[type, ApiError] = {}
-    for row_kind, count in kinds.items():
+    for row_kind, count in kinds:
         kind = ROW_REQUESTS.get(row_kind, row_kind)
         buckets = _BUCKETS.get(kind)
         if buckets is not None:
@@ -41,3 +38,8 @@ def charge(rates: Rates, user_id: str, message: Any) -> dict[type, ApiError]:
             except ApiError as refusal:
                 refusals[kind] = refusal
     return refusals
+
+
+def _counted(requests: list[Any]) -> Iterable[tuple[type, int]]:
+    """Return each type of request in a list, with the number of such requests."""
+    return Counter(map(type, requests)).items() if len(requests) != 1 else ((type(requests[0]), 1),)

@@ -124,7 +124,7 @@ class Book:
         """Add an order to the book, at the back of the queue at its price."""
         direction = order.direction
         side = self.bids if direction == BUY else self.asks
-        key = direction * order.price_ticks
+        key = order.price_ticks if direction == BUY else -order.price_ticks  # compiled `*` is slow if negative
         level = side.levels.get(key)
         if level is None:
             level = side.levels[key] = Level(side, key, order.price_ticks)

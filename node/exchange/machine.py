@@ -159,8 +159,9 @@ class Machine(State):
             results.append(events)
         work.clear()
         idempotency_eviction.end_entry(self, len(commands))
-        applied = encode_applied(index, time_ns, commands, results)
-        self._digest = blake2b(self._digest + applied, digest_size=32).digest()
+        chained = blake2b(self._digest, digest_size=32)
+        chained.update(encode_applied(index, time_ns, commands, results))
+        self._digest = chained.digest()
         return results
 
     def digest(self) -> bytes:

@@ -287,7 +287,7 @@ class Matcher:
         book = taker.instrument.book
         opposite = book.asks if direction == BUY else book.bids
         keys = opposite.keys
-        limit_key = -direction * taker.price_ticks
+        limit_key = -taker.price_ticks if direction == BUY else taker.price_ticks  # compiled `*` is slow if negative
         met = cancelled = 0
         while taker.left and keys and keys[-1] >= limit_key:
             if met and met == taker.instrument.rules.order_matches_max:

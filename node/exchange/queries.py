@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from operator import attrgetter, itemgetter
-from typing import Final, NamedTuple, TypeVar
+from operator import itemgetter
+from typing import Any, Final, NamedTuple, TypeVar
 
 from node.exchange import returns
 from node.exchange.codec import decode_events
@@ -140,11 +140,16 @@ class Lots(NamedTuple):
     margin: int
 
 
-_lots_of: Final = attrgetter(*Lots._fields)
+_new_tuple: Final[Any] = tuple.__new__  # skips the interpreted constructor of a NamedTuple
 
 
 def lots(side: PositionSide) -> Lots:
-    return Lots._make(_lots_of(side))
+    values = (
+        side.direction, side.today, side.today_cost, side.his, side.his_cost, side.his_open_cost, side.frozen_today,
+        side.frozen_his, side.margin,
+    )  # fmt: skip
+    copy: Lots = _new_tuple(Lots, values)
+    return copy
 
 
 def all_of_order(order: Order, make: Callable[..., T]) -> T:
@@ -221,7 +226,7 @@ def account_figures(account: Account) -> AccountFigures:
         float_profit += (gain - long.his_open_cost + short.his_open_cost) * instrument.tick_value
     balance = account.balance_with(profit)
     available = account.available_of(balance)
-    return AccountFigures(
+    values = (
         account.pre_balance,
         account.deposit,
         account.withdraw,
@@ -239,6 +244,8 @@ def account_figures(account: Account) -> AccountFigures:
         available,
         account.withdrawable_of(available, profit),
     )
+    figures: AccountFigures = _new_tuple(AccountFigures, values)
+    return figures
 
 
 def position_figures(position: Position) -> PositionFigures:

@@ -340,8 +340,8 @@ def half_even(numerator: int, denominator: int) -> int:
     >>> half_even(5, 2), half_even(7, 2), half_even(-5, 2)
     (2, 4, -2)
     """
-    quotient, remainder = divmod(numerator, denominator)
-    twice = remainder * 2
+    quotient = numerator // denominator  # compiled code has no fast `divmod`
+    twice = (numerator - quotient * denominator) * 2
     if twice > denominator or (twice == denominator and quotient & 1):
         return quotient + 1
     return quotient

@@ -26,6 +26,7 @@ FILLED: Final = int(OrderState.FILLED)
 CANCELLED: Final = int(OrderState.CANCELLED)
 EXPIRED: Final = int(OrderState.EXPIRED)
 LIMIT: Final = 0
+OPEN: Final = 0
 ROWS_PER_KEY_MAX: Final = 256
 
 _ACCEPTED: Final[Any] = events.OrderAccepted
@@ -67,6 +68,41 @@ class TableRows:
         rows.append(row if self._items_max is None else row[: self._items_max])
 
 
+class TradeTotals:
+    """The totals of one instrument's consecutive trades. Adding them to the K-line bars at once is much cheaper than
+    adding each trade.
+    """
+
+    def __init__(self, instrument_id: str, bars: Any) -> None:
+        self.instrument_id = instrument_id
+        scale: tuple[int, int] = bars.scales[instrument_id]
+        self.tick_units, self.tick_value = scale
+        self.open_interest: int = bars.open_interest(instrument_id)
+        self.open = self.high = self.low = self.close = self.volume = self.turnover = self.count = 0
+
+    def add(self, trade: Any) -> int:
+        """Add a trade, and return its turnover in money units. `close` is then its price."""
+        ticks: int = trade.price_ticks
+        volume: int = trade.volume
+        price = self.close = ticks * self.tick_units
+        if not self.count:
+            self.open = self.high = self.low = price
+        self.high, self.low = max(self.high, price), min(self.low, price)
+        turnover = ticks * volume * self.tick_value
+        self.volume += volume
+        self.turnover += turnover
+        self.count += 1
+        if trade.buy_offset == OPEN:
+            self.open_interest += volume
+        if trade.sell_offset != OPEN:
+            self.open_interest -= volume
+        return turnover
+
+    def values(self) -> object:
+        """Return the totals as a `node.market.candles.Totals` tuple."""
+        return self.open, self.high, self.low, self.close, self.volume, self.turnover, self.count, self.open_interest
+
+
 class RowWriter:
     """Builds the history rows of the current log entry, grouped by storage key prefix. It also remembers the fields of
     each live order, because later rows about that order repeat them.
@@ -85,6 +121,7 @@ class RowWriter:
         self.history_lots: dict[object, int] = {}  # account -> lots from earlier days that its next trade closes
         self._live: dict[object, Any] = {}  # `Terms` by order id
         self._bars = bars
+        self._totals: TradeTotals | None = None  # of the trades that `bars` does not have yet
         self._orders = TableRows(orders, self.rows)
         self._fills = TableRows(fills, self.rows)
         self._trades = TableRows(trades, self.rows)
@@ -123,15 +160,21 @@ class RowWriter:
             happened: list[Any] = one
             kind: Any = type(happened[0])
             if kind is _ACCEPTED or kind is _CANCELLED or kind is _MODIFIED:
-                self.write_events(happened, handlers)
+                self._write_events(happened, handlers)
             else:
+                self._update_bars()
                 other_command(raw_commands[place], happened)
             place += 1  # noqa: SIM113 (enumerate is slow when compiled for an unknown type)
+        self._update_bars()
 
     def write_events(self, happened: list[Any], handlers: dict[Any, Callable[[Any], None]]) -> None:
         """Write the history rows of one command's events. Order and trade events are handled here; `handlers` maps
         other event types to the functions that write their rows.
         """
+        self._write_events(happened, handlers)
+        self._update_bars()
+
+    def _write_events(self, happened: list[Any], handlers: dict[Any, Callable[[Any], None]]) -> None:
         for event in happened:
             kind: Any = type(event)
             if kind is _ACCEPTED:
@@ -145,7 +188,13 @@ class RowWriter:
             else:
                 handler = handlers.get(kind)
                 if handler is not None:
+                    self._update_bars()
                     handler(event)
+
+    def _update_bars(self) -> None:
+        totals, self._totals = self._totals, None
+        if totals is not None:
+            self._bars.add(totals.instrument_id, totals.values())
 
     def take_stored(self) -> list[Any]:
         """Remove the current log entry's history rows from the buffer, and return them as storage keys and values.
@@ -216,13 +265,18 @@ class RowWriter:
             self._orders.add(account_id, row)
 
     def _traded(self, trade: Any) -> None:
-        price, turnover, interest = self._bars.traded(trade)
+        instrument_id: str = trade.instrument_id
+        totals = self._totals
+        if totals is None or totals.instrument_id != instrument_id:
+            self._update_bars()
+            totals = self._totals = TradeTotals(instrument_id, self._bars)
+        turnover: object = totals.add(trade)
+        price: object = totals.close
         taker: int = trade.taker_direction
         if self.writing:
-            instrument_id = trade.instrument_id
             row = (
                 self._trades.version, self.day, self.index, self.next_sequence(), self.time_ns, instrument_id,
-                trade.trade_id, price, trade.volume, turnover, taker, interest,
+                trade.trade_id, price, trade.volume, turnover, taker, totals.open_interest,
             )  # fmt: skip
             self._trades.add(instrument_id, row)
         self._fill(

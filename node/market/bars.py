@@ -17,7 +17,7 @@ from node.exchange.events import Event
 from node.exchange.machine import Machine
 from node.exchange.rules import FIRST, LEVELS
 from node.exchange.types import Offset, Phase
-from node.market.candles import Bar, Candles
+from node.market.candles import Bar, Candles, Totals
 
 OPEN: Final = int(Offset.OPEN)
 CLOSED: Final = int(Phase.CLOSED)
@@ -148,17 +148,22 @@ class Bars:
         unit, value = self.scales[instrument_id]
         price, volume = trade.price_ticks * unit, trade.volume
         turnover = trade.price_ticks * volume * value
-        interest = self._open_interest.get(instrument_id, 0)
+        interest = self.open_interest(instrument_id)
         if trade.buy_offset == OPEN:
             interest += volume
         if trade.sell_offset != OPEN:
             interest -= volume
-        self._open_interest[instrument_id] = interest
-        opening = self.rules.bars_follow_sessions and self._in_auction(instrument_id)
-        self.candles.trade(
-            instrument_id, self.time_ns, self.trading_day, price, volume, turnover, interest, opening=opening
-        )
+        self.add(instrument_id, (price, price, price, price, volume, turnover, 1, interest))
         return price, turnover, interest
+
+    def add(self, instrument_id: str, totals: Totals) -> None:
+        """Add the totals of an instrument's consecutive trades in the current log entry to the K-line bars."""
+        self._open_interest[instrument_id] = totals[-1]
+        opening = self.rules.bars_follow_sessions and self._in_auction(instrument_id)
+        self.candles.add(instrument_id, self.time_ns, self.trading_day, totals, opening)
+
+    def open_interest(self, instrument_id: str) -> int:
+        return self._open_interest.get(instrument_id, 0)
 
     def played(self, event: events.SnapshotPlayed) -> None:
         self._open_interest[event.instrument_id] = event.open_interest

@@ -23,6 +23,9 @@ CLOCK_PERIODS: Final = (3, 60, 300, 900, 1_800, 3_600)  # seconds; each divides 
 PERIODS: Final = (*CLOCK_PERIODS, DAY)
 OPENING: Final = 0  # pseudo-period that holds opening auction trades until trading starts
 
+# Of one or more trades: open, high, low, close, volume, turnover, number of trades, and the open interest after them.
+Totals = tuple[int, int, int, int, int, int, int, int]
+
 
 class Bar(msgspec.Struct, array_like=True, gc=False):
     """One K-line (candlestick) bar of one instrument. Prices and turnover are in units of 0.0001, and volume is in
@@ -48,15 +51,18 @@ class Bar(msgspec.Struct, array_like=True, gc=False):
         return self.start_ns - self.start_ns % length + length
 
     def add(self, price: int, volume: int, turnover: int, open_interest: int) -> None:
-        if price > self.high:
-            self.high = price
-        elif price < self.low:
-            self.low = price
-        self.close = price
+        self.extend((price, price, price, price, volume, turnover, 1, open_interest))
+
+    def extend(self, totals: Totals) -> None:
+        """Add the totals of later trades to this bar."""
+        _, high, low, self.close, volume, turnover, trades, self.open_interest = totals
+        if high > self.high:
+            self.high = high
+        if low < self.low:
+            self.low = low
         self.volume += volume
         self.turnover += turnover
-        self.trades += 1
-        self.open_interest = open_interest
+        self.trades += trades
 
     def merge(self, later: Bar) -> None:
         """Merge a later, shorter bar into this one."""
@@ -108,23 +114,26 @@ class Candles:
         If `opening` is set, the trade is from the opening auction and is added only when continuous trading starts
         (`begin_trading`).
         """
+        self.add(instrument_id, time_ns, day, (price, price, price, price, volume, turnover, 1, open_interest), opening)
+
+    def add(self, instrument_id: str, time_ns: int, day: int, totals: Totals, opening: bool) -> None:
+        """Like `trade`, for the totals of several consecutive trades that have the same time."""
         period = OPENING if opening else CLOCK_PERIODS[0]
         bars = self._open[period]
         bar = bars.get(instrument_id)
         if bar is None:
-            start = self._begin(time_ns)
-            bar = bars[instrument_id] = _begun(instrument_id, period, start, price, volume, turnover, open_interest)
+            bar = bars[instrument_id] = Bar(instrument_id, period, self._begin(time_ns), *totals)
             if not opening:
                 self._expect(bar)
         else:
-            bar.add(price, volume, turnover, open_interest)
+            bar.extend(totals)
         days = self._open[DAY]
         bar = days.get(instrument_id)
         if bar is None:
             start = moment(day_number(day), 0) if day else time_ns - time_ns % (DAY * SECOND_NS)
-            days[instrument_id] = _begun(instrument_id, DAY, start, price, volume, turnover, open_interest)
+            days[instrument_id] = Bar(instrument_id, DAY, start, *totals)
         else:
-            bar.add(price, volume, turnover, open_interest)
+            bar.extend(totals)
 
     def bust(
         self, instrument_id: str, volume: int, turnover: int, open_interest: int, prices: tuple[int, int, int, int]
@@ -243,9 +252,3 @@ class Candles:
         for bar in bars:
             self._open[bar.period][bar.instrument_id] = bar
         self.due_ns = min((bar.end_ns for bar in bars if bar.period in CLOCK_PERIODS), default=0)
-
-
-def _begun(
-    instrument_id: str, period: int, start: int, price: int, volume: int, turnover: int, open_interest: int
-) -> Bar:
-    return Bar(instrument_id, period, start, price, price, price, price, volume, turnover, 1, open_interest)

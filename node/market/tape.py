@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence
 from typing import Final
 
@@ -33,9 +33,9 @@ class Tape:
     """The recent trades of each instrument and account. Pass every applied log entry to `observe`, in order."""
 
     def __init__(self) -> None:
-        self._public: dict[str, deque[Fill]] = {}
-        self._accounts: dict[str, deque[Fill]] = {}
-        self._by_exchange: dict[str, deque[Fill]] = {}
+        self._public = _queues(PUBLIC_TRADES_MAX)
+        self._accounts = _queues(ACCOUNT_FILLS_MAX)
+        self._by_exchange = _queues(TRADES_BY_ID_MAX)
         self._count = 0
 
     def observe(self, index: int, time_ns: int, results: Sequence[Sequence[Event]]) -> None:
@@ -82,17 +82,17 @@ class Tape:
             self._count = fill.number
 
     def _record(self, fill: Fill) -> None:
-        trade = fill.trade
-        instrument_id = trade.instrument_id
+        trade, accounts = fill.trade, self._accounts
+        buyer, seller = trade.buy_account_id, trade.sell_account_id
         if trade.trade_id < 0:  # not a market trade
-            _deque(self._accounts, trade.buy_account_id or trade.sell_account_id, ACCOUNT_FILLS_MAX).append(fill)
+            accounts[buyer or seller].append(fill)
             return
-        _deque(self._public, instrument_id, PUBLIC_TRADES_MAX).append(fill)
-        _deque(self._by_exchange, instrument_id.partition(".")[0], TRADES_BY_ID_MAX).append(fill)
-        if trade.buy_account_id != MARKET_ACCOUNT:
-            _deque(self._accounts, trade.buy_account_id, ACCOUNT_FILLS_MAX).append(fill)
-        if trade.sell_account_id not in (trade.buy_account_id, MARKET_ACCOUNT):
-            _deque(self._accounts, trade.sell_account_id, ACCOUNT_FILLS_MAX).append(fill)
+        self._public[trade.instrument_id].append(fill)
+        self._by_exchange[trade.instrument_id.partition(".")[0]].append(fill)
+        if buyer != MARKET_ACCOUNT:
+            accounts[buyer].append(fill)
+        if seller not in (buyer, MARKET_ACCOUNT):
+            accounts[seller].append(fill)
 
     def public(self, instrument_id: str, limit: int) -> list[Fill]:
         """Return an instrument's latest trades, newest first."""
@@ -124,8 +124,5 @@ def expiry_trade(closed: ExpiryClosed) -> TradeExecuted:
     )
 
 
-def _deque(fills: dict[str, deque[Fill]], key: str, bound: int) -> deque[Fill]:
-    kept = fills.get(key)
-    if kept is None:
-        kept = fills[key] = deque(maxlen=bound)
-    return kept
+def _queues(length_max: int) -> defaultdict[str, deque[Fill]]:
+    return defaultdict(lambda: deque(maxlen=length_max))

@@ -2,29 +2,37 @@
 
 from __future__ import annotations
 
+import random
+from collections.abc import Iterator
 from decimal import Decimal
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, get_args, get_type_hints
 
 import msgspec
 import pytest
 import trio
 
+from api.backend.values import Contract, OrderChange, PrivateEvents, TradeSide
 from api.bodies import packed
-from api.bodies.orders import Order, Outcome
-from api.bodies.trades import Trade
+from api.bodies.orders import Outcome
 from api.client import BadRequest, Cancel, Modify, NewOrder, NotFound, OrderEvent, Rejected, TrioClient
 from api.client.codec import JSON
 from api.client.link import Link
-from api.client.packing import pack
+from api.client.packing import events_of, pack
 from api.client.random_pool import random_id
 from api.client.sequenced_ids import WINDOW, SequencedIds
 from api.errors import DISK_FULL
+from api.render.objects import OrderView
+from api.schemas.encoding import encode
 from api.workers import pool as workers_pool
 from api.ws import messages, pipeline
+from api.ws.private_events import to_broadcast, to_packed_broadcast
 from consensus.errors import Overloaded
 from consensus.replica import Replica
 from node.exchange import sequenced_keys
+from node.exchange.events import TradeExecuted
+from node.exchange.types import CancelReason, Offset, OrderSource, OrderState, PriceType, TimeCondition, VolumeCondition
 from tests.api.client.test_socket import buy, socket
 from tests.api.exchange import COPPER, Node, exchange, order
 from tests.api.sockets import Trader
@@ -40,18 +48,21 @@ def row(account: str, direction: str = "BUY", price: Any = 70_000, name: str = "
     return ["O", account, COPPER, direction, "OPEN", 2, price, "GFD", name]
 
 
-@pytest.mark.parametrize(
-    ("kind", "row_type"), [(Outcome, packed.ResultRow), (Trade, packed.TradeRow), (Order, packed.OrderStatusRow)]
-)
-def test_a_row_has_the_fields_of_its_message(kind: type, row_type: Any) -> None:
+def test_a_result_row_has_the_fields_of_its_message() -> None:
     """A row never grows, so any later field needs a default."""
-    count = len(get_args(row_type))
-    assert tuple(get_type_hints(kind).values())[:count] == get_args(row_type)
-    assert not any(field.required for field in msgspec.structs.fields(kind)[count:])
+    count = len(get_args(packed.ResultRow))
+    assert tuple(get_type_hints(Outcome).values())[:count] == get_args(packed.ResultRow)
+    assert not any(field.required for field in msgspec.structs.fields(Outcome)[count:])
+
+
+def unpacked(message: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the events that the client builds from a `packed_events` message, as they would look in JSON."""
+    events = events_of(msgspec.convert(message, packed.PackedEvents))
+    return msgspec.json.decode(JSON.encode(events))
 
 
 @pytest.mark.parametrize("binary", [False, True])
-async def test_packed_events_are_the_ordinary_ones_without_names(node: Node, binary: bool) -> None:
+async def test_packed_events_stand_for_the_ordinary_ones(node: Node, binary: bool) -> None:
     alice, ours = await node.add_trader("alice")
     bob, theirs = await node.add_trader("bob")
     async with Trader.connect(node, bob) as other:
@@ -62,17 +73,46 @@ async def test_packed_events_are_the_ordinary_ones_without_names(node: Node, bin
         (results,) = await packs.next(*PACKED)
         ordinary = await plain.events(4)
     assert [event["type"] for event in ordinary] == ["trade", "order_status", "order_status", "account_update"]
-    unpacked = [named(Trade, one) for one in events["trades"]] + [named(Order, one) for one in events["orders"]]
-    for seq, (fields, event) in enumerate(zip(unpacked, ordinary, strict=False), events["prev_seq"]):
-        numbers = {"type": event["type"], "prev_seq": seq, "event_seq": seq + 1, "log_index": events["log_index"]}
-        assert fields | numbers == event
+    assert unpacked(events) == ordinary[:3]
     assert account == ordinary[3]
     first, second = (named(Outcome, one) for one in results["rows"])
     assert (results["id"], results["receipt"]["log_index"]) == (7, events["log_index"])
     assert (first["status"], first["trades"][0]["price"]) == ("PartiallyFilled", 70_000)
     assert (second["status"], second["client_order_id"]) == ("Accepted", "b")
     for secret in (theirs, bob, "secret", "O0000000001"):
-        assert secret not in str([events, account, results])
+        assert secret not in str([events, unpacked(events), account, results])
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_any_order_and_trade_survives_packing(seed: int) -> None:
+    """Rows that differ in one shared field must not end up in the same group."""
+    rng = random.Random(seed)
+    order_choices = [
+        (1, 12_345_678_901), ("", 'a "b"'), ("A", "B"), ("user",), ("X.a", "X.b"), (1, 125), (1, -1),
+        range(len(Offset)), range(len(PriceType)), (1, 70_001), (3,), (0, 1, 3), (0, 100), range(len(TimeCondition)),
+        range(len(VolumeCondition)), (0, 2), (False, True), (0, 20270104), range(len(OrderSource)),
+        range(len(OrderState)), (0, *map(int, CancelReason)), (5, 2**62), (7, 2**62),
+    ]  # fmt: skip
+    side_choices = [("A", "B"), (4, 5), range(len(Offset)), (0,), (0, 15), (-7, 0)]
+    trade_choices = [(1, 9), ("X.a",), (1, 333), (1, 2), (1, -1), *side_choices, *side_choices]
+    terms = [SimpleNamespace(tick_units=units) for units in (1, 125)]
+    contracts = [Contract("X.a", "X", "a", 1, one) for one in terms]
+
+    def drift(choices: list[Any]) -> Iterator[list[Any]]:
+        values = [rng.choice(one) for one in choices]
+        for _ in range(2_000):
+            at = rng.randrange(len(choices))
+            values[at] = rng.choice(choices[at])
+            yield values
+
+    events = [
+        TradeSide(TradeExecuted(*values), rng.choice((1, -1)), contracts[place // 50 % 2], 7, 9)
+        for place, values in enumerate(drift(trade_choices))
+    ]
+    events += [OrderChange(OrderView(*values), 9) for values in drift(order_choices)]
+    update = PrivateEvents(11, events)
+    (message,) = to_packed_broadcast(update).messages
+    assert unpacked(msgspec.json.decode(encode(message))) == msgspec.json.decode(encode(to_broadcast(update).messages))
 
 
 @pytest.mark.parametrize("binary", [False, True])
