@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import os
 import ssl
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import chain
 from typing import Any, Final
 from urllib.parse import urlsplit
@@ -62,6 +62,7 @@ class Link:
         self._outbox: list[bytes] = []
         self._wake = trio.Event()
         self._writing = False  # True while the remainder of a partial write is being sent
+        self._deferred: Callable[[], None] | None = None
         self._fragments: list[bytes] = []
         self.received_at = trio.current_time()  # time of the last bytes received, including pongs
         self.spoke_at = self.received_at  # time of the last message received
@@ -76,6 +77,8 @@ class Link:
         """
         if self._protocol.state is not State.OPEN:
             raise LinkLost("the connection is closing")
+        if self._deferred is not None:
+            self._run_deferred()
         data = masked(self._opcode, message)
         if at_once and not (self._outbox or self._writing):
             data = data[self._write(data) :]
@@ -83,6 +86,16 @@ class Link:
                 return
         self._outbox.append(data)
         self._wake.set()
+
+    def defer(self, send: Callable[[], None]) -> None:
+        """Call `send` just before the next write, or before a later message is queued. `send` must not raise."""
+        self._deferred = send
+        self._wake.set()
+
+    def _run_deferred(self) -> None:
+        send, self._deferred = self._deferred, None
+        if send is not None:
+            send()
 
     def ping(self) -> None:
         """Send a WebSocket ping. When the pong arrives, `received_at` is set to the current time."""
@@ -94,9 +107,10 @@ class Link:
         """Write queued messages until cancelled. Raises LinkLost."""
         outbox = self._outbox
         while True:
-            if not outbox:
+            if not outbox and self._deferred is None:
                 self._wake = trio.Event()
                 await self._wake.wait()
+            self._run_deferred()
             data = b"".join(outbox)
             outbox.clear()
             rest = data[self._write(data) :]
@@ -160,6 +174,7 @@ class Link:
         with trio.move_on_after(_CLOSE_TIMEOUT_S) as scope:
             scope.shield = True
             if self._protocol.state is State.OPEN:
+                self._run_deferred()
                 self._protocol.send_close(code)
                 try:
                     await self._stream.send_all(b"".join(self._outbox) + b"".join(self._protocol.data_to_send()))

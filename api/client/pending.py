@@ -16,6 +16,7 @@ import trio
 from api.client import errors, packing, reconcile, tracing, wire
 from api.client.codec import Form
 from api.client.link import Link, LinkLost
+from api.client.merging import FrameMerger
 from api.client.models import Cancel, CancelAll, Modify, NewOrder, Order, OrderRequest
 from api.client.send_window import SendWindow
 from api.client.sequenced_ids import SequencedIds
@@ -60,10 +61,14 @@ class PendingRequests:
         self._leave = leave
         self._nursery: trio.Nursery | None = None
         self._link: Link | None = None
+        self._merger: FrameMerger | None = None  # set if the current connection reads packed frames
         self._number = 0
         self._ids = SequencedIds(session.new_id)
         self._tickets: dict[int, Ticket] = {}  # all unfinished tickets, in `begin` order
         self._sent: dict[int, Ticket] = {}  # sent on the current connection, by first message id
+        # The last frame was sent while others were in flight. The next one then probably has company too, so it waits
+        # for the writer task, and the node reads and commits them all together.
+        self._pipelines = False
         self._window = SendWindow()
         self._held: list[int] = []  # heap of the numbers of tickets waiting for the send window
         self._resting = False  # True while a timer task is waiting to send the next ticket
@@ -94,7 +99,7 @@ class PendingRequests:
         deadline = now + (self._session.timeout_s if timeout_s is None else timeout_s)
         ticket = Ticket(requests, messages, number, is_array=is_array, asked_at=now, deadline=deadline, form=self._form)
         # A single cancel gets no id: it cannot happen twice, and every id counts against the user's quota.
-        for index, request in enumerate(() if _NEED_IDS.isdisjoint(map(type, requests)) else requests):
+        for index, request in () if _NEED_IDS.isdisjoint(map(type, requests)) else enumerate(requests):
             if type(request) in _NEED_IDS and not request.request_id:
                 request_id = new_id()
                 if size + ID_FIELD_BYTES + len(request_id) <= self._frame_bytes_max:
@@ -113,7 +118,7 @@ class PendingRequests:
                 self._withdraw(request)
         self._tickets[number] = ticket
         self.load += count
-        self._post(ticket)
+        self._post(ticket, now)
         return ticket
 
     def split(self, requests: Sequence[OrderRequest]) -> list[Sequence[OrderRequest]]:
@@ -138,13 +143,14 @@ class PendingRequests:
     def connect(self, link: Link) -> None:
         """Start using a new connection, and send all unanswered requests in their original order."""
         self._link = link
+        self._merger = FrameMerger(link, self._form, self._frame_bytes_max) if link.packed else None
         self.trouble.clear()
         for ticket in list(self._tickets.values()):
-            self._post(ticket)
+            self._post(ticket, trio.current_time())
 
     def disconnect(self) -> None:
         """Detach the connection, and mark requests in flight as possibly executed."""
-        self._link = None
+        self._link = self._merger = None
         self._sent.clear()
         self._held.clear()
         self._window.interrupted()
@@ -193,12 +199,14 @@ class PendingRequests:
         first = responses[0]
         if not isinstance(first, _REPLIES) or first.id is None:
             return False
+        if self._merger is not None and (merged := self._merger.in_flight.pop(first.id, None)):
+            self._answered_merged(merged, responses)
+            return True
         ticket = self._sent.pop(first.id, None)
         if ticket is None:
             return False
-        count = sum([len(one.rows) if type(one) is wire.PackedResults else 1 for one in responses])
-        if count != len(ticket.todo):
-            raise LinkLost(f"the node sent {count} replies to a frame of {len(ticket.todo)} messages")
+        count = len(ticket.todo)
+        _check_count(responses, count)
         again: list[int] = []
         pause_s: float | None = 0.0
         overloaded = too_much = False
@@ -244,6 +252,25 @@ class PendingRequests:
         if self._held:
             self._send_held()
         return True
+
+    def _answered_merged(self, tickets: list[Ticket], responses: Sequence[wire.Incoming]) -> None:
+        """Pass the replies to a frame of merged single requests to their tickets."""
+        _check_count(responses, len(tickets))
+        now, unanswered = trio.current_time(), iter(tickets)
+        for response in responses:
+            if type(response) is not wire.PackedResults:
+                next(unanswered)
+                self.answered([response])
+                continue
+            for result, ticket in zip(packing.results_of(response), unanswered, strict=False):
+                if self._sent.pop(ticket.number, None) is not None:  # otherwise its deadline has passed
+                    ticket.resolve(0, result)
+                    ticket.sent_at, ticket.todo = None, ()
+                    if ticket.paced:
+                        self._window.answered(1, 1, now)
+                    self._finish(ticket, now)
+        if self._held:
+            self._send_held()
 
     def failed_frame(self, message: wire.Failure) -> None:
         """Handle an error reply that has no request id.
@@ -306,7 +333,7 @@ class PendingRequests:
             if ticket is not None and ticket.sent_at is None and ticket.todo:
                 if not self._window.fits(len(ticket.todo), now):
                     break
-                self._send(ticket)
+                self._send(ticket, now)
             heappop(self._held)
         if self._held and not (self._window.under_way or self._resting):  # otherwise the next reply resumes sending
             self._resting = True
@@ -341,43 +368,60 @@ class PendingRequests:
 
         Also return the largest size that its frame can have, whichever format the node accepts.
         """
-        if is_array and self._link is not None and self._link.packed:
+        if self._merger is not None and (is_array or self._sent or self._pipelines):
             packed = packing.pack(requests, number, new_id, self._form)
             if packed is not None:
                 size = packed.unpacked_bytes
-                if size + list(map(type, requests)).count(Modify) * ID_BYTES_MAX <= self._frame_bytes_max:
+                if self._has_room(size, requests):
                     return packed, size
                 messages = list(packed)
                 return messages, _array_bytes(messages)
         messages = [self._message(request, number + index, new_id) for index, request in enumerate(requests)]
         return messages, _array_bytes(messages)
 
+    def _has_room(self, size: int, requests: Sequence[Any]) -> bool:
+        """Return True if a frame of `size` bytes stays within the limit after each modification has got its key."""
+        room = (self._frame_bytes_max - size) // ID_BYTES_MAX
+        return len(requests) <= room or list(map(type, requests)).count(Modify) <= room
+
     def _message(self, request: Any, number: int, new_id: Callable[[], str]) -> bytes:
         if isinstance(request, Query):
             return wire.message(request.kind, number, self._form, **request.fields)
         return wire.order_message(request, number, new_id, self._form)
 
-    def _post(self, ticket: Ticket) -> None:
-        """Send a batch's unanswered requests if the socket is connected. Otherwise the next connection sends them."""
+    def _post(self, ticket: Ticket, now: float) -> None:
+        """Send the ticket's outstanding requests if connected. Otherwise the next connection sends them."""
         if self._link is None or ticket.sent_at is not None or not ticket.todo:
             return
-        if ticket.paced and (self._held or not self._window.fits(len(ticket.todo), trio.current_time())):
+        if ticket.paced and (self._held or not self._window.fits(len(ticket.todo), now)):
             heappush(self._held, ticket.number)
             self._send_held()
         else:
-            self._send(ticket)
+            self._send(ticket, now)
 
-    def _send(self, ticket: Ticket) -> None:
-        link = self._link
+    def _send(self, ticket: Ticket, now: float) -> None:
+        link, messages = self._link, ticket.messages
         assert link is not None
-        try:
+        is_alone = not (self._sent or self._pipelines)
+        if (
+            self._merger is not None
+            and not is_alone
+            and type(messages) is packing.PackedRequests
+            and len(ticket.results) == 1
+            and not (ticket.traceparent or ticket.request_ids)
+            and not ticket.unknown  # if it made the node drop the last connection, it must not take others with it
+        ):
+            self._merger.add(ticket, messages)
+        else:
             frame = ticket.frame(traced=link.traces, with_ids=link.request_ids, packed=link.packed)
-            link.send(frame, at_once=not self._sent)
-        except LinkLost:
-            return  # the reader task will notice the lost connection
+            try:
+                link.send(frame, at_once=is_alone)
+            except LinkLost:
+                return  # the reader task will notice the lost connection
         if ticket.unknown:
             self.resent += 1
-        ticket.sent_at = trio.current_time()
+        ticket.sent_at = now
+        self._pipelines = bool(self._sent)
         self._sent[ticket.key] = ticket
         if ticket.paced:
             self._window.sent(len(ticket.todo))
@@ -385,7 +429,7 @@ class PendingRequests:
     async def _post_later(self, ticket: Ticket, pause_s: float) -> None:
         await trio.sleep(pause_s)
         if not ticket.finished:
-            self._post(ticket)
+            self._post(ticket, trio.current_time())
 
     def _start(self, task: Any, *arguments: Any) -> None:
         assert self._nursery is not None, "the socket is not running"
@@ -409,14 +453,20 @@ class PendingRequests:
             ticket.resolve(index, verdict(index))
         self._finish(ticket)
 
-    def _finish(self, ticket: Ticket) -> None:
+    def _finish(self, ticket: Ticket, now: float | None = None) -> None:
         if ticket.todo and self._sent.pop(ticket.key, None) is not None and ticket.paced:
             self._window.answered(len(ticket.todo), 0, trio.current_time())
         self._tickets.pop(ticket.number, None)
-        self.load -= len(ticket.messages)
-        ticket.finish(trio.current_time())
+        self.load -= len(ticket.results)
+        ticket.finish(trio.current_time() if now is None else now)
         if self._space:
             self._space.unpark_all()
+
+
+def _check_count(responses: Sequence[wire.Incoming], expected: int) -> None:
+    count = sum([len(one.rows) if type(one) is wire.PackedResults else 1 for one in responses])
+    if count != expected:
+        raise LinkLost(f"the node sent {count} replies to a frame of {expected} messages")
 
 
 def _array_bytes(messages: Sequence[bytes]) -> int:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+import msgspec
 import trio
 
 from api.client.codec import JSON, Form, decode
@@ -77,10 +78,10 @@ class Ticket:
         self.asked_at = asked_at
         self.deadline = deadline
         self.sent_at: float | None = None  # send time on the current connection
-        self.todo: Sequence[int] = range(len(messages))  # indexes that are unsent or unanswered
+        self.todo: Sequence[int] = range(len(requests))  # indexes that are unsent or unanswered
         self.open = set(self.todo)  # indexes without a result
         self.unknown: set[int] = set()  # indexes with an unanswered attempt
-        self.results: list[Any] = [None] * len(messages)
+        self.results: list[Any] = [None] * len(requests)
         self.latency_s: float | None = None
         self._done: trio.Event | None = None
 
@@ -198,7 +199,10 @@ class Ticket:
 
         They are read from the encoded message, because only that contains the ids that the client generated.
         """
-        fields = self.form.decode(self.messages[index], dict[str, Any])
+        try:
+            fields = self.form.decode(self.messages[index], dict[str, Any])
+        except msgspec.DecodeError:  # it holds a value that JSON does not allow
+            return repr(self.requests[index]), ""
         names = [fields["type"], *(str(fields[key]) for key in _NAMES if key in fields)]
         return " ".join(names), fields.get("client_order_id") or fields.get("request_id") or self.request_ids.get(
             index, ""

@@ -7,6 +7,7 @@ are spliced in front of the encoded Struct, which avoids building a second objec
 from __future__ import annotations
 
 from collections.abc import Callable
+from decimal import Decimal
 from typing import Any, Final
 
 import msgspec
@@ -38,7 +39,7 @@ from api.bodies.trades import EntryTrades
 from api.bodies.trades import PublicTrade as PublicTrade
 from api.bodies.trades import Trade as Trade
 from api.client.codec import JSON, Form, encode, fields
-from api.client.errors import ErrorBody
+from api.client.errors import BadRequest, ErrorBody
 from api.client.requests import Cancel, CancelAll, Modify, NewOrder, OrderRequest
 
 _TYPES: Final[dict[type, bytes]] = {
@@ -59,6 +60,9 @@ def order_message(request: OrderRequest, number: int, new_id: Callable[[], str],
         kind = _TYPES[type(request)]
     except KeyError:
         raise TypeError(f"not an order request: {request!r}") from None
+    price = getattr(request, "price", None)
+    if type(price) is Decimal and not price.is_finite():  # it would make the whole frame invalid JSON
+        raise BadRequest(f"price is {price}; it must be a finite number", asked=kind.decode())
     if form is not JSON:
         body = {"type": kind.decode(), "id": number} | fields(request)
         if kind is _SUBMIT and not request.client_order_id:  # type: ignore[union-attr]

@@ -1,0 +1,102 @@
+"""Single requests that wait for the same socket write share a frame, and behave as if each had its own."""
+
+from __future__ import annotations
+
+from decimal import Decimal
+from typing import Any
+
+import msgspec
+import pytest
+import trio
+
+from api.client import BadRequest, Cancel, CancelAll, Modify, NewOrder, NotFound, Rejected, merging
+from api.client.link import Link
+from tests.api.client.test_socket import buy, socket
+from tests.api.exchange import COPPER, Node
+
+
+@pytest.fixture
+def frames(monkeypatch: pytest.MonkeyPatch) -> list[bytes]:
+    """Every `packed_orders` frame that a client sends."""
+    sent: list[bytes] = []
+    send = Link.send
+
+    def record(link: Link, frame: bytes, **how: Any) -> None:
+        send(link, frame, **how)
+        if b"packed_orders" in frame:
+            sent.append(frame)
+
+    monkeypatch.setattr(Link, "send", record)
+    return sent
+
+
+@pytest.mark.parametrize("packed", [False, True])
+async def test_each_merged_request_gets_its_own_result(node: Node, frames: list[bytes], packed: bool) -> None:
+    alice, ours = await node.add_trader("alice")
+    wrong = NewOrder(ours, COPPER, "UP", "OPEN", 1, 70_000)  # type: ignore[arg-type]
+    requests = [buy(ours), buy(ours, 1), buy(ours, 69_000), wrong, Cancel(ours, "O9"), Cancel(ours, "O0000000001")]
+    async with socket(node, alice, packed=packed) as hers:
+        await hers.submit(buy(ours))
+        tickets = [await hers.begin([request]) for request in requests]
+        first, off_tick, second, bad, unknown, cancelled = [(await ticket.wait())[0] for ticket in tickets]
+        assert hers.in_flight == 0
+    assert len(frames) == 2, "the first request is written at once, and the others together"
+    assert [(one.order_id, one.status) for one in (first, second, cancelled)] == [
+        ("O0000000002", "Accepted"),
+        ("O0000000003", "Accepted"),
+        ("O0000000001", "Cancelled"),
+    ]
+    assert [type(error) for error in (off_tick, bad, unknown)] == [Rejected, BadRequest, NotFound]
+
+
+async def test_concurrent_submits_share_frames_that_any_node_accepts(node: Node, frames: list[bytes]) -> None:
+    alice, ours = await node.add_trader("alice")
+    names: dict[str, str] = {}
+
+    async def submit(name: str) -> None:
+        names[name] = (await hers.submit(msgspec.structs.replace(buy(ours), client_order_id=name))).client_order_id
+
+    async with socket(node, alice) as hers, trio.open_nursery() as nursery:
+        for number in range(100):
+            nursery.start_soon(submit, f"order-{number}")
+    assert [*names] == [*names.values()]
+    assert len(names) == node.machine.order_count == 100
+    assert 1 < len(frames) < 20
+    assert max(map(len, frames)) <= merging.FRAME_BYTES_MAX
+
+
+async def test_a_request_that_cannot_be_merged_keeps_its_place(node: Node) -> None:
+    alice, ours = await node.add_trader("alice")
+    async with socket(node, alice) as hers:
+        requests = [buy(ours), buy(ours), buy(ours), CancelAll(ours), buy(ours), buy(ours)]
+        tickets = [await hers.begin([request]) for request in requests]
+        results = [await ticket.one() for ticket in tickets]
+    assert results[3].count == 3
+    assert list(node.machine.accounts[ours].live) == [4, 5]
+
+
+async def test_closing_the_socket_still_sends_the_waiting_requests(node: Node) -> None:
+    alice, ours = await node.add_trader("alice")
+    async with socket(node, alice) as hers:
+        for _ in range(3):
+            await hers.begin([buy(ours)])
+    with trio.fail_after(100):
+        while node.machine.order_count < 3:  # noqa: ASYNC110
+            await trio.sleep(0.01)
+
+
+@pytest.mark.parametrize("price", ["NaN", "-Infinity"])
+async def test_a_price_that_json_cannot_hold_is_rejected_before_it_joins_a_frame(node: Node, price: str) -> None:
+    alice, ours = await node.add_trader("alice")
+    async with socket(node, alice) as hers:
+        for request in (buy(ours, Decimal(price)), Modify(ours, "O0000000001", price=Decimal(price))):
+            with pytest.raises(BadRequest, match=f"price is {price}; it must be a finite number"):
+                await hers.begin([buy(ours), request])
+        assert (await hers.submit(buy(ours))).order_id == "O0000000001"
+
+
+async def test_a_request_that_the_node_cannot_parse_fails_instead_of_hanging(node: Node) -> None:
+    alice, ours = await node.add_trader("alice")
+    async with socket(node, alice) as hers:
+        with pytest.raises(BadRequest, match="JSON is malformed"):
+            await hers.submit(msgspec.structs.replace(buy(ours), volume=Decimal("NaN")))
