@@ -314,7 +314,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         _replaced(
             Snapshots,
             "trim_to",
-            lambda self, held, kept_from: min(self._sound[0].header.index, held) if self._sound else 0,
+            lambda self, held, *_: min(self._sound[0].header.index, held) if self._sound else 0,
         ),
     ),
     Mutation(

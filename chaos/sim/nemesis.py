@@ -23,6 +23,8 @@ HOUR_NS = 3600 * 10**9
 _TRIES = 5  # attempts to draw a fault that is possible now
 _TRAPS_ONLY = 0.3  # fraction of runs that use only traps
 TRAP = "trap: "
+_LONG_TRAP = TRAP + "late acknowledgement"  # needs five nodes, and fails if another fault interrupts it...
+_LONG_TRAP_S = 1.5  # ...within this time
 _AGAIN_S = 0.03  # retry delay when no fault was possible
 _FIRST_S = 0.3  # the first fault comes within this time
 HEAL = "heal"  # not counted as a fault
@@ -84,7 +86,7 @@ class Nemesis:
             self._traps.split_vote: (TRAP + "split vote", 1),
             self._traps.false_alarm: (TRAP + "false alarm", 1),
             self._traps.install: (TRAP + "install", 1.5),
-            self._traps.late_acknowledgement: (TRAP + "late acknowledgement", 1),
+            self._traps.late_acknowledgement: (_LONG_TRAP, 4 if len(founders) >= 5 else 1),
         }
         if operator is not None:
             kinds |= {
@@ -163,7 +165,10 @@ class Nemesis:
             if self._kinds[number]():
                 self._log(name)
                 self.faults[name] = self.faults.get(name, 0) + 1
-                self._soon()
+                if name == _LONG_TRAP:
+                    self._timeline.after(_LONG_TRAP_S, self._soon)
+                else:
+                    self._soon()
                 return
         self._timeline.after(_AGAIN_S, self._inject)
 
