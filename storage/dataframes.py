@@ -306,9 +306,9 @@ class _ArchivedSegment:
 
 
 class _StoredSegment:
-    """One trading day of one table, read from an SSTable or from the unflushed rows.
+    """The history rows of one table and trading day, read from an SSTable or from memory.
 
-    If `names` is set, only the rows whose first key column has one of those values are sure to be included.
+    `names`, if set, lists the account or instrument ids to read. Rows with other ids may be included too.
     """
 
     def __init__(
@@ -425,8 +425,9 @@ class HistoryFrames:
         return within(found, scan.bounds)
 
     def remember(self, segments: Iterable[Segment], what: Hashable, compute: Callable[[], T]) -> T:
-        """Return the result of `compute()`, cached per `what` and per set of history segments that it is computed from.
-        The result must be small and depend on nothing else.
+        """Compute a small result, such as a row count, from some parts of the history, and cache it.
+
+        The cache key is `what` plus the ids of `segments`, so `compute()` must depend on nothing else.
         """
         key = (what, *[segment.id for segment in segments])
         return compute() if None in key else self._summary(key, compute)

@@ -289,11 +289,11 @@ class Lsm:
             self.sweep()
 
     def compact_once(self, *, pace: Pace = unthrottled, hurry: bool = False) -> bool:
-        """Run one compaction if a level is over its limit, and return whether one ran.
+        """Run one compaction if an LSM level is over its size limit, and return whether one ran.
 
-        `hurry` is for times of heavy writes: level 0 is left alone while `can_defer_compaction`, and tables with
-        copied blocks get no Bloom filter (`TableWriter.copy`). Raises WriteFailed or DamagedHistory, with the tables
-        unchanged.
+        Set `hurry` during heavy writes. Level 0 is then skipped while it has room (`can_defer_compaction`), and new
+        tables that reuse blocks get no Bloom filter (`TableWriter.copy`). Raises WriteFailed or DamagedHistory, with
+        the tables unchanged.
         """
         with self._compacting:
             state, limits = self._state, self._deferring if hurry else self._options
@@ -465,7 +465,7 @@ class Lsm:
 
     @contextmanager
     def _between_compactions(self) -> Iterator[None]:
-        """Hold `_compacting`, after making a running compaction finish at full speed."""
+        """Block compactions during the `with` block. If one is running, lift its rate limit and wait for it first."""
         with self._lock:
             self._waiters += 1
         with self._compacting:

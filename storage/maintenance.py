@@ -84,9 +84,11 @@ class Maintenance:
         scrub_bytes_per_second: int = SCRUB_BYTES_PER_SECOND,
         scrub_pause_s: float = SCRUB_PAUSE_S,
     ) -> None:
-        """Create the thread. `on_error` is called once, in the thread, with the error that ended it: a failed write, or
-        damage if there is no `on_damage`. `on_damage` is called after each `Lsm.repair`. A full disk is not fatal; the
-        write is retried.
+        """Create the thread that flushes, compacts and verifies the history's files.
+
+        If a write fails, the thread calls `on_error` once and exits. A full disk is the exception: the write is
+        retried. A damaged file is repaired (`Lsm.repair`) and reported to `on_damage`; without that callback, it is
+        fatal too.
         """
         self._lsm = lsm
         self._on_damage = on_damage

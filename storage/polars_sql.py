@@ -63,7 +63,9 @@ def _rewrite_stddev_pop(node: exp.StddevPop) -> None:
 
 
 def _may_overflow(value: exp.Expr) -> bool:
-    """Return whether `value` is an integer expression over timestamps. A sum of six of them overflows 64 bits."""
+    """Return whether a SQL SUM of `value` could overflow 64 bits, because it is an integer expression over timestamps.
+    Adding six nanosecond timestamps is enough to overflow.
+    """
     nodes = list(value.walk())
     columns = {node.name for node in nodes if isinstance(node, exp.Column)}
     whole = all(

@@ -31,8 +31,8 @@ class Span(NamedTuple):
         return self.low <= other.low and other.high <= self.high
 
     def narrowed(self, op: str, values: Sequence[int]) -> Span:
-        """Return this range narrowed by a filter that compares with `values`. `op` is a `query.Op` name, such as
-        "Gte".
+        """Narrow this range to the integers that can pass a query filter. `op` is the filter's operator, such as "Gte",
+        and `values` are its operands.
         """
         low, high = self
         if values and op in ("Eq", "In", "Gte", "Gt"):

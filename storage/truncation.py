@@ -68,8 +68,9 @@ def truncate(view: View, archive: Archive, index: int, open_day: int, target: Pa
 
 
 def _rows(view: View, archive: Archive, table: Table, unfinished: dict[int, Day | None]) -> Iterator[_Row]:
-    """Yield, in key order, the rows of a table that belong in the LSM engine rather than the archive after the
-    truncation.
+    """Yield the rows of one table to copy when the history is rolled back, in key order.
+
+    They come from the storage engine, and from the archived trading days that the rollback reopens (`unfinished`).
     """
     readable = {day for day, entry in unfinished.items() if entry is not None and not entry.damaged}
     for day in sorted({*table.days(view.scan), *readable}):

@@ -223,8 +223,8 @@ def _as_csv(frame: pl.DataFrame, bytes_max: int) -> tuple[list[bytes], int]:
 
 
 def _escape_formula(name: str) -> pl.Expr:
-    """Prefix a quote to text that a spreadsheet would run as a formula, since users choose ids and names. Plain numbers
-    are left alone, and account and instrument ids never match.
+    """Escape a text column for spreadsheets: put `'` before any value that would run as a formula, since users choose
+    ids and names. Plain numbers, account ids and instrument ids are never changed.
     """
     cell = pl.col(name)
     formula = cell.str.contains(r"^[=+\-@\t\r]") & ~cell.str.contains(r"^[+-]?[0-9]+(\.[0-9]+)?$")

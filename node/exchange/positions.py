@@ -52,8 +52,9 @@ class ProductMargin:
 class PositionSide:
     """The long (+1) or short (-1) side of a position.
 
-    `today_cost` and `his_cost` are position costs; `his_open_cost` is the opening cost of the history lots. The volume
-    includes frozen lots. `opening` counts the lots of live opening orders.
+    `today` counts the lots opened today, and `today_cost` is their cost at the opening prices. `his` counts the lots
+    from earlier days; `his_cost` is their cost at the last settlement price, and `his_open_cost` at the opening prices.
+    Both counts include the lots reserved by closing orders. `opening` counts the lots of live opening orders.
     """
 
     __slots__ = (

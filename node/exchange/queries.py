@@ -67,8 +67,9 @@ class Totals(NamedTuple):
 def totals(state: State) -> Totals:
     """Return the total funds of all users' accounts, in constant time for any number of accounts.
 
-    Balances plus fees equal net deposits (`invariants.check_conservation`), less what the recorded or generated market
-    has won. Position profit is the total balance minus the cash and realised profit.
+    The total balance is net deposits minus fees (`invariants.check_conservation`), minus what users have lost by
+    trading against replayed or simulated market data. Position profit is that balance minus the cash and realised
+    profit.
     """
     sums = state.sums
     balance = state.external_units - state.fees_units - sums.commission - profit_units(state.instruments)
@@ -291,8 +292,9 @@ def _side_figures(side: PositionSide | Lots, last: int, value: int) -> SideFigur
 class MarginFigures(NamedTuple):
     """The margin of an account's position in one instrument, in money units.
 
-    Sides may offset each other. `product_units` is the counted margin of the whole product, and the account's margin is
-    the sum over its products (RULES.md, margin). In a margin group, the side that is larger across the group counts.
+    `product_units` is what the account is charged for all its positions in the product, after any offsetting of long
+    against short; these add up to the account's margin (RULES.md, margin). If several products offset each other, only
+    the side that is larger across all of them is charged.
     """
 
     instrument_id: str
@@ -372,8 +374,10 @@ class EquityCurve(NamedTuple):
 
 
 def equity_curve(account: Account, earlier: Iterable[AccountSettled] = ()) -> EquityCurve:
-    """Build an account's equity curve from its retained statements, preceded by `earlier` ones that have been evicted.
-    Without statements, the curve has only the current balance. O(statements + flows).
+    """Build an account's equity curve from its daily settlement statements. O(statements + cash flows).
+
+    `earlier` supplies the older statements that are no longer in memory. Without any statements, the curve has only the
+    current balance.
     """
     days = [*earlier, *statements(account)]
     points: list[EquityPoint] = []

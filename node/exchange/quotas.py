@@ -95,8 +95,8 @@ def check_book(user: User, instrument: Instrument, order: PlaceOrder) -> None:
 def check_order(state: State, user: User, order: PlaceOrder) -> None:
     """Raise Refused if a new order would exceed the user's quota of live orders.
 
-    IOC orders never rest and are exempt. Closing orders keep the moderate quota (`fair`) until the exchange is
-    completely full, so users are not locked into their positions.
+    IOC orders never rest and are exempt. Quotas shrink as the exchange fills up, but for closing orders never below
+    `LIVE_ORDERS.fair` unless it is completely full, so users are not locked into their positions.
     """
     if not state.rules.fair_shares or order.time_condition == IOC:
         return

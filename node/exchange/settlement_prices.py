@@ -40,8 +40,8 @@ def computed_prices(state: State, assumed: Mapping[str, int] | None = None) -> d
     """Return each instrument's computed settlement price, which applies unless an administrator sets one.
     O(instruments).
 
-    Expired and delisted instruments are left out. So is an instrument without trades today, if the rules level is below
-    7 or if it has neither reached its listing day nor any open interest.
+    Expired and delisted instruments are left out. An instrument without trades today gets a price only from version 7
+    of the trading rules on, and only if it has reached its listing day or has open interest.
     """
     products: dict[str, list[Instrument]] = {}
     for instrument in state.instruments.values():

@@ -775,8 +775,8 @@ def _load_retired(machine: Machine, account_ids: list[str]) -> None:
 
 
 def _attach(entrant: Entrant) -> None:
-    """Link a restored account to its contest entrant, and subtract its debt from the owner's total, because contest
-    debts do not count against the owner.
+    """Link an account restored from a snapshot to its entry in a trading contest. Also subtract the account's debt from
+    its owner's total debt, which excludes contest accounts.
     """
     entrant.account.entrant = entrant
     entrant.account.user.debt -= entrant.account.debt

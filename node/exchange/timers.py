@@ -81,8 +81,10 @@ def advance_clock(state: State, command: AdvanceClock, raw: bytes, events: list[
 
 
 def run_due(state: State, events: list[Event], checks_risk: bool) -> None:
-    """Run the timers that are due. While the exchange's clock follows recorded market data, risk is checked only at the
-    recorded snapshots, so that every replay liquidates accounts at the same times.
+    """Run the exchange's scheduled work that is due, such as settlement and session changes.
+
+    Risk checks and liquidations run only if `checks_risk` is set. While the exchange's clock follows recorded market
+    data, they run only at the recording's timestamps, so that every replay liquidates accounts at the same times.
     """
     settlement.advance(state, events)
     if state.settlements.running is None:  # everything else waits until the day is settled

@@ -19,12 +19,11 @@ LOGIN_DELAY_NS_MAX: Final = 15 * 60 * 10**9
 
 
 class User:
-    """A person or program that logs in. A token is valid only while the generation number in it equals the user's
-    `generation`.
+    """A person or program that logs in. Increasing `generation` revokes all of the user's tokens.
 
-    Until `blocked_until_ns` (log time), the API rejects logins without checking the password. From rules level 4 on,
-    failed logins are counted per address in `places` instead, and `blocked_until_ns` and `login_failures` no longer
-    change.
+    Before version 4 of the trading rules, failed logins are counted in `login_failures`, and the API rejects logins
+    until `blocked_until_ns` (log time) without checking the password. From version 4 on, those two fields no longer
+    change, and `places` counts failed logins per client address.
     """
 
     __slots__ = (

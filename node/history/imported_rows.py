@@ -28,7 +28,8 @@ AnyBar = Sequence[int]
 
 
 def of_bars(command: ImportBars, event: BarsImported, now_ns: int) -> Iterator[Rows]:
-    """Yield the `klines` table rows for imported bars, skipping the bar intervals that a trading day already has.
+    """Yield the history rows for imported K-line bars, and for the longer bars built from them. A bar length (such as 1
+    minute) is skipped for a trading day that already has bars of that length.
 
     Intraday bars that end after `now_ns` are left out, because the exchange may still build a bar for that time.
     """

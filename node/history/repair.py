@@ -200,7 +200,8 @@ class HistoryRepairer:
             raise Unreachable(str(error)) from None
 
     async def _take_pruned(self, http: httpx.AsyncClient, others: Sequence[Member], share: RepairResponse) -> None:
-        """Download the archived trading days that one peer has already deleted from the remaining peers (`others`).
+        """Download archived trading days from the peers in `others`, because the first peer asked has already deleted
+        them.
 
         Days that no reachable node has are marked as pruned here too, so that queries report them.
         """

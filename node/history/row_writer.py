@@ -81,7 +81,9 @@ class TradeTotals:
         self.open = self.high = self.low = self.close = self.volume = self.turnover = self.count = 0
 
     def add(self, trade: Any) -> int:
-        """Add a trade, and return its turnover in money units. `close` is then its price."""
+        """Add a trade to the running totals, and return its turnover in money units. Sets `close` to the trade's
+        price.
+        """
         ticks: int = trade.price_ticks
         volume: int = trade.volume
         price = self.close = ticks * self.tick_units

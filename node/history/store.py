@@ -203,7 +203,8 @@ class History:
     ) -> None:
         """Queue a log entry for recording in the history, right after the state machine has applied it.
 
-        `notable` is the field of that name in the entry's `EntrySummary`, if known.
+        `notable`, if given, is a shorter list of the entry's events (`EntrySummary.notable`), which makes it faster to
+        find the order books that changed.
         """
         quotes = self._quotes.observe(self._machine, time_ns, results if notable is None else [notable])
         self._rows.note((index, time_ns, commands, results, quotes))

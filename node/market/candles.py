@@ -117,7 +117,9 @@ class Candles:
         self.add(instrument_id, time_ns, day, (price, price, price, price, volume, turnover, 1, open_interest), opening)
 
     def add(self, instrument_id: str, time_ns: int, day: int, totals: Totals, opening: bool) -> None:
-        """Like `trade`, for the totals of several consecutive trades that have the same time."""
+        """Add the totals of several consecutive trades with the same timestamp to the unfinished K-line bars. See
+        `trade` for the requirements.
+        """
         period = OPENING if opening else CLOCK_PERIODS[0]
         bars = self._open[period]
         bar = bars.get(instrument_id)

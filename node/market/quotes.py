@@ -3,8 +3,8 @@
 The next entry changes the books, so they must be read as each entry is applied. This is the only part of the history
 that is not derived from events. It costs one read of the best levels per touched instrument.
 
-A book's full snapshots are limited to a cadence. From rules level 7, a change that comes too early is postponed: the
-first entry after the wait takes the snapshot, and the leader proposes one if nothing else happens (`due_ns`).
+Full snapshots of one book are a minimum interval apart. From version 7 of the trading rules on, a change within that
+interval is recorded by the first log entry after it. The leader proposes an entry if there is no other (`due_ns`).
 """
 
 from __future__ import annotations
@@ -131,7 +131,9 @@ class Quotes:
         self.due_ns = min(self.due_ns or due_ns, due_ns)
 
     def taken_ns(self, instrument_id: str) -> int:
-        """Return the time of a book's latest snapshot, or 0 if there is none."""
+        """Return the time at which an instrument's order book was last recorded in the history, or 0 if it never
+        was.
+        """
         return self._seen_ns.get(instrument_id, 0)
 
     def held(self) -> dict[str, int]:

@@ -19,8 +19,8 @@ _REJECTED: Final[Any] = CommandRejected
 class EntrySummary:
     """A summary of one log entry's events, built from one list of events per command.
 
-    `events` has all of them in order. `notable` omits an acceptance, modification or cancellation if an earlier one
-    already named its instrument.
+    `events` has all of them in order. `notable` is the same list, but of the events that accept, modify or cancel an
+    order it keeps only the first for each instrument.
     """
 
     def __init__(self, results: Any) -> None:

@@ -115,7 +115,9 @@ class Tape:
 
 
 def expiry_trade(closed: ExpiryClosed) -> TradeExecuted:
-    """Represent the closing of an expired position as a trade. Its trade id and order id are minus the expiry's id."""
+    """Represent the closing of an expired position as a trade. Its trade id and order id are both
+    `-closed.expiry_id`.
+    """
     own = closed.account_id, -closed.expiry_id, int(Offset.CLOSE), 0, 0, closed.profit_units
     nobody = "", 0, int(Offset.CLOSE), 0, 0, 0
     buy, sell = (own, nobody) if closed.direction > 0 else (nobody, own)

@@ -30,8 +30,8 @@ SLICE_S: Final = 0.005  # time slice for building rows
 
 
 class Applied(Protocol):
-    """The CPU times from which the snapshot scheduler decides when a snapshot is due: that of a log replay, and that of
-    the last snapshot.
+    """The measurements that decide when the next snapshot is due: the CPU time that a restart would spend replaying the
+    log, and the CPU time that the last snapshot took.
     """
 
     @property

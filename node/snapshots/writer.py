@@ -169,7 +169,9 @@ def _child(
 
 
 def _detach(fd: int, report: int, mask: Iterable[int], total_s: float) -> None:
-    """Detach from the parent: reset the signal handlers while signals are still blocked, then close descriptors."""
+    """Isolate the forked snapshot process from the node: reset its signal handlers before unblocking signals, then
+    close the file descriptors that it does not need.
+    """
     signal.set_wakeup_fd(-1)
     for number in signal.valid_signals():
         if callable(signal.getsignal(number)):

@@ -1,4 +1,5 @@
-"""Bootstrap of a new cluster through the log: the latest rules level, the configured market and the administrator.
+"""Sets up a new cluster by proposing Raft commands that select the newest trading rules and create the configured
+calendars, instruments and administrator.
 
 The leader proposes whatever the state lacks, so each step happens once, at the same log index on every node. After a
 restart or failover, existing items are not proposed again, even if they have been modified: from then on, commands
@@ -51,10 +52,10 @@ def missing(
 
 
 def unlistable(machine: Machine, market: Market, rules: Rules) -> list[str]:
-    """Return the ids of configured instruments that cannot be listed yet.
+    """Return the ids of configured instruments that need a newer version of the trading rules than `rules`.
 
-    These need a price band or median trade pricing, which the rules level `rules` does not support. Without that
-    feature they would trade on unintended terms. With it, nodes on older releases could not read the Raft log.
+    They use a price band or median trade pricing. Listing them without that feature would change their terms, and
+    listing them with it would write log entries that nodes on older releases cannot read.
     """
     barred = [
         command.instrument_id
@@ -88,12 +89,12 @@ async def propose(
     recording: Callable[[], Sequence[Command]] | None = None,
 ) -> bool:
     """Submit the commands that set up a new cluster, skipping those already applied. Call this on a leader that can
-    commit.
+    commit. Returns False if leadership was lost meanwhile.
 
-    Returns False if leadership was lost meanwhile. `newest` gives the rules level for a new cluster; an existing
-    cluster keeps its level. `months` gives the initial contract months. They are listed first, unless the configuration
-    defines an instrument with the same id. `recording` gives the commands that take the place of those months in an
-    exchange that runs on a recording's dates.
+    `newest` gives the version of the trading rules for a new cluster; an existing cluster keeps its version. `months`
+    gives the initial contract months. They are listed first, unless the configuration defines an instrument with the
+    same id. If the exchange's clock will follow recorded market data, `recording` gives the commands to submit instead
+    of those months.
     """
     rules = machine.rules
     if not machine.users and not machine.instruments:

@@ -1,5 +1,5 @@
-"""Leader task that runs the generated (simulated) market: it imports a price history for new contracts, and then
-proposes snapshots of their quotes and trades.
+"""Leader task that simulates market activity. It imports a synthetic price history for new contracts, and then proposes
+snapshots of their simulated quotes and trades.
 
 All settings are in the replicated state, so a new leader continues where the old one stopped. Each snapshot carries its
 instrument's next sequence number, so a snapshot with an unknown outcome cannot be applied twice.
@@ -37,10 +37,10 @@ STEP_S: Final = STEP_NS / 1e9
 
 
 def demo_settings(demo: DemoConfig, *, classroom: bool) -> DemoConfig:
-    """Return the settings with which `qaexchange up` starts the market generator.
+    """Return the settings with which `qaexchange up` starts simulating market prices.
 
-    A classroom gets a secret seed, because with the default seed a student could run the same market at home and know
-    future prices.
+    With `classroom`, the default random seed is replaced by a secret one. Otherwise a student could run the same
+    simulation at home and know future prices.
     """
     if classroom and demo.seed == DemoConfig().seed:
         return replace(demo, seed=int.from_bytes(entropy.random_bytes(6)))
@@ -65,7 +65,7 @@ class MarketGenerator:
 
         * `clock` gives the timestamp of the next log entry.
         * `can_play` returns False before the bootstrap is complete, and while the disk is full.
-        * `demo_run` returns the id of the `qaexchange up` that asks for a market, or an empty string.
+        * `demo_run` returns the id of the `qaexchange up` process that requested the simulation, or "" if none did.
         """
         self._replica = replica
         self._machine = machine
@@ -79,7 +79,7 @@ class MarketGenerator:
         self._logged = ""  # the last rejection
 
     async def run(self) -> None:
-        """Run the generated market whenever this node is the leader, until cancelled."""
+        """Submit simulated quotes and trades whenever this node is the leader, until cancelled."""
         due = next_tick(STEP_S) - STEP_S
         while True:
             due = max(due + STEP_S, trio.current_time() + STEP_S / 10)  # never catch up in a burst
