@@ -172,10 +172,10 @@ class Books:
                     self._redefine(instrument_id)
 
     def _publish_postponed(self, instrument_id: str, index: int, time_ns: int) -> None:
-        """Publish an order book snapshot whose write to the history was postponed until this log entry, which did not
-        itself change the book.
+        """Publish an order book snapshot that the market data history records late, at a log entry that left the book
+        unchanged.
 
-        Only the listeners that subscribed to the history's snapshots receive it.
+        Only the listeners that asked for recorded snapshots receive it.
         """
         listeners = {one: pair for one, pair in self._listeners.get(instrument_id, {}).items() if pair[1] is not None}
         if listeners:

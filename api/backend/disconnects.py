@@ -34,7 +34,7 @@ class SessionHolder(Protocol):
     """A client connection that has claimed a session name, which identifies it for cancel on disconnect."""
 
     def taken_over(self) -> None:
-        """Handle the loss of this connection's session name to another connection."""
+        """Notify this connection that another one has taken over its session by connecting with the same name."""
         ...
 
 

@@ -90,12 +90,15 @@ class LiveOrder:
 
 
 class Executions:
-    """Tracks the open orders that FIX sessions follow, and adds their execution reports to `Stream.waiting`."""
+    """Tracks the open orders that FIX sessions get execution reports for, and queues each report for those sessions."""
 
     def __init__(
         self, machine: Machine, by_user: dict[str, dict[str, Stream]], copies: dict[str, list[Stream]]
     ) -> None:
-        """Create the tracker. The caller keeps `by_user` (all sessions) and `copies` (drop copies) up to date."""
+        """Create the tracker that builds FIX execution reports.
+
+        The caller keeps `by_user` (all FIX sessions) and `copies` (the drop copy sessions) up to date.
+        """
         self._machine = machine
         self._by_user = by_user
         self._copies = copies
@@ -115,20 +118,26 @@ class Executions:
         self._trades: dict[int, list[Any]] | None = None  # its trades and modifications by order, built on demand
 
     def begin(self, index: Any, time_ns: Any, results: Any) -> None:
-        """Start a log entry. `results` has the events of each of its commands."""
+        """Prepare to create the FIX execution reports of a log entry. `results` has the events of each of its
+        commands.
+        """
         self._index, self._time_ns, self._position = index, time_ns, 0
         self._results, self._trades = list(results), None
         self.touched, self.added, self._recipient = {}, 0, None
 
     def claim(self, stream: Any, claims: list[str]) -> None:
-        """Attribute the next commands to a session, or to none. `claims` has the ClOrdID of each, last first."""
+        """Record which FIX session, if any, sent the next commands in the log.
+
+        `claims` has the ClOrdIDs of those commands, in reverse order.
+        """
         self.claimant, self.claims = stream, claims
         self._claimant_user_id, self._claimant_name = ("", "") if stream is None else (stream.user_id, stream.name)
 
     def report(self, commands: Any, place: int) -> int:
-        """Create the reports for the entry's commands from `place` on.
+        """Create the FIX execution reports for the current log entry's commands, starting at index `place`.
 
-        Stop at a command that opens or advances a session. Return its place, or else the number of commands.
+        Stop at a command that opens a FIX session or records its sequence numbers. Return that command's index, or else
+        the number of commands.
         """
         results = self._results
         while place < len(results):
@@ -155,7 +164,7 @@ class Executions:
         return place
 
     def send(self, stream: Stream, report: Report) -> None:
-        """Queue a report for a session."""
+        """Queue an execution report for a FIX session."""
         if stream is not self._recipient:
             self._recipient, self._queue = stream, stream.waiting
             self.touched[stream] = None
@@ -204,10 +213,10 @@ class Executions:
         return user_id if user_id in self._by_user or "" in self._copies else ""
 
     def _is_claimed(self, user_id: str, client_order_id: str, claim: str) -> bool:
-        """Return True if the session `claimant` sent the current command.
+        """Return True if the command being applied came from the FIX session that last logged an `AdvanceFixSession`.
 
-        A session's commands directly follow its `AdvanceFixSession`, but they may have been lost after it was logged.
-        The command must therefore also have the claimed ClOrdID and belong to the session's user.
+        That record lists the ClOrdIDs of the session's commands that follow it, but those commands may have been lost.
+        The command must therefore have the next listed ClOrdID (`claim`) and belong to the session's user.
         """
         return claim != "" and claim == client_order_id and user_id == self._claimant_user_id
 
@@ -404,7 +413,7 @@ class Executions:
 
 
 def _disown(live: LiveOrder, owner: Any, order_id: Any) -> None:
-    """Remove an order's newest ClOrdID from the index of the session that owns it, if any."""
+    """Remove an order's newest ClOrdID from the ClOrdID lookup table of the FIX session that owns it, if any."""
     if owner is not None:
         order_ids: dict[Any, Any] = owner.live
         name = live.terms.client_order_id
@@ -413,7 +422,7 @@ def _disown(live: LiveOrder, owner: Any, order_id: Any) -> None:
 
 
 def _busted_fill(streams: list[Stream], bust: Any) -> Execution | None:
-    """Return the report of the fill that `bust` reverses, if one of the sessions still has it."""
+    """Return the execution report of a busted (cancelled) trade, if one of the FIX sessions still stores it."""
     for stream in streams:
         for report in chain(reversed(stream.waiting), reversed(stream.numbered)):
             if type(report) is _execution and report.trade_id == bust.trade_id:

@@ -59,7 +59,10 @@ class StreamListener(Protocol):
     """A FIX connection, which is notified when its session has new execution reports."""
 
     def reports_added(self) -> None:
-        """Send the new reports that have a sequence number, and get numbers for the others. Must not raise."""
+        """Send a FIX session's new execution reports, first getting sequence numbers for those that have none.
+
+        Must not raise.
+        """
         ...
 
 
@@ -86,7 +89,7 @@ class Stream(msgspec.Struct, array_like=True, eq=False, tag=4):
 
 
 class OrderRow(msgspec.Struct, array_like=True, gc=False, tag=5):
-    """A `LiveOrder` in a snapshot."""
+    """The snapshot record of an open order that is tracked for FIX execution reports (a `LiveOrder`)."""
 
     terms: OrderTerms
     user_id: str
@@ -97,7 +100,10 @@ class OrderRow(msgspec.Struct, array_like=True, gc=False, tag=5):
 
 
 class LastEntry(msgspec.Struct, array_like=True, tag=7):
-    """The last row of a snapshot: the last log entry, and the claims of a session whose commands continue after it."""
+    """The final record in a snapshot of the FIX sessions, with the index of the last applied log entry.
+
+    If a session's batch of commands continues after that entry, it also has the session and the remaining ClOrdIDs.
+    """
 
     index: int
     user_id: str
@@ -166,7 +172,10 @@ class FixStreams:
         return order.client_order_id if live is None else live.terms.client_order_id
 
     def is_automatic(self, stream: Stream) -> bool:
-        """Return True if the session's reports get their sequence numbers without an `AdvanceFixSession` command."""
+        """Return True if a FIX session's execution reports get their sequence numbers as soon as they are created.
+
+        Otherwise they wait for an `AdvanceFixSession` command in the Raft log.
+        """
         return stream.automatic_until_ns > self._machine.real_ns
 
     def _all(self) -> Iterator[Stream]:

@@ -28,7 +28,7 @@ DIGESTS_KEPT_MAX: Final = 16_384  # state hashes kept for the receipts of repeat
 
 
 class Socket(Protocol):
-    """An open WebSocket, or an API worker process that represents all of its WebSockets."""
+    """A receiver of node-wide notifications, such as shutdown: one WebSocket, or a worker process that serves many."""
 
     @property
     def sockets(self) -> int:
@@ -56,8 +56,9 @@ class Hub:
     """Distributes each log entry that this node applies to the subscribers of private events and market data."""
 
     def __init__(self, machine: Machine, candles: Candles, quotes: Quotes) -> None:
-        """Create the hub that distributes applied log entries to subscribers. The caller must pass each entry to the
-        hub first, and to the `quotes` view afterwards.
+        """Create the hub that distributes applied log entries to subscribers.
+
+        The caller must pass each entry to the hub before it updates the market data in `quotes` with that entry.
         """
         self.private = PrivateStreams(machine)
         self.market = Books(machine, candles, quotes)

@@ -1,7 +1,7 @@
-"""Builds the commands of the two most common socket requests: a plain limit order and a cancel.
+"""Fast builders of exchange commands for the two most common WebSocket requests: a simple limit order and a cancel.
 
-It returns None for anything unusual or invalid. `handlers.TO_COMMAND` then builds the command or the error, so both
-ways give the same command. This module is compiled (`node.native`).
+They return None for anything unusual or invalid. The general code (`handlers.TO_COMMAND`) then builds the command or
+the error. Both give the same command for the same request. This module is compiled (`node.native`).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Builds serializable snapshots of an account for clients that keep a local copy of it, such as DIFF clients."""
+"""Builds serializable account snapshots for clients that keep a local copy, such as TqSdk (the DIFF protocol)."""
 
 from __future__ import annotations
 

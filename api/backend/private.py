@@ -141,7 +141,7 @@ class PrivateStreams:
     def of(self, user_id: str) -> UserStream:
         """Return a user's stream of trade, order and account events.
 
-        The first call ends the startup mode (`count_before`) in which events are counted but not built.
+        During log replay at startup, events are only counted (`count_before`). After this call they are also stored.
         """
         self._count_before = 0
         return self._stream(user_id)
@@ -158,9 +158,9 @@ class PrivateStreams:
 
     def count_before(self, index: int) -> None:
         """Speed up log replay at startup: for log entries before `index`, count users' events without building them.
-        This lasts until a client first reads an event stream.
 
-        This drops the events kept so far, so that the kept events never have a gap.
+        Counting ends early if a client reads an event stream. The events stored so far are dropped, so that the stored
+        events never have a gap.
         """
         self._count_before = index
         self._kept = 0
@@ -287,7 +287,10 @@ class PrivateStreams:
                 listener.private(update)
 
     def _evict(self, run: EventRun, most: int) -> None:
-        """Evict up to `most` of the oldest kept events, or spare one of them if its user has few left."""
+        """Evict up to `most` of the oldest events from the buffer that is kept for reconnecting clients.
+
+        If their user's quota of protected events is not used up, protect one of them from eviction instead.
+        """
         stream = run.stream
         if stream.spared < self._share:
             run.count -= 1

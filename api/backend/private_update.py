@@ -11,10 +11,10 @@ from api.sockets.encoding import Broadcast, Update
 
 
 class PrivateUpdate(Update[PrivateEvents]):
-    """One user's private events from one log entry. Order events are built lazily, when a listener reads the `fact`
-    property.
+    """One user's trade, order and account events from one log entry.
 
-    A render function passed to `to_broadcast` gets each order event as a `SavedOrder`, which it can render directly.
+    Order events are stored as cheap copies of the order (`SavedOrder`). Reading the `fact` property converts them to
+    full events, while a render function passed to `to_broadcast` gets the copies.
     """
 
     __slots__ = ("_plain", "_saved")

@@ -83,11 +83,10 @@ class MarkInUse(Query[None], frozen=True):
 
 
 class ExceedsKeyScope(Query[bool], frozen=True):
-    """Query whether an API key without permission to cancel orders could cancel them anyway, by triggering cancel on
-    disconnect for this session.
+    """Query whether using this session would let an API key cancel orders although it lacks that permission.
 
-    It could if cancel on disconnect is on for the session or is being turned on (`arms`), or if the session is
-    connected with other credentials.
+    The key could trigger cancel on disconnect if that is on for the session or is being turned on (`arms`), or if the
+    session is connected with other credentials.
     """
 
     caller: Caller
@@ -318,7 +317,7 @@ class Admit(Operation[None], frozen=True):
 class Arm(Operation[int], frozen=True):
     """Configures cancel on disconnect: the user's day orders are cancelled `grace_ms` after the session disconnects.
 
-    0 disarms the session, and None keeps the current setting. Returns the value in effect. Raises Refused.
+    0 turns the feature off, and None keeps the current setting. Returns the value in effect. Raises Refused.
     """
 
     user_id: str

@@ -59,7 +59,7 @@ class RestCalls:
         self._tickets = Tickets(services)
 
     def identify(self, token: str, address: str) -> Principal:
-        """Return the user behind a ticket, token or API key. Raises Unauthenticated."""
+        """Return the user that an access token, API key or TqSdk login ticket belongs to. Raises Unauthenticated."""
         return self._tickets.principal(token, address)
 
     async def run(self, operation: Any) -> Any:

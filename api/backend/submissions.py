@@ -158,8 +158,8 @@ def replies(
 ) -> list[OrderResponse]:
     """Build the WebSocket replies to executed commands.
 
-    A command that is None in `pending` is decoded from `encoded`. Without `encoded`, its reply omits the details that
-    are reported for a duplicate request.
+    `pending` pairs each message id with its command, or with None if the command must be decoded from `encoded`. If
+    neither has the command, the reply to a duplicate request has fewer details.
     """
     replied: list[Any] = []
     machine: Any = answers.machine

@@ -82,7 +82,7 @@ def _cancelled(caller: Caller, account_id: str, order_id: str, row: _Row, after_
 
 
 class _Batch:
-    """One batch request. Orders that fail with a transient error are resent with the same ids."""
+    """A batch of orders submitted over REST. Orders that fail with a transient error are resent with the same ids."""
 
     def __init__(self, caller: Caller, orders: Sequence[NewOrder]) -> None:
         self._caller = caller

@@ -904,7 +904,7 @@ class Calls:
 
     @write("DELETE", "/admin/contests/<contest_id>/entrants/<user_id>")
     def remove_entrant(self, contest_id: str, user_id: str) -> m.Receipt:
-        """Remove an entrant. Their contest account is liquidated and closed."""
+        """Remove a user from a trading contest. Their contest account is liquidated and closed."""
 
     @get("/admin/contests/<contest_id>/pairs", part="pairs")
     def entrant_pairs(self, contest_id: str, *, percent: int = 50) -> list[c.EntrantPair]:

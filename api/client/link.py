@@ -88,7 +88,10 @@ class Link:
         self._wake.set()
 
     def defer(self, send: Callable[[], None]) -> None:
-        """Call `send` just before the next write, or before a later message is queued. `send` must not raise."""
+        """Schedule the callback `send` to run just before the next socket write, or before another message is queued.
+
+        The callback must not raise.
+        """
         self._deferred = send
         self._wake.set()
 

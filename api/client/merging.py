@@ -1,7 +1,7 @@
-"""Sends the single requests that a program issues at the same moment as one packed frame.
+"""Merges requests that a program issues separately but at the same moment into one WebSocket frame.
 
-A frame costs the client and the node more than the order in it. Requests that wait for the same socket write therefore
-share a frame. No request is delayed for this, and each keeps its own ticket, id and result.
+Handling a frame costs the client and the node more CPU than handling the order in it. Requests that wait for the same
+socket write therefore share a frame. No request is delayed for this, and each keeps its own id and result.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ FRAME_BYTES_MAX: Final = 1_024  # no node can be configured with a lower limit
 
 
 class FrameMerger:
-    """Merges the single requests for one connection, and remembers which of them share a frame."""
+    """Merges one connection's separately issued requests into WebSocket frames, and remembers which share a frame."""
 
     def __init__(self, link: Link, form: Form, frame_bytes_max: int) -> None:
         self._link = link
@@ -30,7 +30,9 @@ class FrameMerger:
         self.in_flight: dict[int, list[Ticket]] = {}  # the tickets of each merged frame, by its first message id
 
     def add(self, ticket: Ticket, request: PackedRequests) -> None:
-        """Send a ticket's only request with the connection's next write."""
+        """Add a request to the WebSocket frame that the connection writes next. `ticket` is the future for its
+        result.
+        """
         tickets = self._tickets
         # The rows of a frame have consecutive ids.
         if tickets and (

@@ -254,7 +254,9 @@ class PendingRequests:
         return True
 
     def _answered_merged(self, tickets: list[Ticket], responses: Sequence[wire.Incoming]) -> None:
-        """Pass the replies to a frame of merged single requests to their tickets."""
+        """Pass the replies to requests that were merged into one WebSocket frame to each request's future
+        (`Ticket`).
+        """
         _check_count(responses, len(tickets))
         now, unanswered = trio.current_time(), iter(tickets)
         for response in responses:
@@ -380,7 +382,9 @@ class PendingRequests:
         return messages, _array_bytes(messages)
 
     def _has_room(self, size: int, requests: Sequence[Any]) -> bool:
-        """Return True if a frame of `size` bytes stays within the limit after each modification has got its key."""
+        """Return True if a frame of `size` bytes still fits the size limit once each order modification in it has an
+        idempotency key.
+        """
         room = (self._frame_bytes_max - size) // ID_BYTES_MAX
         return len(requests) <= room or list(map(type, requests)).count(Modify) <= room
 
@@ -390,7 +394,10 @@ class PendingRequests:
         return wire.order_message(request, number, new_id, self._form)
 
     def _post(self, ticket: Ticket, now: float) -> None:
-        """Send the ticket's outstanding requests if connected. Otherwise the next connection sends them."""
+        """Send a batch's unanswered requests if connected, once the congestion window allows.
+
+        If not connected, they are sent on the next connection.
+        """
         if self._link is None or ticket.sent_at is not None or not ticket.todo:
             return
         if ticket.paced and (self._held or not self._window.fits(len(ticket.todo), now)):

@@ -42,8 +42,9 @@ class Request(msgspec.Struct, frozen=True):
 def rejects_request_id(error: errors.ClientError) -> bool:
     """Return True if the node rejected a request only because it had a `request_id` (an idempotency key).
 
-    Nodes before 0.10.0 do not accept the field in cancels and modifications, conditional orders need rules level 7 for
-    it, and a user who has used up their request ids must still be able to cancel.
+    Nodes before 0.10.0 do not accept the field in cancels and modifications. For conditional orders, it needs version 7
+    of the trading rules. The exchange also limits the ids that it stores per user, and a user at that limit must still
+    be able to cancel.
     """
     unknown_field = isinstance(error, errors.BadRequest) and "unknown field `request_id`" in error.message
     return unknown_field or error.code in (errors.RULES_NOT_RAISED, errors.REQUEST_MEMORY_FULL)
@@ -172,7 +173,7 @@ def classify_reply(reply: Reply, request: Request) -> Verdict:
 
 
 def _classify_foreign_reply(reply: Reply, asked: str, why: str) -> Verdict:
-    """Classify a response without the JSON envelope, which comes from a proxy or some other server."""
+    """Decide whether to retry after a response that is not in the API's JSON format, such as a proxy's error page."""
     if reply.status == 421 and (leader := _origin(reply.headers.get("location"))):
         return Again("not the leader", unsure=False, move_on=True, leader=leader)
     if reply.status in STATUSES_OF_GATEWAYS:

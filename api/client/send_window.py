@@ -36,7 +36,7 @@ class SendWindow:
 
     @property
     def next_at(self) -> float:
-        """The earliest time at which the next requests may be sent, if no request is unanswered."""
+        """The earliest time at which sending may resume after an overload error, once no request is in flight."""
         return min(self._rest_until, self._refused_at + ALONE_S)
 
     def sent(self, count: int) -> None:

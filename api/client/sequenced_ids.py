@@ -1,7 +1,8 @@
 """Generates sequentially numbered idempotency keys for a trading socket (node/exchange/RULES.md, at-most-once).
 
-The exchange keeps an ordinary key for a minute, which limits the order rate. It may evict a sequenced key once `WINDOW`
-later ones were used. The socket therefore starts a new sequence whenever it might still need an older result.
+The exchange must remember a random key for a minute, which limits the order rate. It may forget a numbered key as soon
+as `WINDOW` later keys of the same sequence were used. The socket therefore starts a new sequence whenever it might
+still need to retry with an older key.
 """
 
 from __future__ import annotations
@@ -26,9 +27,9 @@ class SequencedIds:
         self.restart(0)
 
     def restart(self, number: int) -> None:
-        """Start a new sequence of idempotency keys at message id `number`.
+        """Start a new sequence of numbered idempotency keys at message id `number`.
 
-        The exchange then keeps the results of the old sequence, because no later key of it can evict them.
+        Only later keys of the same sequence evict a key, so requests with the old keys remain safe to retry.
         """
         if self._sequenced:
             self._first = number

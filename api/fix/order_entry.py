@@ -1,7 +1,8 @@
 """Executes the order messages of one FIX session.
 
-The messages from one read form a batch, and reading continues while it commits. Execution reports come from the log.
-Only rejections and other replies are made here, and `Sender.handled` logs them in the order of the messages.
+The messages from one socket read form a batch, and reading continues while it commits. Execution reports are derived
+from the Raft log elsewhere. This module builds only rejections and other direct replies, which `Sender.handled` writes
+to the Raft log in the order of the messages.
 """
 
 from __future__ import annotations
@@ -98,7 +99,7 @@ class OrderEntry:
             batch.commands += commands
 
     def take_plain(self, bodies: list[str], first: int, next_in: int, now_s: int) -> int:
-        """Queue the simple limit orders that start at `bodies[first]` on the fast path, and return their number.
+        """Queue consecutive simple FIX limit orders, from `bodies[first]` on, using the fast parser. Return the count.
 
         The caller must have checked `FixGateway.may_place`.
         """
@@ -120,7 +121,10 @@ class OrderEntry:
         return len(commands)
 
     def _admit_together(self, count: int) -> bool:
-        """Admit `count` new orders at once. Return False, and charge nothing, if some may have to be rejected."""
+        """Check `count` new orders together against the rate limit and overload control, and return True if all pass.
+
+        If some may have to be rejected, return False without counting any of them.
+        """
         bucket, check = self._rates.orders.of(self._caller.user_id), self._context.replica.check_admission
         if check(0, insists=self._ignores_overload) or (bucket.rate and count > bucket.size) or bucket.take(count):
             return False
@@ -133,7 +137,9 @@ class OrderEntry:
             self.reply(self._rejection(message, error))
 
     def reply(self, message: str) -> None:
-        """Add a reply that the client receives exactly once, even after a failover."""
+        """Add a FIX reply to the current batch. It goes through the Raft log, so it arrives once even after a
+        failover.
+        """
         self._batch.items.append(message)
 
     def _commands(self, message: Message) -> list[Command]:
@@ -230,7 +236,9 @@ class OrderEntry:
         self._sender.handled(batch.next_in, replies)
 
     def _replies(self, message: Message, receipts: list[Receipt]) -> list[str]:
-        """Return the reply to an executed message, unless an execution report from the log answers it."""
+        """Return the FIX replies to an executed order message, or an empty list if it needs none besides its execution
+        reports.
+        """
         if message["35"] == "q":
             return [self._mass_cancelled(message, receipts)]
         answer = receipts[0].result[0]

@@ -1,8 +1,8 @@
-"""A fast path for plain limit orders, which reads and checks a whole message with one regular expression.
+"""A fast parser for simple FIX limit orders, which reads and checks a whole message with one regular expression.
 
-A client's orders nearly always have the same tags in the same order. The expression is built from an order that
-passed the general path. Whatever it does not match takes the general path, which gives the same command or the error.
-This module is compiled (`node.native`).
+A client's orders nearly always have the same tags in the same order. The expression is built from an order that the
+general parser accepted. A message that does not match goes to the general parser, which gives the same command or
+reports the error. This module is compiled (`node.native`).
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _order_row: Final[Any] = OrderRow
 
 
 class Layout:
-    """The expression for one sequence of tags. The other attributes are the positions of its groups."""
+    """A regular expression that matches FIX orders with one sequence of tags, and the index of each field's group."""
 
     def __init__(self, pattern: Any) -> None:
         self.match: Any = pattern.fullmatch
@@ -82,9 +82,9 @@ class PlainOrders:
             self._layouts[tags] = Layout(re.compile("\x01".join(fields) + "".join(absent)))
 
     def commands(self, bodies: list[str], next_in: int, now_s: int, account_id: str, build: Any) -> list[Any]:
-        """Return the commands for the leading messages of `bodies` that can take the fast path.
+        """Convert FIX messages to exchange commands, stopping at the first that is not a simple limit order.
 
-        `build` turns an `OrderRow` into its command, or into None if the order needs the general path.
+        `build` turns a parsed order (`OrderRow`) into its command, or returns None if the order needs full validation.
         """
         commands: list[Any] = []
         for body in bodies:

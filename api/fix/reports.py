@@ -51,9 +51,9 @@ def frame_report(report: Report, header: str, number: int, is_copy: bool) -> byt
 def frame_consecutive(
     reports: list[Report], numbers: list[int], number: int, header: str, is_copy: bool, room: int
 ) -> list[bytes]:
-    """Return the bytes of the leading `reports` whose sequence `numbers` count up from `number` without a gap.
+    """Encode execution reports as FIX messages, for as long as their sequence `numbers` count up from `number`.
 
-    Stop once they fill `room` bytes.
+    Stop at the first gap, or once the messages fill `room` bytes.
     """
     frames: list[bytes] = []
     for place, report in enumerate(reports):
@@ -77,7 +77,7 @@ def execution_report(report: Execution, *, exec_id: str = "", text: str = "") ->
 
 
 def _execution(report: Any, head: str, exec_id: str, text: str, tail: str) -> str:
-    """Return the fields of an execution report, between `head` and `tail`."""
+    """Encode an execution report as FIX fields, with the encoded fields `head` before them and `tail` after."""
     fields: tuple[str, Any, Any, Any, Any, Any, int, int, str, int, int, Any, Any, Any, bool] = _astuple(report)
     (
         kind, order, state, filled, cost_units, time_ns, log_index, position, previous_id, cancel_reason, trade_number,
@@ -125,8 +125,8 @@ def _remember(cache: dict[Any, Any], key: object, value: Any) -> Any:
 def _terms(values: Any) -> tuple[str, str, str, bool]:
     """Encode an order's account, symbol, side, quantity, type and price as FIX fields.
 
-    Also return the prefix and suffix of its trades' ExecIDs, and whether its reports need `_remarks`.
-    `values` are the fields of `OrderTerms` without its two ids.
+    Also return the prefix and suffix of its trades' ExecIDs, and whether the order has details that FIX has no field
+    for, which go in Text (58). `values` are the fields of `OrderTerms` without its two ids.
     """
     known = _terms_cache.get(values)
     if known is not None:

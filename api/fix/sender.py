@@ -121,7 +121,7 @@ class Sender:
             self._crashed()
 
     def _write(self) -> None:
-        """Write the messages whose sequence numbers are final, and wake `run` if more remains to be done."""
+        """Write the FIX messages whose sequence numbers are final, and wake the sending task if work remains."""
         stream, deferred = self._stream, self._deferred
         if not (self._closed or self._resending) and (deferred or self._next_out < stream.next_out):
             if stream.evicted_to >= self._next_out:
@@ -133,7 +133,7 @@ class Sender:
             self._work.set()
 
     def _frames(self) -> list[bytes]:
-        """Take the next messages to write, until the burst is complete or the connection's send queue is full."""
+        """Return the next encoded FIX messages to write: at most `BURST_MESSAGES`, or fewer if the send queue fills."""
         stream, deferred, numbers = self._stream, self._deferred, self._stream.numbers
         header = f"{self._header}52={timestamp(self._clock.wall_ns())}\x01"
         end = stream.next_out  # of the numbers that are final
@@ -207,7 +207,9 @@ class Sender:
 
     @property
     def _needs_command(self) -> bool:
-        """True if messages cannot get their sequence numbers, or soon cannot, without another command."""
+        """True if outgoing FIX messages need, or will soon need, a new Raft log command to get their sequence
+        numbers.
+        """
         stream = self._stream
         if self._in_flight or self._closed:
             return False
@@ -310,7 +312,8 @@ class Sender:
         return self._replies > REPLIES_PER_COMMAND
 
     async def catch_up(self) -> None:
-        """Wait until the pending replies and reports have their sequence numbers, and no command is in flight.
+        """Wait until pending FIX replies and execution reports have sequence numbers, and no Raft proposal is in
+        flight.
 
         A message that is sent right after this call follows those reports, and precedes all newer ones. An order's
         status therefore never arrives after a report that outdates it.
@@ -346,7 +349,7 @@ class Sender:
         await self.drained()
 
     def stop(self) -> None:
-        """Send and propose nothing more."""
+        """Stop sending FIX messages to the client and proposing commands to the Raft log."""
         self._closed = True
 
     def close(self) -> None:

@@ -90,7 +90,7 @@ class Session:
 
     @contextmanager
     def claimed(self) -> Generator[None]:
-        """Hold the session's name, which marks it as connected for cancel on disconnect."""
+        """Register the FIX session as connected, for cancel on disconnect, until the `with` block ends."""
         claim = SessionClaim(self._caller.user_id, self._logon.name, self._caller.key_id)
         self._backend.listen(claim, self)
         try:
@@ -146,10 +146,10 @@ class Session:
             await self._sender.send_last(compose("5", (58, self.end_reason)))
 
     def abort(self, reason: str) -> None:
-        """Disconnect without a Logout. The client recovers everything with its next Logon.
+        """Disconnect the FIX client without a Logout message. It gets the reports that it missed after its next Logon.
 
-        QuickFIX counts a Logout as its next expected message whatever its number, so a Logout that overtook a report
-        would make it skip that report.
+        A Logout could overtake an execution report. QuickFIX counts a Logout as its next expected message whatever its
+        sequence number, so it would then skip that report.
         """
         self.end_reason = self.end_reason or reason
         self._sender.stop()

@@ -1,4 +1,4 @@
-"""The description of an application protocol on top of WebSocket, such as `/ws` or DIFF."""
+"""The description of an application protocol on top of WebSocket, such as `/ws` or TqSdk's DIFF protocol."""
 
 from __future__ import annotations
 

@@ -44,7 +44,9 @@ class _Traced:
             trace.submits()
 
     def refused(self, places: Collection[int]) -> None:
-        """End the traces of the orders at these indexes, which were rejected at once."""
+        """End the traces of the orders that were rejected before reaching the Raft log, given their indexes in the
+        batch.
+        """
         for place in places:
             if (trace := self._traces[place]) is not None:
                 self._tracer.end(trace, 0, failed=False)

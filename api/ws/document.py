@@ -35,7 +35,7 @@ def _messages(union: Any) -> str:
 
 
 def _message(kind: Any) -> tuple[str, str, str]:
-    """Return the table row of a message. `?` marks a field that is optional or nullable."""
+    """Return a WebSocket message's row for the table in PROTOCOL.md. `?` marks an optional or nullable field."""
     fields, there = [], always(kind)
     for field in msgspec.structs.fields(kind):
         optional = field.encode_name not in there or type(None) in get_args(field.type)

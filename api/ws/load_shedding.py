@@ -19,8 +19,9 @@ from consensus.errors import Overloaded
 
 
 class _Refusal(dict[int, bytes]):
-    """A pre-encoded reply that rejects an order because of overload. For each length of request id, it holds the bytes
-    that go before the id.
+    """A pre-encoded reply that rejects an order because of overload, split where the request id is inserted.
+
+    It maps the length of the id to the bytes before the id, because the frame header depends on that length.
     """
 
     def __init__(self, codec: Codec, refusal: Overloaded) -> None:
@@ -60,8 +61,8 @@ def refused(codec: Codec, message_id: MessageId, refusal: Overloaded) -> ms.Orde
 
 @lru_cache(maxsize=8)
 def _encoded_error(codec: Codec, refusal: Overloaded) -> msgspec.Raw:
-    """Encode the overload error. The result is cached, because all clients get the same error until the next consensus
-    step.
+    """Encode the overload error. The result is cached, because all clients get the same error until the node next runs
+    its Raft loop.
     """
     return msgspec.Raw(codec.encode(from_consensus(refusal, None).body))
 

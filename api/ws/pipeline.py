@@ -120,16 +120,20 @@ class Pipeline:
 
     @property
     def _idle(self) -> bool:
-        """True if the client has no order in flight, and stopped sending when it was last rejected because of overload.
+        """True if the client has no order in flight, and is not continuing to send after an overload error.
 
-        Such a client gets one order admitted under overload. A client that floods is rejected at once, so its replies
-        never queue behind a commit.
+        An overloaded node still accepts one order from such a client. A client that floods is rejected at once, so its
+        replies never queue behind a commit.
         """
         return not (self._in_flight or self._orders or self._connection.pressing)
 
     @property
     def _ignores_overload(self) -> bool:
-        """True if the client keeps sending orders despite overload errors, or its time at high priority has run out."""
+        """True if overload control should treat this client as flooding, and give its orders low priority.
+
+        That applies if it keeps sending after an overload error, or has had orders in flight for `PRIORITY_S` without a
+        pause.
+        """
         connection = self._connection
         return connection.heard_at >= self._priority_ends if self._in_flight or self._orders else connection.pressing
 
@@ -176,7 +180,7 @@ class Pipeline:
         self._count(len(frame.slots))
 
     def _take_row(self, packed_id: int, row: Any) -> None:
-        """Accept a `packed_orders` message with a single row, which is what a client that does not batch sends."""
+        """Accept a `packed_orders` message (the compact batch format) that holds only one request."""
         self.uses_packing = self.uses_arrays = True
         frame = Frame(1, self._connection.heard_at, is_array=True)
         frame.packed_id, frame.only_orders = packed_id, True
@@ -210,10 +214,10 @@ class Pipeline:
         return bool(frames) and isinstance(frames[0], Frame) and trio.current_time() - frames[0].came_at >= STALE_S
 
     async def caught_up(self) -> None:
-        """Apply backpressure before the next read.
+        """Apply backpressure before the next read from the WebSocket.
 
-        Waits while the oldest frame is overdue, so that TCP flow control slows the client. After orders were shed, the
-        next read is delayed and enlarged, which makes a flooding client cheaper to reject.
+        Waits while the oldest unanswered request is overdue, so that TCP flow control slows the client. After an
+        overload error, the next read is delayed and enlarged, which makes a flooding client cheaper to reject.
         """
         if self._refused:
             self._refused = False
@@ -310,8 +314,9 @@ class Pipeline:
     def _flush(self, *, refusal: ApiError | None = None) -> None:
         """Send replies in request order, stopping at the first WebSocket frame whose orders are not yet committed.
 
-        Queries run at once while this node holds the lease. Otherwise they wait for `_confirm`, which may pass a
-        `refusal`. Queries beyond the first `QUERIES_MAX` also wait for it, which lets other tasks run.
+        Queries run at once while this node holds the leader lease. Otherwise they wait until `_confirm` has checked the
+        leadership, and fail with `refusal` if that check failed. Queries beyond the first `QUERIES_MAX` also wait,
+        which lets other tasks run.
         """
         frames, codec = self._frames, self._codec
         if self._connection.closing:  # replies would go unread, and a new subscription would leak

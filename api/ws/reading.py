@@ -68,7 +68,7 @@ def _too_many(count: int, message_id: rq.MessageId) -> Unreadable | None:
 
 
 def _read_part(codec: Codec, part: msgspec.Raw) -> Any:
-    """Parse one element of an array that failed to parse as a whole."""
+    """Parse one request from a WebSocket frame whose array of requests failed to parse as a whole."""
     return read_single(codec, bytes(part))
 
 

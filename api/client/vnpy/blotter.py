@@ -58,7 +58,9 @@ class Blotter:
     # Requests from vn.py
 
     async def send(self, order: OrderData, request: OrderRequest) -> None:
-        """Submit an order. Returns once it has been sent, so that orders keep their sequence."""
+        """Submit a vn.py order. Returns once it is sent, without waiting for the reply, so orders go out in call
+        order.
+        """
         entry = self._live[order.orderid] = Entry(order)
         if request.type is OrderType.STOP:
             self._nursery.start_soon(self._place_stop, entry, order, request)
