@@ -100,7 +100,8 @@ class Core:
         """Create the Raft logic of one node.
 
         `sound` lists the verified snapshots, newest first; `machine` and `journal` must already match the newest.
-        Without a `store`, no snapshot is sent or received. `MembershipChanges` describes `remembers` and `extends`.
+        Without a `store`, no snapshot is sent or received. `remembers` and `extends` tell whether all members can read
+        the newer fields of a membership entry (see `MembershipChanges`).
         """
         self._config = config
         self._journal = journal
@@ -501,8 +502,8 @@ class Core:
         self._follows = self.transport.following if steady else None
 
     def _leads_steadily(self) -> bool:
-        """Return True if this node is an established leader with only client commands pending: no reads, leadership
-        transfer or membership change.
+        """Return True if this node is a leader that has applied an entry of its own term, and has no read, leadership
+        transfer or membership change in progress.
         """
         return (
             self.raft.is_leader
@@ -514,8 +515,8 @@ class Core:
         )
 
     def _is_quiet(self) -> bool:
-        """Return True if this leader has applied and announced its whole log, and no command, learner or snapshot
-        transfer needs its timers.
+        """Return True if this leader has applied its whole log and sent the followers its commit index, and there is no
+        waiting command, learner or snapshot transfer.
         """
         return (
             not self.batch.waiting

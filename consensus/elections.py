@@ -82,8 +82,9 @@ class Elections:
         """Extend the election timer after this process was paused, so that the pause is not mistaken for a silent
         leader.
 
-        Anything that a live leader sent meanwhile is received right afterwards. One stall of any length is discounted,
-        and further ones only for `max_s`, because a node that stalls constantly must still notice a dead leader.
+        Anything that a live leader sent meanwhile is received right afterwards. The first pause extends the timer
+        however long it was. Further pauses do so only during the next `max_s` seconds, because a node that stalls
+        constantly must still notice a dead leader.
         """
         if self._discount_until is None:
             self._discount_until = now + self._max_s

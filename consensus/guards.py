@@ -135,7 +135,9 @@ class Progress:
         return True
 
     def answered(self, sequence: int, sent: float) -> None:
-        """Record a response to request `sequence`, which was sent at `sent` or later."""
+        """Record that the follower answered the leader's request number `sequence`. `sent` is the earliest time at
+        which that request can have been sent.
+        """
         self.echoed = max(self.echoed, sequence)
         self.confirmed = max(self.confirmed, sent)
 

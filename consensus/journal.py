@@ -165,8 +165,8 @@ class Journal(PySyncObjJournal):  # type: ignore[misc]
         return self._hard_state.vote
 
     def onOneSecondTimer(self) -> None:  # noqa: N802
-        """Record the commit index once a second. It is only a hint for the next start, so nothing waits for its
-        sync.
+        """Write the commit index to the log once a second. It is only a hint for the next startup, so nothing waits for
+        it to reach the disk.
         """
         if self._commit_index > self._commit_recorded:
             self._commit_recorded = self._commit_index

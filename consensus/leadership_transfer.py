@@ -132,8 +132,8 @@ class Transfers:
         return self._running is not None
 
     def may_lease(self, term: int) -> bool:
-        """Return True if the leader of `term` may rely on its lease. It may not while a peer could still start an
-        election that the leader asked for.
+        """Return True if the leader of `term` may rely on its lease. Return False while a peer that it asked to take
+        over the leadership could still start an election.
         """
         for name, (peer, asked_in, sequence) in list(self._asked.items()):
             running = self._running is not None and self._running.target is peer

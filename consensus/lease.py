@@ -47,9 +47,10 @@ class LeaseLapse:
         self._discount_until: float | None = None
 
     def discount_stall(self, stall_s: float, now: float) -> None:
-        """Do not count the time during which the leader's process was paused and could not receive responses.
+        """Give the leader more time to reach a majority after its process was paused and could not receive responses.
 
-        One stall of any length is discounted, and further ones for `forgiving_s` (see `Elections.discount_stall`).
+        The first pause counts in full, however long it was. Further pauses extend the deadline only during the next
+        `forgiving_s` seconds (see `Elections.discount_stall`).
         """
         if self._discount_until is None:
             self._discount_until = now + self._forgiving_s

@@ -139,7 +139,7 @@ class LogScan:
         fields = describe(kind, payload)
         if kind == IDENTITY:
             if self.identity not in (None, fields["identity"]):
-                raise ValueError(f"the log belongs to {self.identity}, but to {fields['identity']} from here on")
+                raise ValueError(f"the log's owner changes here from node {self.identity} to {fields['identity']}")
             self.identity = fields["identity"]
         elif kind == HARD_STATE:
             state = hard_state.decode(payload)

@@ -181,8 +181,8 @@ class AdmissionController:
     def refusal(self, count: int = 1, *, relief: bool = False, insists: bool = False) -> Overloaded | None:
         """Admit `count` commands and return None, or return the error that the caller must reject them with.
 
-        `relief` marks priority commands: they reduce risk, or are all that the client has sent. `insists` marks a
-        client that was rejected and did not wait for the retry delay.
+        `relief` marks priority commands: those that reduce risk, such as cancels, and a client's only order. `insists`
+        marks a client that was rejected and did not wait for the retry delay.
         """
         if self._refusal is None:
             return None

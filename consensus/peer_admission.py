@@ -202,7 +202,9 @@ def _build(kind: type[T], reported: Mapping[str, Any], protocol: int) -> T:
 
 
 def _not_canonical(value: PeerInfo | PeerRejection, data: bytes, protocol: int) -> bool:
-    """Return True if this protocol version allows only one encoding of the value, and `data` differs from it."""
+    """Return True if a peer's handshake data must be rejected because it is not exactly what `encode` writes for
+    `value`. Only protocol versions that allow no unknown fields require that.
+    """
     return protocol < protocols.EXTENSIBLE and encode(value, protocol) != data
 
 

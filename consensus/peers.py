@@ -5,8 +5,8 @@ as a non-member peer (`guest`): it receives no entries and counts in no quorum.
 
 A non-member peer may also belong to a newer membership that this node does not know yet (`peer_admission`). Another
 node must confirm that claim: a member, or another node that claims the same membership. No confirmation is needed if
-this node is not a member itself, or if a linked member cannot list its members, which applies to releases before 0.4.0
-and to plain links.
+this node is not a member itself, or if a connected member cannot send its list of members, because it runs a release
+before 0.4.0 or has no TLS.
 """
 
 from __future__ import annotations
@@ -34,8 +34,8 @@ _confirmed_at: Final = attrgetter("progress.confirmed")
 
 
 class NamedNode(str, Node):  # type: ignore[misc]
-    """A PySyncObj node that is hashed and compared as its name. The library's class does that in Python code, dozens
-    of times for each entry.
+    """A PySyncObj node that is also a `str` (its name), which makes hashing and comparing it fast. The library's own
+    class does both in Python code, dozens of times for each log entry.
     """
 
     id = property(attrgetter("_id"))
@@ -105,9 +105,10 @@ class PeerSet:
 
     @property
     def electorate(self) -> set[Node]:
-        """The other voters as PySyncObj node objects. The library computes the size of a majority from this list.
+        """The other voters as PySyncObj node objects, from which the library computes the size of a majority.
 
-        A non-member peer may occupy a voter's name, but its responses are never counted.
+        If a connected non-member has the same name as a voter, its object is included, but its responses are never
+        counted.
         """
         others = self.membership.voters - {self._me.member.name}
         return {self.peers[name].node for name in others}
@@ -270,7 +271,7 @@ class PeerSet:
 
     def refused(self, peer: Peer, refusal: PeerRejection) -> None:
         """Handle a peer's rejection of our connection. If the peer says that this node was removed from the cluster,
-        believe it only if its membership is up to date.
+        believe it only if the peer's list of members is at least as new as ours.
         """
         if refusal.why == "removed" and refusal.version >= self.membership.version:
             self._refused = f"{peer.member.name} says: {refusal.reason}"
@@ -356,11 +357,11 @@ class PeerSet:
         return count
 
     def countable(self, durable_index: int) -> int:
-        """Return the highest log index that may be reported to PySyncObj as stored on a follower. The limit is needed
-        because PySyncObj always counts the leader's own copy, even before it is on disk.
+        """Return the highest log index that may be reported to PySyncObj as stored on a follower: the last index on the
+        leader's own disk.
 
-        That is this node's durable index (P4). If this node is not a voter, it is also at most what a majority of
-        voters holds.
+        PySyncObj always counts the leader's copy towards a majority, even before it is on disk (hazard P4). If the
+        leader is not a voter, the result is also limited to what a majority of voters holds.
         """
         if self.own_vote:
             return durable_index
@@ -369,10 +370,10 @@ class PeerSet:
         return min(durable_index, held[quorum - 1]) if quorum <= len(held) else 0
 
     def discount_stall(self, stall_s: float, now: float, at_most_s: float) -> list[Node]:
-        """Do not count the time during which this process was paused as silence of the peers. Return the peers
-        affected.
+        """Move the time at which each peer was last heard forward by the length of a pause of this process, so that the
+        peers do not look unreachable. Return the peers affected.
 
-        For a peer that stays silent, further stalls are discounted for `at_most_s` only (see `Elections`).
+        For a peer that stays silent, this stops `at_most_s` seconds after the first pause (see `Elections`).
         """
         forgiven: list[Node] = []
         for peer in self.peers.values():
@@ -390,8 +391,8 @@ def _may_be(known: Peer, member: Member) -> bool:
     """Return True if the connected peer `known` can be the cluster member `member`, judging by the ids of their data
     directories (disk ids).
 
-    If its disk id was unknown, the one from its handshake is used. The first memberships, which a new node replays from
-    the log, list no disk ids.
+    If no disk id is recorded for the peer, the one from its handshake is used. That happens while a new node replays
+    the oldest membership entries in the log, which have no disk ids.
     """
     if known.member.disk or known.card is None:
         return known.member.disk in ("", member.disk)

@@ -14,7 +14,7 @@ from consensus.journal import Base, Journal, LogEntry
 
 @dataclass(frozen=True, slots=True)
 class Applied:
-    """The position of a state machine in the log."""
+    """The last Raft log entry that a state machine has applied, and the state hash after it."""
 
     index: int
     term: int  # term of that entry

@@ -74,7 +74,9 @@ class _NoSockets:
 
 
 class _NextIndexKept:
-    """The context manager that `Raft.next_index_kept` returns. A generator would cost as much as the code inside."""
+    """A context manager that restores a follower's next index if the block lowered it. It is a class because
+    `contextlib.contextmanager` would cost as much as the block itself.
+    """
 
     __slots__ = ("_before", "_indexes", "_node")
 

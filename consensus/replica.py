@@ -74,7 +74,8 @@ class Replica:
         the log into it.
 
         `clock_ns` is the wall clock. `pressed` returns an error while the leader should admit no commands
-        (backpressure), otherwise None. `MembershipChanges` describes `remembers` and `extends`.
+        (backpressure), otherwise None. `remembers` and `extends` tell whether all members can read the newer fields of
+        a membership entry (see `MembershipChanges`).
         """
         self._config = config
         self._machine = machine

@@ -66,9 +66,10 @@ class Scheduler:
         await self._wait_for_slice()
 
     async def rest(self) -> None:
-        """Pause a client task until the first consensus step after `REST_S`, then queue it for a time slice.
+        """Pause a client task for at least `REST_S` seconds, then queue it for its turn to run.
 
-        A timer would cost more, and waking the task just to join the queue would cost a consensus step.
+        The next consensus step after that delay moves the task to the queue. A timer would cost more, and waking the
+        task just to join the queue would cost an extra step.
         """
         if self._ended:
             return

@@ -95,11 +95,11 @@ class SnapshotSender:
         self._patience_s = config.install_patience_ms / 1000
 
     def lacks(self, peer: Peer, asked: int, *, base_refused: bool) -> bool:
-        """Start a snapshot transfer if a follower that rejected AppendEntries needs one. `asked` is the entry that it
-        asks for.
+        """Start a snapshot transfer if a follower that rejected AppendEntries needs one. Return True if no entries
+        should be sent to it now.
 
-        `base_refused` means that its log does not match even at the start of ours. Returns True if no entries should be
-        sent to it now.
+        `asked` is the log index that the follower asks for. `base_refused` means that it rejected even the oldest
+        entries that the leader still has.
         """
         name = peer.member.name
         out = self._outgoing.get(name)

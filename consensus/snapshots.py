@@ -141,15 +141,14 @@ class Snapshots:
         self._sound = [other for other in self._sound if other is not snapshot]
 
     def trim_to(self, held: int, kept_from: int | None, unshipped_after: int | None = None) -> int:
-        """Return the index up to which the log may be dropped.
+        """Return the index up to which Raft log entries may be deleted.
 
-        Requested snapshots can be close together. The log stays as long as it would be without them, so that a member
-        that was offline can still catch up from it.
+        Extra snapshots that were taken on request do not shorten the log, so that a member that was offline can still
+        catch up from it.
 
-        `held` is the index that every reachable member has on disk; later entries are kept, within `log_entries_max`
-        and `log_bytes_max`. `kept_from` is the index of a snapshot in transit, whose receiver needs the log after it.
-
-        `unshipped_after`: the entries after it are not archived yet; they are kept within the same limits as `held`.
+        `held` is the index that every reachable member has on disk, and `unshipped_after` is the last archived index.
+        Entries after either are kept, within `log_entries_max` and `log_bytes_max`. `kept_from` is the index of a
+        snapshot in transit, whose receiver needs the log after it.
         """
         if len(self._sound) < 2:
             return 0

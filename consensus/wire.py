@@ -174,7 +174,7 @@ def decode(data: bytes) -> Frame:
     try:
         return _decode(data)
     except entry.LaterEntry as error:
-        raise OtherRelease(str(error), "start one here; nothing is lost meanwhile") from error
+        raise OtherRelease(str(error), "upgrade qaexchange on this node; nothing is lost meanwhile") from error
     except (struct.error, UnicodeDecodeError, entry.MalformedEntry) as error:
         raise MalformedFrame(str(error)) from error
 
@@ -213,7 +213,7 @@ def _decode(data: bytes) -> Frame:
         message["card"] = _decode_card(body)
     elif name == "note":
         if len(body) > NOTE_BYTES_MAX:
-            raise MalformedFrame(f"the peer sent a note of {len(body)} bytes; the limit is {NOTE_BYTES_MAX}")
+            raise MalformedFrame(f"the peer sent a broadcast of {len(body)} bytes; the limit is {NOTE_BYTES_MAX}")
         message["data"] = body
     elif name in ("ping", "snapshotting"):
         if body:
@@ -268,16 +268,14 @@ def _decode_append(body: bytes, term: int, message: Message) -> None:
     commit_index, index, previous_term, count = _APPEND.unpack_from(body)
     _bounded(commit_index, index, previous_term)
     if index < 1 or previous_term > term:
-        raise MalformedFrame(
-            f"invalid append from the leader of term {term}: it follows entry {index} of term {previous_term}"
-        )
+        raise MalformedFrame(f"invalid AppendEntries of term {term}: it follows entry {index} of term {previous_term}")
     message |= {"term": term, "commit_index": commit_index, "prevLogIdx": index, "prevLogTerm": previous_term}
     offset, entries = _APPEND.size, []
     for _ in range(count):
         entry_term, length = _ENTRY.unpack_from(body, offset)
         if not previous_term <= entry_term <= term:
             raise MalformedFrame(
-                f"the append contains an entry of term {entry_term}, which is not between terms {previous_term} "
+                f"AppendEntries contains an entry of term {entry_term}, which is not between terms {previous_term} "
                 f"and {term}"
             )
         previous_term = entry_term

@@ -1,6 +1,6 @@
 """The composition root: builds a node from its configuration, runs it and shuts it down.
 
-    machine ← replica (commits, applies) → tape, hub, meter (observe) → API server
+    state machine ← replica (commits, applies) → market data, client updates, metrics → API server
 
 One root nursery holds all tasks. A failure of the replica, the history writer or the API listener stops the node. Every
 other task runs under `api.supervisor`, which logs a failure, counts it and restarts the task.
@@ -10,8 +10,8 @@ leadership while its API server still redirects clients. Then the API server clo
 replica responds to pending requests, syncs its log and closes it.
 
 A follower that receives a snapshot from its leader (`consensus.snapshot_receiver`) restarts from disk. It stays in the
-same process but gets a new machine, new views and a new API server, so no old state survives. A node whose history
-worker has died (`node.history.pipeline`) restarts the same way.
+same process but gets a new state machine, new derived data and a new API server, so no old state survives. A node whose
+history worker has died (`node.history.pipeline`) restarts the same way.
 """
 
 from __future__ import annotations

@@ -155,12 +155,11 @@ def _cancel(state: State, leg: Conditional, reason: Message, events: list[Event]
 
 
 def run(state: State, leg: Conditional, events: list[Event]) -> bool:
-    """Execute a triggered stop loss or take profit (a bracket leg) as a market order. It must be in the queue of
-    triggered orders.
+    """Execute a triggered stop loss or take profit as a market order. It must be in the queue of triggered orders.
 
-    If all its lots are closed, the leg ends and the other leg is cancelled. Otherwise both legs protect the remaining
-    lots, and this one stays in the queue. Return True if it must then wait for its trigger price again, because the
-    book ran out of orders.
+    If all its lots are closed, it ends and the other order of the pair is cancelled. Otherwise both protect the
+    remaining lots, and this one stays in the queue. Return True if it must then wait for its trigger price again,
+    because the book ran out of orders.
     """
     account, instrument = leg.account, leg.instrument
     lots = min(leg.volume, _order_volume_max(account, instrument))

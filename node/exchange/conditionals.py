@@ -29,7 +29,8 @@ PENDING: Final = int(ConditionalState.PENDING)
 class Conditional:
     """A pending or ended conditional order. `order_id` is the resulting order, `code` the reason if it failed.
 
-    `bracket_id`, `entry_order_id` and `misses` are 0 unless it is a leg of a bracket (`brackets`).
+    Only a stop loss or take profit (see `brackets`) uses `bracket_id`, `entry_order_id` and `misses`, the number of
+    consecutive times that it triggered without a fill. Otherwise they are 0.
     """
 
     __slots__ = (

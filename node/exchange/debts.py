@@ -194,8 +194,8 @@ def end_day(state: State) -> None:
 
 
 def count_money(state: State) -> None:
-    """Recompute which profits are blocked from withdrawal, so that only real money counts as repaying a debt. Profits
-    that were unblocked merely because prices moved are blocked again. This migrates the state to rules level 6.
+    """Migrate the state to rules level 6, under which a favourable price move no longer counts as repaying a debt.
+    Profits that became withdrawable only because of such a move are blocked from withdrawal again.
     """
     for account in state.accounts.values():
         _withhold(account, account.withheld)

@@ -476,11 +476,10 @@ class TradingDayMoved(Event, frozen=True, tag=49):
 
 
 class HistoryClosed(Event, frozen=True, tag=50):
-    """Reports the profit that earlier settlements already credited for the lots that the account's next TradeExecuted
-    or PositionExpired event closes.
+    """The profit that earlier settlements already credited for lots that are being closed.
 
-    That event reports only the profit since the last settlement. Add `credited_units` to get the profit since the lots
-    were opened.
+    The account's next TradeExecuted or PositionExpired event closes those lots, and reports only the profit since the
+    last settlement. Add `credited_units` to get the profit since the lots were opened.
     """
 
     account_id: str

@@ -1,4 +1,4 @@
-"""The replicated settings of the market generator. `generator` has the commands that change them."""
+"""The replicated settings of the market simulator. `generator` has the commands that change them."""
 
 from __future__ import annotations
 

@@ -91,9 +91,10 @@ def cover_debt(state: State, command: CoverDebt, raw: bytes, events: list[Event]
 
 
 def _uncovered_by_owner(state: State, account: Account, missing: int) -> int:
-    """Return the part of a debt that the owner's other accounts cannot pay.
+    """Return the part of an account's debt that the free funds in its owner's other accounts do not cover.
 
-    Raises Refused if those accounts still hold money that is tied up and could pay it later.
+    Raises Refused if a part remains while those accounts hold money that is not free yet, such as margin. The owner
+    must pay before the insurance fund does.
     """
     spare = {other.account_id: other.spare() for other in debts.payers(account)}
     rest = missing - sum(spare.values())

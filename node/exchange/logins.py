@@ -1,4 +1,6 @@
-"""Commands for login attempts, login sessions and API keys, from rules level 4 on. `credentials` has the data."""
+"""Command handlers for login attempts, login sessions and API keys. They need version 4 or later of the exchange's
+rules. The data structures are in `credentials`.
+"""
 
 from __future__ import annotations
 

@@ -192,8 +192,8 @@ class Matcher:
     def _trade_unpriced(self, order: Order, time_ns: int, events: list[Event]) -> None:
         """Match an order that has no limit price, up to the worst price that its type allows.
 
-        The unfilled part of a MARKET order is cancelled. That of a BEST order rests at that worst price, and that of a
-        FIVELEVEL order at the price of its last fill.
+        The unfilled part of a MARKET order is cancelled. That of a BEST order (best opposite price only) rests at that
+        price. That of a FIVELEVEL order (five best price levels) rests at the price of its last fill.
         """
         stopped = self._match(order, False, time_ns, events)
         if not order.left:

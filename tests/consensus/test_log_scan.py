@@ -175,7 +175,7 @@ def written_as(index: int, term: int, command: bytes = COMMAND) -> tuple[int, by
         ([BEGIN, (3, struct.pack("<Q", 9))], "truncation from 9"),
         ([BEGIN, (6, struct.pack("<Q", 9))], "entry 9 was committed; the log ends at 0"),
         ([BEGIN, (5, struct.pack("<Q", 9) + b"a"), (5, struct.pack("<Q", 8) + b"a")], "the term goes back from 9 to 8"),
-        ([(1, b"test/a"), (1, b"test/b")], "the log belongs to test/a, but to test/b"),
+        ([(1, b"test/a"), (1, b"test/b")], "the log's owner changes here from node test/a to test/b"),
         ([BEGIN, (77, b"")], "a record of kind 77; a later release"),
         ([BEGIN, (6, b"short")], "a record of kind commit of 5 bytes"),
     ],

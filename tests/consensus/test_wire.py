@@ -126,7 +126,7 @@ def test_an_entry_of_a_later_release_is_rejected_with_a_remedy() -> None:
     message["entries"] = [(body + google_crc32c.value(body).to_bytes(4, "little"), 2, 1)]
     with pytest.raises(OtherRelease, match="entry type 0, version 2; a later release of qaexchange is needed") as error:
         wire.decode(wire.encode(message, 1, 1)[4:])
-    assert "start one here" in str(explain(error.value, 1.0))
+    assert "upgrade qaexchange on this node" in str(explain(error.value, 1.0))
 
 
 @pytest.mark.parametrize(
