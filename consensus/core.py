@@ -67,6 +67,7 @@ _COMMIT_NOTICE_S = 0.02  # followers learn a new commit index within this time, 
 _EXPIRY_S = 0.05  # interval between checks of submission deadlines
 _IDLE_S = 0.1  # longest time between two full steps, unless the election timeout is short...
 _QUIET_S = 0.2  # ...or the node has nothing but heartbeats to handle
+_STALL_MARGIN_S = 0.065  # a little more than the delay that the driver takes for a stall (`replica.STALL_S`)
 # A little more than `_COMMIT_NOTICE_S`, or a follower would apply entries just before each notice, and again for it.
 _LAZY_S = 0.025  # while entries keep arriving, a follower applies them at this interval...
 _LAZY_BYTES = 16_384  # ...or when this many bytes have arrived
@@ -121,7 +122,7 @@ class Core:
         self._min_s = config.election_min_ms / 1000
         self._idle_s = min(_IDLE_S, self._min_s / 3)
         # A follower notices a stall by its overdue step, which must therefore be due well before its election timeout.
-        self._quiet_s = min(_QUIET_S, self._min_s * 2 / 3)
+        self._quiet_s = min(_QUIET_S, self._min_s * 2 / 3, max(self._idle_s, self._min_s - _STALL_MARGIN_S))
         started = now()
         me = PeerInfo(
             config.me, config.joining, 0, vow_ms=int(lease.guarantee_s(config.election_min_ms)), release=RELEASE

@@ -22,7 +22,7 @@ ANNOUNCE_S: Final = 0.25
 SILENCE_S: Final = 1.0  # without an announcement for this long, the peer has finished or died
 RANK_S: Final = 0.25  # members that wait together start this far apart, in the order of their names
 REST_FACTOR: Final = 2
-REST_MAX_S: Final = 10.0
+REST_MAX_S: Final = 10.0  # a member that has waited this long no longer rests, so it goes before the others
 WAIT_MAX_S: Final = 60.0  # meanwhile the log grows, and with it the time that a restart takes
 
 
@@ -47,7 +47,8 @@ class SnapshotTurns:
         now, peers = self._now(), self._transport.peers
         rank = sum(name < self._node for name in peers)
         took_s = 0.0 if self._peer_heard_at == NEVER else self._peer_heard_at - self._peer_began_at
-        free_since = max(due_since, self._peer_heard_at + max(SILENCE_S, min(REST_FACTOR * took_s, REST_MAX_S)))
+        rested_at = min(self._peer_heard_at + REST_FACTOR * took_s, due_since + REST_MAX_S)
+        free_since = max(due_since, self._peer_heard_at + SILENCE_S, rested_at)
         return now >= min(free_since + rank * RANK_S, due_since + WAIT_MAX_S)
 
     def _heard(self) -> None:

@@ -29,6 +29,7 @@ log = logging.getLogger(__name__)
 
 POLL_S: Final = 0.02  # the leader's pause before it tries again
 NEAR_S: Final = 0.2  # a deadline further away than this needs no timer, because a pulse comes first
+BARS_LAG_S: Final = 0.06  # a trade opens its K-line this long after its log entry, which may bring the deadline forward
 FOLLOWER_POLL_S: Final = 0.5  # a follower's polling interval; an election also wakes it
 BACK_OFF_S: Final = 1.0  # maximum delay after a failed proposal; the delay starts at POLL_S and doubles
 
@@ -86,6 +87,7 @@ class ClockAdvancer:
 
     async def run(self) -> None:
         """Submit an AdvanceClock command whenever this node is the leader and a timer is due, until cancelled."""
+        seen_index = 0
         while True:
             if not self._replica.leads():
                 with trio.move_on_at(next_tick(FOLLOWER_POLL_S)):
@@ -93,6 +95,8 @@ class ClockAdvancer:
                 self._elected = trio.Event()
                 continue
             wait_s = self._wait_s()
+            if seen_index != self._machine.index:
+                seen_index, wait_s = self._machine.index, min(wait_s, BARS_LAG_S)
             if wait_s == inf:
                 await self._pulse()
             elif wait_s > 0:

@@ -40,6 +40,21 @@ def test_snapshots_that_fall_due_together_are_written_one_after_another(simulati
     assert began["b"] - began["a"] > 4.5 and began["c"] - began["b"] > 4.5  # each rests after the one before
 
 
+def test_no_member_is_passed_over_while_snapshots_keep_falling_due(simulation: Simulation) -> None:
+    turns = {name: node.core.snapshot_turns for name, node in simulation.nodes.items()}
+    due_at = dict.fromkeys(turns, simulation.clock())
+    began = dict.fromkeys(turns, -2.0)
+    for _ in range(300):
+        now = simulation.clock()
+        for name, turn in turns.items():
+            if now >= due_at[name] and turn.may_begin(due_at[name], LARGE):
+                began[name], due_at[name] = now, now + 8.0
+            turn.writing = now < began[name] + 2.0
+        assert sum(turn.writing for turn in turns.values()) <= 1
+        assert now - min(due_at.values()) < snapshot_turns.REST_MAX_S + 2 * (2.0 + snapshot_turns.SILENCE_S)
+        simulation.run_calmly(snapshot_turns.POLL_S)
+
+
 def test_a_member_that_never_finishes_delays_the_others_for_a_limited_time(simulation: Simulation) -> None:
     simulation.nodes["a"].core.snapshot_turns.writing = True
     simulation.run_calmly(2.0)
