@@ -378,5 +378,6 @@ class Session:
                 size = 0
                 await self._sender.drained()
                 await self._context.replica.turn()
+                await self._sender.catch_up()
                 self._alive()
         self._sender.has_subscriptions = self._market.has_subscriptions

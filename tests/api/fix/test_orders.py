@@ -196,6 +196,34 @@ async def test_a_session_hears_only_its_own_orders_and_a_drop_copy_hears_all(nod
     await copy.expect("j", (380, 6), (379, "b"))
 
 
+async def test_a_long_mass_status_is_never_older_than_a_fill_before_it(node: Node) -> None:
+    alice, (_, bob) = await Peer.trader(node), await node.add_trader("bob")
+    await node.apply(Deposit(alice.account_id, 10**14), Deposit(bob, 10**14))
+    resting = [alice.message("D", *alice.order_fields(f"o{number}", (44, 69_000))) for number in range(400)]
+    await alice.stream.send_all(b"".join(resting))
+    await alice.order("hot", (38, 400))
+    for _ in range(401):
+        await alice.expect("8", (150, 0))
+
+    async def keep_filling() -> None:
+        for _ in range(390):
+            await node.apply(sell(bob))
+
+    filled = 0
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(keep_filling)
+        for _ in range(4):
+            await alice.send("AF", (584, "all"), (585, 7))
+            while True:
+                report = await alice.expect("8")
+                if report[11] == "hot":
+                    assert int(report[14]) >= filled
+                    filled = int(report[14])
+                if report.get(912) == "Y":
+                    break
+        nursery.cancel_scope.cancel()
+
+
 async def test_an_order_with_the_same_client_id_in_another_account_is_not_reported(node: Node) -> None:
     alice = await Peer.trader(node)
     await alice.order("a")
