@@ -53,4 +53,4 @@ class FrameMerger:
         if len(tickets) > 1:
             self.in_flight[tickets[0].number] = tickets
         with suppress(LinkLost):  # the reader task will notice the lost connection
-            self._link.send(frame_of(tickets[0].number, rows, self._form))
+            self._link.send(frame_of(tickets[0].number, rows, self._form, separate=True))

@@ -19,7 +19,7 @@ from api.client.codec import Form
 from api.client.models import Cancel, Modify, NewOrder, OrderResult
 
 FIELD_NAMES_BYTES: Final = 200  # an ordinary message is longer than its row by at most this much
-HEAD_BYTES_MAX: Final = 64  # the part of a packed frame that is not its rows
+HEAD_BYTES_MAX: Final = 80  # the part of a packed frame that is not its rows
 ID_DIGITS: Final = 10  # order and trade numbers are padded to this length
 DECIMALS_CACHED: Final = 4_096
 _EXACT: Final = Context(prec=40)  # independent of the precision that the program has set
@@ -38,6 +38,7 @@ class PackedRequests(Sequence[bytes]):
         self._number = number
         self._form = form
         self._encoded_rows = form.encode(rows)
+        wire.check_finite(self._encoded_rows, requests)
         self.rows_bytes = len(self._encoded_rows)
 
     @property
@@ -64,9 +65,15 @@ class PackedRequests(Sequence[bytes]):
         return wire.order_message(request, self._number + index, lambda: self.rows[index][-1], self._form)
 
 
-def frame_of(number: int, rows: list[Any] | Raw, form: Form) -> bytes:
-    """Encode a `packed_orders` message whose first row has the message id `number`."""
-    return form.encode({"type": "packed_orders", "id": number, "rows": rows})
+def frame_of(number: int, rows: list[Any] | Raw, form: Form, *, separate: bool = False) -> bytes:
+    """Encode a `packed_orders` message whose first row has the message id `number`.
+
+    With `separate`, the node's rate limit treats each row as a message of its own.
+    """
+    message: dict[str, Any] = {"type": "packed_orders", "id": number, "rows": rows}
+    if separate:
+        message["separate"] = True
+    return form.encode(message)
 
 
 def pack(requests: Iterable[Any], number: int, new_id: Callable[[], str], form: Form) -> PackedRequests | None:
@@ -86,7 +93,6 @@ def pack(requests: Iterable[Any], number: int, new_id: Callable[[], str], form: 
             ) = astuple(request)  # fmt: skip
             if (
                 price is UNSET
-                or (type(price) is Decimal and not price.is_finite())
                 or price_type != "LIMIT"
                 or volume_condition != "ANY"
                 or not (min_volume is post_only is self_trade is gtd_day is deadline_ns is UNSET)
@@ -98,7 +104,7 @@ def pack(requests: Iterable[Any], number: int, new_id: Callable[[], str], form: 
                 unnamed.append(row)
         elif kind is Cancel:
             rows.append(("C", request.account_id, request.order_id, request.request_id or ""))
-        elif kind is Modify and (type(request.price) is not Decimal or request.price.is_finite()):
+        elif kind is Modify:
             price, volume = (None if value is UNSET else value for value in (request.price, request.volume))
             rows.append(("M", request.account_id, request.order_id, price, volume, request.request_id or ""))
         else:

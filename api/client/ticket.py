@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-import msgspec
 import trio
 
 from api.client.codec import JSON, Form, decode
@@ -199,10 +198,7 @@ class Ticket:
 
         They are read from the encoded message, because only that contains the ids that the client generated.
         """
-        try:
-            fields = self.form.decode(self.messages[index], dict[str, Any])
-        except msgspec.DecodeError:  # it holds a value that JSON does not allow
-            return repr(self.requests[index]), ""
+        fields = self.form.decode(self.messages[index], dict[str, Any])
         names = [fields["type"], *(str(fields[key]) for key in _NAMES if key in fields)]
         return " ".join(names), fields.get("client_order_id") or fields.get("request_id") or self.request_ids.get(
             index, ""

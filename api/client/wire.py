@@ -6,7 +6,7 @@ are spliced in front of the encoded Struct, which avoids building a second objec
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from decimal import Decimal
 from typing import Any, Final
 
@@ -60,22 +60,25 @@ def order_message(request: OrderRequest, number: int, new_id: Callable[[], str],
         kind = _TYPES[type(request)]
     except KeyError:
         raise TypeError(f"not an order request: {request!r}") from None
-    price = getattr(request, "price", None)
-    if type(price) is Decimal and not price.is_finite():  # it would make the whole frame invalid JSON
-        raise BadRequest(f"price is {price}; it must be a finite number", asked=kind.decode())
     if form is not JSON:
         body = {"type": kind.decode(), "id": number} | fields(request)
         if kind is _SUBMIT and not request.client_order_id:  # type: ignore[union-attr]
             body["client_order_id"] = new_id()
         return form.encode(body)
+    encoded = encode(request)
+    check_finite(encoded, (request,))
     if kind is _SUBMIT and not request.client_order_id:  # type: ignore[union-attr]
-        return b'{"type":"%b","id":%d,"client_order_id":"%b",%b' % (
-            kind,
-            number,
-            new_id().encode(),
-            encode(request)[1:],
-        )
-    return b'{"type":"%b","id":%d,%b' % (kind, number, encode(request)[1:])
+        return b'{"type":"%b","id":%d,"client_order_id":"%b",%b' % (kind, number, new_id().encode(), encoded[1:])
+    return b'{"type":"%b","id":%d,%b' % (kind, number, encoded[1:])
+
+
+def check_finite(encoded: bytes, requests: Iterable[OrderRequest]) -> None:
+    """Raise BadRequest if the encoded requests hold NaN or infinity, which would make their frame invalid JSON."""
+    if b"NaN" in encoded or b"Infinity" in encoded:
+        for request in requests:
+            for name, value in fields(request).items():
+                if isinstance(value, Decimal) and not value.is_finite():
+                    raise BadRequest(f"{name} is {value}; it must be a finite number", asked=repr(request))
 
 
 _SUBMIT: Final = _TYPES[NewOrder]

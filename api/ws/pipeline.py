@@ -155,11 +155,12 @@ class Pipeline:
     def take(self, message: Any) -> None:
         """Queue the requests of one parsed WebSocket frame for execution."""
         packed_id: int | None = None
+        separate = False
         if type(message) is rq.PackedOrders and len(message.rows) == 1 and self._submits_rows:
             self._take_row(message.id, message.rows[0])
             return
         if type(message) is rq.PackedOrders or type(message) is Packed:
-            self.uses_packing, packed_id, message = True, message.id, message.rows
+            self.uses_packing, packed_id, separate, message = True, message.id, message.separate, message.rows
         refusals = charge(self._services.rates, self._caller.user_id, message)
         if type(message) is list:
             self.uses_arrays = True
@@ -172,12 +173,17 @@ class Pipeline:
                 requests = message[first : first + ADMITTED_TOGETHER]
                 if not (together and self._take_batch(requests, frame, first)):
                     for slot, request in enumerate(requests, first):
-                        self._take(_expanded(request), frame, slot, refusals)
+                        one = _expanded(request)
+                        self._take(one, frame, slot, self._charge_alone(one, refusals) if separate else refusals)
         else:
             frame = Frame(1, self._connection.heard_at, is_array=False)
             self._take(message, frame, 0, refusals)
         self._frames.append(frame)
         self._count(len(frame.slots))
+
+    def _charge_alone(self, request: Any, refusals: dict[type, ApiError]) -> dict[type, ApiError]:
+        """Apply the rate limit to one request, if it has rejected the frame's requests of that type as a whole."""
+        return charge(self._services.rates, self._caller.user_id, request) if type(request) in refusals else {}
 
     def _take_row(self, packed_id: int, row: Any) -> None:
         """Accept a `packed_orders` message (the compact batch format) that holds only one request."""

@@ -27,6 +27,7 @@ class Packed(msgspec.Struct):
 
     id: int
     rows: list[Any]
+    separate: bool
 
 
 def _tag(kind: Any) -> str:
@@ -80,7 +81,8 @@ def _read_rows(codec: Codec, payload: Payload) -> Packed | Unreadable | None:
         return None
     if refusal := _too_many(len(parts.rows), parts.id):
         return refusal
-    return Packed(parts.id, [_read_row(codec, row, number) for number, row in enumerate(parts.rows, parts.id)])
+    rows = [_read_row(codec, row, number) for number, row in enumerate(parts.rows, parts.id)]
+    return Packed(parts.id, rows, parts.separate)
 
 
 def _read_row(codec: Codec, row: list[msgspec.Raw], number: int) -> Any:

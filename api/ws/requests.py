@@ -91,6 +91,7 @@ class PackedOrders(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_
 
     id: PackedId
     rows: Annotated[list[AnyRow], Meta(min_length=1)]
+    separate: bool = False  # rate limits admit or reject each row by itself
 
 
 class PackedParts(msgspec.Struct, forbid_unknown_fields=True):
@@ -101,6 +102,7 @@ class PackedParts(msgspec.Struct, forbid_unknown_fields=True):
     type: Literal["packed_orders"]
     id: PackedId
     rows: Annotated[list[list[msgspec.Raw]], Meta(min_length=1)]
+    separate: bool = False
 
 
 AnyRequest = Auth | Subscribe | Unsubscribe | Ping | Order | PackedOrders | AnyQuery

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from decimal import Decimal
+from pathlib import Path
 from typing import Any
 
-import msgspec
 import pytest
 import trio
+from msgspec.structs import replace
 
 from api.client import BadRequest, Cancel, CancelAll, Modify, NewOrder, NotFound, Rejected, merging
 from api.client.link import Link
 from tests.api.client.test_socket import buy, socket
-from tests.api.exchange import COPPER, Node
+from tests.api.exchange import COPPER, Node, exchange
 
 
 @pytest.fixture
@@ -54,7 +55,7 @@ async def test_concurrent_submits_share_frames_that_any_node_accepts(node: Node,
     names: dict[str, str] = {}
 
     async def submit(name: str) -> None:
-        names[name] = (await hers.submit(msgspec.structs.replace(buy(ours), client_order_id=name))).client_order_id
+        names[name] = (await hers.submit(replace(buy(ours), client_order_id=name))).client_order_id
 
     async with socket(node, alice) as hers, trio.open_nursery() as nursery:
         for number in range(100):
@@ -85,18 +86,27 @@ async def test_closing_the_socket_still_sends_the_waiting_requests(node: Node) -
             await trio.sleep(0.01)
 
 
-@pytest.mark.parametrize("price", ["NaN", "-Infinity"])
-async def test_a_price_that_json_cannot_hold_is_rejected_before_it_joins_a_frame(node: Node, price: str) -> None:
+@pytest.mark.parametrize(("field", "value"), [("price", "NaN"), ("price", "-Infinity"), ("volume", "NaN")])
+async def test_a_number_that_json_cannot_hold_is_rejected_before_it_is_sent(node: Node, field: str, value: str) -> None:
     alice, ours = await node.add_trader("alice")
+    problem = f"{field} is {value}; it must be a finite number"
+    order, change = (replace(one, **{field: Decimal(value)}) for one in (buy(ours), Modify(ours, "O0000000001")))
     async with socket(node, alice) as hers:
-        for request in (buy(ours, Decimal(price)), Modify(ours, "O0000000001", price=Decimal(price))):
-            with pytest.raises(BadRequest, match=f"price is {price}; it must be a finite number"):
+        with pytest.raises(BadRequest, match=problem):
+            await hers.submit(order)
+        for request in (order, change):
+            with pytest.raises(BadRequest, match=problem):
                 await hers.begin([buy(ours), request])
-        assert (await hers.submit(buy(ours))).order_id == "O0000000001"
+        (placed,) = await hers.submit_many([replace(buy(ours), client_order_id="NaN")])
+    assert placed.order_id == "O0000000001"
 
 
-async def test_a_request_that_the_node_cannot_parse_fails_instead_of_hanging(node: Node) -> None:
-    alice, ours = await node.add_trader("alice")
-    async with socket(node, alice) as hers:
-        with pytest.raises(BadRequest, match="JSON is malformed"):
-            await hers.submit(msgspec.structs.replace(buy(ours), volume=Decimal("NaN")))
+async def test_the_rate_limit_admits_the_first_requests_of_a_merged_frame(tmp_path: Path) -> None:
+    async with exchange(tmp_path, orders_per_second=2) as cluster:
+        node = await cluster.leader()
+        alice, ours = await node.add_trader("alice")
+        async with socket(node, alice) as hers:
+            tickets = [await hers.begin([buy(ours)]) for _ in range(7)]
+            burst = [await ticket.one() for ticket in tickets[:4]]
+    assert [int(one.order_id[1:]) for one in burst] == [1, 2, 3, 4]
+    assert len({one.receipt.log_index for one in burst[1:]}) == 1
