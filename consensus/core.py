@@ -65,16 +65,17 @@ _ROUNDS_MAX = 4  # propose-and-tick rounds per step; the rest waits for the next
 _APPLIED_MAX = 250  # approximate limit of commands per step, because heartbeats are sent only when it ends
 _COMMIT_NOTICE_S = 0.02  # followers learn a new commit index within this time, unless an entry carries it sooner
 _EXPIRY_S = 0.05  # interval between checks of submission deadlines
-_IDLE_S = 0.1  # longest time between two full steps, unless the election timeout is short...
-_QUIET_S = 0.2  # ...or the node has nothing but heartbeats to handle
-_STALL_MARGIN_S = 0.065  # a little more than the delay that the driver takes for a stall (`replica.STALL_S`)
-# A little more than `_COMMIT_NOTICE_S`, or a follower would apply entries just before each notice, and again for it.
+_IDLE_S = 0.1  # longest time between two full steps; reduced if the election timeout is short
+_QUIET_S = 0.2  # the same limit while the node has only heartbeats to handle
+_STALL_MARGIN_S = 0.065  # slightly above the delay that counts as a stall (`replica.STALL_S`)
+# Slightly above `_COMMIT_NOTICE_S`. Otherwise a follower would apply entries both just before and just after each
+# commit notice.
 _LAZY_S = 0.025  # while entries keep arriving, a follower applies them at this interval...
 _LAZY_BYTES = 16_384  # ...or when this many bytes have arrived
 _GATHER_S = 0.002  # commands wait at most this long for the entry before them to commit...
 _GATHER_COMMANDS = 100  # ...unless there are this many
-_AHEAD_PACE = 0.1  # speed of log time while it is ahead of the clocks: they catch up, and timers still fire
-_HELD_S = 0.5  # interval of the message with the index that all members have on disk
+_AHEAD_PACE = 0.1  # speed of log time while it is ahead of the clocks, so that they catch up and timers still fire
+_HELD_S = 0.5  # interval between broadcasts of the index that all members have on disk
 _NOT_DUE = float("inf")
 _REPLAY_ENTRIES = 1000  # a node with more entries to apply does not stand for election...
 _REPLAY_PATIENCE_S = 10.0  # ...for this long after its start; after that a slow leader is better than none
@@ -116,12 +117,14 @@ class Core:
         self._tick_wanted = False  # an entry may be ready to commit or to apply
         self.stepped_at = lease.NEVER  # start of the last full step
         self._unapplied_bytes = 0
-        self.send_early: Callable[[], None] = lambda: None  # the driver may send and sync before results are delivered
+        # lets the replica send messages and start a sync before results are delivered
+        self.send_early: Callable[[], None] = lambda: None
         self._heartbeat_s = config.heartbeat_ms / 1000
         self._patience_s = config.election_max_ms / 1000
         self._min_s = config.election_min_ms / 1000
         self._idle_s = min(_IDLE_S, self._min_s / 3)
-        # A follower notices a stall by its overdue step, which must therefore be due well before its election timeout.
+        # A follower detects its own stall when a step runs late, so a step must be due well before the election
+        # timeout.
         self._quiet_s = min(_QUIET_S, self._min_s * 2 / 3, max(self._idle_s, self._min_s - _STALL_MARGIN_S))
         started = now()
         me = PeerInfo(
@@ -259,14 +262,14 @@ class Core:
 
     def synced(self, job: SyncJob) -> None:
         """Record that a sync of the write-ahead log has finished."""
-        # Entries that were committed before they reached this disk have waited already (`fanout`).
+        # Entries that were committed before they reached this disk are already delayed (`fanout`), so apply them now.
         late = self.raft.raftCommitIndex > self._journal.durable_index
         self._journal.finish_sync(job)
         self.transport.on_durable()
         if not self.raft.is_leader:
             self._apply_lazily(late or self._now() >= self.stepped_at + _LAZY_S)
         elif self.raft.raftCommitIndex > self.raft.raftLastApplied or self.peer_set.membership.quorum == 1:
-            self._wake_to_commit()  # only this node's own copy was missing
+            self._wake_to_commit()  # the commit was waiting only for this node's own sync
 
     def _wake(self) -> None:
         """Schedule a full iteration of the consensus loop: one that also runs elections, timers, reads and membership
@@ -463,7 +466,7 @@ class Core:
         """Run a full iteration of the consensus loop: replication, plus elections, timers, reads and membership
         changes.
         """
-        self._full_step_at = now + self._idle_s  # `_wake` resets both
+        self._full_step_at = now + self._idle_s  # `_wake` resets this deadline and the next one
         self._quiet_until = now + self._quiet_s - self._heartbeat_s
         self._tick_wanted, self.stepped_at, self._unapplied_bytes = False, now, 0
         if self.elections.hears_leader(now):
@@ -680,7 +683,7 @@ class Core:
             self._lapse = None
         elif self.transfers.outlived(self.raft.term):
             self.transfers.stop()
-        # otherwise wait a moment: the new leader's name is about to be known
+        # During a transfer's election, wait briefly so that the error can name the new leader.
         if ended and not self.transfers.electing(now):
             lost = NotLeader(self.leader(now) or self.transfers.successor(self.raft.term), self.raft.term)
             led = "a term" if self._leads_term is None else f"term {self._leads_term}"
@@ -706,7 +709,7 @@ class Core:
         if (
             following is not None
             and following.commit_index <= self.raft.raftLastApplied
-            # otherwise the leader's commit index is not current yet
+            # the leader's commit index is current only once it reaches an entry of the leader's own term
             and self._journal.term_at(following.commit_index) == following.term
         ):
             self._caught_up_once = True
@@ -768,7 +771,7 @@ class Core:
             self.raft.is_leader
             and now < self.peer_set.leased_until(self._lease_s)
             and self.reachable(now)
-            # if it knows that it is isolated, report that without waiting for the lease to end
+            # a leader that knows it is isolated stops reporting a lease before the lease ends
             >= self.peer_set.membership.quorum
             and self.transfers.may_lease(self.raft.term)
         )

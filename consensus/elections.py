@@ -20,7 +20,7 @@ LogPosition = tuple[int, int]  # (term, index) of the last entry, which compares
 
 _CRASH_JITTER_S = 0.012  # spreads out followers that see the leader's connections close at the same moment
 _TIE_S = 0.03  # candidacies closer than this would split the vote
-_GUARANTEE_SLACK_S = 0.003  # followers' lease guarantees end at nearly the same time; wait for the others' too
+_GUARANTEE_SLACK_S = 0.003  # extra wait, because the other followers' lease guarantees may end slightly later
 _RETRY_S = (
     2 * _TIE_S
 )  # between rounds after the leader's connection closed, because other followers may notice it later
@@ -131,8 +131,8 @@ class Elections:
             return False
         if self._round is not None and self._round >= term:
             # Two simultaneous candidates would split the vote and lose a whole timeout, so only the better one
-            # continues. After `_TIE_S` this node's round has failed, and a node that reaches only some members must not
-            # block one that reaches all.
+            # continues. After `_TIE_S`, this node's round counts as failed, because a node that reaches only some
+            # members must not block one that reaches all.
             if now - self._asked <= _TIE_S and (theirs, candidate) < (mine, self._me):
                 return False
             self._round = None

@@ -15,7 +15,7 @@ from typing import Final
 from consensus.peers import Peer, PeerSet
 
 HEDGE_S: Final = 0.004
-HELD_COMMANDS_MAX: Final = 200  # with this many, the cost of a message no longer matters
+HELD_COMMANDS_MAX: Final = 200  # with this many commands held back, the overhead of one message is negligible
 _progress: Final = attrgetter("known_to_raft", "progress.acked")
 
 
@@ -28,7 +28,7 @@ class Fanout:
         self._peer_set = peer_set
         self._ranked: list[Peer] = []  # kept between entries, so that ties do not change the choice
         self._held = 0  # commands that some followers have not been sent
-        self.hedge_at = inf  # when all followers must be sent what they lack
+        self.hedge_at = inf  # when every follower must be sent the entries that it lacks
 
     def choose(self, commands: int, now: float) -> list[Peer] | None:
         """Return the followers that should be sent new log entries immediately, or None if all should. `commands` is

@@ -76,7 +76,7 @@ class Flusher:
             try:
                 ran = self._ran.get(timeout=INLINE_WAIT_S)
             except queue.Empty:
-                self._awaited = False  # the thread may have finished before it saw this
+                self._awaited = False  # the sync thread may have finished before it saw the flag change
                 self._collect()
             else:
                 self._awaited = False

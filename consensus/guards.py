@@ -120,9 +120,9 @@ class Progress:
 
     acked: int = 0  # last index that is durable on the follower
     counted: int = 0  # last index reported to PySyncObj; never above `countable`
-    echoed: int = 0  # newest request that it answered, which proves contact after that request was sent
+    echoed: int = 0  # number of the newest request that the follower answered; proves contact since it was sent
     confirmed: float = lease.NEVER  # earliest possible send time of that request; the lease counts from it
-    asked_before: bool = False  # it asked for dropped entries, and has since been probed at the base
+    asked_before: bool = False  # it asked for trimmed entries, and has since been probed at the log's base index
     refusals_after: int = 0  # rejections of requests up to this number are stale
 
     def admit_refusal(self, sequence: int, newest: int) -> bool:

@@ -76,7 +76,7 @@ class Journal(PySyncObjJournal):  # type: ignore[misc]
         self._base = Base(0, 0, 0)
         self._memberships: list[tuple[int, Membership]] = []  # (index, membership); the first may belong to the base
         self.on_membership: Callable[[], None] = _no_listener  # called when the current membership may have changed
-        self._entries: list[LogEntry] = []  # the first is the stub of the base, unless the base index is 0
+        self._entries: list[LogEntry] = []  # the first is a placeholder for the base entry, unless the base index is 0
         self._hard_state = HardState(0, None)
         self._commit_index = 0
         self._pending: deque[tuple[int, int]] = deque()  # (index, WAL position) of the entries that are not durable yet

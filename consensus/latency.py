@@ -37,7 +37,7 @@ class Latency:
 
 
 TURNS_S: Final = (0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0)
-# Bucket bounds for waiting on a disk or another node, and for computation.
+# Histogram bucket bounds for waits on a disk or another node, and for computation.
 WAITS_S: Final = (
     0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
 )  # fmt: skip

@@ -24,7 +24,7 @@ from consensus.transport import Transport
 
 TransferDone = Callable[[str | ConsensusError], None]
 
-_HOLD_BELOW = 64  # submissions start to wait when the target lags by at most this many entries
+_HOLD_BELOW = 64  # new submissions are held back once the target lags by at most this many entries
 _ELECTION_S = 0.3  # after stepping down, how long queued requests wait for the new leader's name
 
 
@@ -55,7 +55,7 @@ class Transfers:
         self._running: _Running | None = None
         # Peers with a TIMEOUT_NOW possibly in flight: name -> (peer, term, newest request number at the time).
         self._asked: dict[str, tuple[Peer, int, int]] = {}
-        self.holding = False  # nothing may be logged
+        self.holding = False  # while True, no new entry may be appended to the log
 
     def begin(
         self, target: str | None, done: TransferDone, now: float, timeout_s: float, term: int, last_index: int

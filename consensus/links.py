@@ -85,7 +85,8 @@ class Links:
         read were delivered. `security` holds the credentials from `config.tls`, or is None for plain TCP.
         """
         self.refusals = RejectionLog(trio.current_time)
-        self.on_reading: Callable[[bool], None] = lambda _: None  # called before a read, and after its `arrived`
+        # called with True before a read, and with False after its frames are delivered
+        self.on_reading: Callable[[bool], None] = lambda _: None
         self._config = config
         self._security = security
         self._transport = transport
@@ -144,7 +145,8 @@ class Links:
     async def _keep_dialling(self, peer: Peer) -> None:
         number = 0
         while True:
-            if self._transport.peer_set.waits() and not peer.incoming:  # the node that adds this one dials first
+            # a joining node waits until a member connects to it
+            if self._transport.peer_set.waits() and not peer.incoming:
                 await trio.sleep(REDIAL_S)
                 continue
             number += 1
@@ -367,7 +369,7 @@ class Links:
         unread = select.poll()
         unread.register(sock, select.POLLIN)
         while True:
-            # Take everything that has arrived, so that one sync and one step serve it all. The limit keeps a peer that
+            # Read everything that has arrived, so that one sync and one step handle it all. The limit keeps a peer that
             # never stops sending from monopolising the event loop.
             total, count, blocked = 0, 1, None
             self.on_reading(True)

@@ -32,11 +32,11 @@ BURST_S: Final = 0.1  # the delay may exceed the target for this long before she
 READ_BACKLOG_SHARE: Final = (
     0.4  # read delay, as a share of the target, above which clients that ignore backoff are shed
 )
-READ_FIRST_S: Final = 0.25  # longest read-first period; a backlog that outlasts it is not caused by orders
+READ_FIRST_S: Final = 0.25  # longest period in which reading has priority; a longer backlog is not caused by orders
 RESERVED_SHARE: Final = 0.4  # share of the window that is reserved for clients that obey backoff
 CALM_S: Final = 1.0  # time without a rejection after which a burst is tolerated again
 PRIORITY_FACTOR: Final = 3  # priority commands are shed only at this multiple of the target delay
-WINDOW_MIN: Final = 64  # commands that may always wait: a slow machine is not an overload
+WINDOW_MIN: Final = 64  # commands that may always be queued, because a slow machine is not an overload
 RETRY_MS: Final = 50
 RETRY_MS_MIN: Final = 20
 RETRY_MS_MAX: Final = 1_000
@@ -81,19 +81,19 @@ class AdmissionController:
         self.sync = WindowedMinimum(_USUAL_S)
         self.refused = 0  # since this process started
         self.refused_elsewhere = 0  # by API workers of this leader; counted for metrics only
-        self.unheard_s = 0.0  # how long the oldest unread client has waited
+        self.unheard_s = 0.0  # how long the oldest unread client request has waited
         self._refusal: Overloaded | None = None  # set during an overload
         self._refusal_of_few: Overloaded | None = None  # set when priority commands are shed too
         self._window = float(WINDOW_MIN)  # commands that may wait at once
         self._changed_at = -inf  # when the window last changed
         self._slowdown = 1.0  # factor by which the target is relaxed
-        self._free_slots = 0  # free slots until the next `look`
+        self._free_slots = 0  # commands that may still be admitted before the next overload check
         self._reserved = 0  # free slots that are denied to clients that ignore backoff
         self._full = False  # a command was rejected since the window last changed
         self._heard_all_at = -inf
         self._late_since: float | None = None
         self._refused_at = self._looked_at = -inf
-        self._refused_before = 0  # value of `refused` at the previous `look`
+        self._refused_before = 0  # value of `refused` at the previous overload check
         self._retry_ms = float(RETRY_MS)
         self._adjusted_at = -inf
         self._refused_then = self._taken_then = 0

@@ -95,7 +95,7 @@ class PeerSet:
         self._journal = journal
         self._now = now
         self._was_member = False
-        self._refused: str | None = None  # a member's message that this node was removed
+        self._refused: str | None = None  # set when a member reports that this node was removed
         self._claims: dict[str, PeerInfo] = {}  # peers that claim a newer membership, oldest first
         self._retires_at = NEVER  # when to disconnect the current leader, if it was removed
         self._take()
@@ -200,8 +200,8 @@ class PeerSet:
         committed = self.committed()
         named = [known.get(other) for known in (self.membership, committed)]
         disks = {one.disk for one in named if one is not None}
-        # Expect no disk id on the basis of an uncommitted change: the node to be replaced may be the leader and not
-        # know of it.
+        # Do not expect a disk id because of an uncommitted change: the node being replaced may be the leader, and may
+        # not know of the change.
         expects = disks.pop() if len(disks) == 1 else ""
         return replace(self._me, version=committed.version, expects=expects, members=committed.marks)
 
@@ -221,7 +221,7 @@ class PeerSet:
             )
             self.on_change()
         member = self.membership.get(name)
-        # a non-member peer occupied its name
+        # the peer is a member now, so replace any non-member peer with the same name
         if standing == "member" and member is not None and (peer is None or peer.guest):
             self._remove_peer(peer)
             peer = self.peers[name] = Peer(member, NamedNode(name), silent_since=self._now())
@@ -342,7 +342,7 @@ class PeerSet:
         others = self.membership.quorum - self.own_vote
         if others <= 0:
             return own
-        # The list is too short while a non-member peer occupies a voter's name.
+        # `moments` can be too short while a non-member peer has a voter's name.
         return sorted(moments, reverse=True)[others - 1] if others <= len(moments) else NEVER
 
     def answering(self, since: float) -> int:

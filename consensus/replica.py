@@ -96,8 +96,8 @@ class Replica:
         self._woken: float | None = None  # since when the consensus loop has had work to do
         self._due = inf  # latest time of its next step
         self._stepped = 0.0  # end of the last step
-        self._reading = False  # a link reader has the thread, and will run the step that is asked for meanwhile
-        self._failure: BaseException | None = None  # of a step that a link reader ran
+        self._reading = False  # a link reader is running, and will itself run any step requested meanwhile
+        self._failure: BaseException | None = None  # the exception from a step that a link reader ran
         self._now: Callable[[], float] = trio.current_time
         self._scheduler = Scheduler(trio.current_time, self._wake_up)
         self._pulse = trio.lowlevel.ParkingLot()
@@ -653,7 +653,7 @@ class Replica:
             self._snapshot_asked = trio.Event()
             pause_s = _SNAPSHOT_POLL_S
             core.trim()
-            if not self._snapshot_asks:  # a requested snapshot does not wait for its turn
+            if not self._snapshot_asks:  # a requested snapshot does not wait for the peers' snapshots
                 if not core.snapshot_due():
                     continue
                 due_since = min(due_since, trio.current_time())
@@ -664,7 +664,7 @@ class Replica:
             if core.snapshots.newest_index == core.applied_index:
                 _answer(asks, core.applied_index)
                 continue
-            # kept if this is cancelled, which means that the node is stopping
+            # This is the result if the task is cancelled, which means that the node is stopping.
             outcome: int | ConsensusError = NotLeader(None, 0)
             header, draft = core.begin_snapshot(), None
             core.snapshot_turns.writing = True
@@ -716,7 +716,7 @@ class Replica:
             self._links.flush()
             if self._woken is not None and self._now() < self._due and core.installed is None:
                 self._step(core)
-        except Exception as error:  # the reader would take an OSError for a broken link
+        except Exception as error:  # the link reader would mistake an OSError for a broken link
             self._failure = error
             self._wake_up()
 

@@ -18,7 +18,7 @@ from typing import Any, Final
 import trio
 
 BUDGET_S: Final = 0.025  # time for client work between two consensus steps
-REST_S: Final = 0.01  # minimum pause of a task that lets others go first
+REST_S: Final = 0.01  # minimum pause of a task that yields to other tasks
 _ADMITTED_LEAST: Final = 64  # requeueing a task is cheap, and a busy machine can make any slice long
 _since_of: Final = itemgetter(1)
 

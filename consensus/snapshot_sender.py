@@ -112,7 +112,7 @@ class SnapshotSender:
                 return False
             if out.stage != "catching up":
                 return True
-            self._drop(out)  # it has lost the snapshot again
+            self._drop(out)  # the member needs a snapshot again
         newest = self._snapshots.newest
         if newest is None or self._store is None:
             return False

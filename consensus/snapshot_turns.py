@@ -16,14 +16,14 @@ from typing import Final
 from consensus.lease import NEVER
 from consensus.transport import Transport
 
-SMALL_BYTES: Final = 4 * 1024 * 1024  # a smaller snapshot is written too quickly to be worth a wait
-POLL_S: Final = 0.1  # how often the driver asks while it waits
+SMALL_BYTES: Final = 4 * 1024 * 1024  # a smaller snapshot is written so quickly that it need not wait for peers
+POLL_S: Final = 0.1  # polling interval of a node that is waiting to write its snapshot
 ANNOUNCE_S: Final = 0.25
 SILENCE_S: Final = 1.0  # without an announcement for this long, the peer has finished or died
 RANK_S: Final = 0.25  # members that wait together start this far apart, in the order of their names
 REST_FACTOR: Final = 2
-REST_MAX_S: Final = 10.0  # a member that has waited this long no longer rests, so it goes before the others
-WAIT_MAX_S: Final = 60.0  # meanwhile the log grows, and with it the time that a restart takes
+REST_MAX_S: Final = 10.0  # after waiting this long, a member skips the pause after a peer's snapshot and goes first
+WAIT_MAX_S: Final = 60.0  # longest wait; the log grows meanwhile, and so does the restart time
 
 
 class SnapshotTurns:
@@ -35,7 +35,7 @@ class SnapshotTurns:
         self._now = now
         self._announced_at = NEVER
         self._peer_began_at = self._peer_heard_at = NEVER  # a peer's first and last announcement of its latest snapshot
-        self.writing = False  # set by the driver
+        self.writing = False  # set by the replica while it writes a snapshot
         transport.heard_snapshotting = self._heard
 
     def may_begin(self, due_since: float, size: int) -> bool:

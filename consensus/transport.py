@@ -98,7 +98,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         self.awaits_answers: Callable[[], bool] = lambda: True
         self.on_copy: Callable[[], None] = wake  # a follower's acknowledgement may commit an entry
         self.on_append: Callable[[int], None] = lambda _: wake()  # an append was accepted; gets the size of its entries
-        self.held = 0  # no reachable member needs the log up to here (`snapshots`)
+        self.held = 0  # every reachable member has the log up to this index, so it may be trimmed (`snapshots`)
         self.heard_snapshotting: Callable[[], None] = lambda: None  # a peer says that it is writing a snapshot
         self.sequence = 0  # counts the append_entries sent, over all peers
         self._journal = journal
@@ -385,7 +385,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
             progress.answered(frame.sequence, self._sent_times.at(frame.sequence))
             self._count(peer)
             if not self.peer_set.own_vote:
-                self._count_all()  # more of the other members' copies may count now
+                self._count_all()  # this leader has no vote, so more of the other members' copies may count now
         elif message["next_node_idx"] > self._journal.last_index + 1:
             raise wire.MalformedFrame(
                 f"a follower asked for entry {message['next_node_idx']}, but this leader's log is shorter"
@@ -394,7 +394,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
             self._wake()
             progress.answered(frame.sequence, self._sent_times.at(frame.sequence))
             asked, first = message["next_node_idx"], self._journal.first_index
-            # A member may have the base without knowing it, so probe the base before sending a snapshot.
+            # A member may already have the log's base entry, so probe at that index before sending a snapshot.
             base_refused, progress.asked_before = progress.asked_before and asked < first, asked < first
             if self._sending.lacks(peer, asked, base_refused=base_refused):
                 raft.skip_ahead(peer.node)
@@ -422,8 +422,9 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         if frame.message["term"] < self._raft.term:
             self.send_term(peer)
             return
-        # PySyncObj would vote for any candidate. A pre-vote is not binding, so this node may have heard the leader
-        # since, and the leader relies on that (`lease`), unless it gave up its lease for a transfer.
+        # PySyncObj would vote for any candidate. But a pre-vote is not binding, so this node may have heard the leader
+        # since then. The leader's lease relies on this node withholding its vote (`lease`), unless the leader gave up
+        # the lease for a transfer.
         agreed = frame.message.pop("agreed", False)
         if not agreed and not self._raft.is_leader and self._elections.withholds_vote(self._now()):
             return
@@ -448,7 +449,8 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         self._raft.doTick(0)
         self._elections.gate_open = False  # if no peer was linked, do not campaign later
         if self._raft.term == term:
-            self._agreed_term = 0  # the leader's consent lapses too, because it will rely on its lease again
+            # the leader's consent to the transfer expires too, because it will use its lease again
+            self._agreed_term = 0
 
     def _on_vote(self, peer: Peer, frame: Frame) -> None:
         term = frame.message["term"]
@@ -459,8 +461,8 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         if self.peer_set.own_vote:
             self._inject(peer, frame.message)
         elif len(self._votes) >= self.peer_set.membership.quorum:
-            # PySyncObj always counts this node's own vote, which it does not have. So pass on the others' votes only
-            # when they are a majority.
+            # PySyncObj always counts this node's own vote, but this node is not a voter. So pass on the other nodes'
+            # votes only once they form a majority.
             for _ in range(len(self._votes)):
                 self._inject(peer, frame.message)
 
@@ -488,7 +490,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
             self._inject(peer, {"type": "request_vote", "term": frame.message["term"], **empty})
 
     def _on_held(self, peer: Peer, frame: Frame) -> None:
-        # Entries that every reachable member had on disk stay there, so they are safe to drop.
+        # Every reachable member has the entries up to this index on disk, so this node may trim them.
         self.held = max(self.held, frame.message["index"])
 
     def _on_install(self, peer: Peer, frame: Frame) -> None:

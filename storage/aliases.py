@@ -18,8 +18,8 @@ from types import CodeType, ModuleType
 from typing import Any, Final, cast
 
 MODULES: Final[dict[str, str]] = {}  # old module -> new module
-NAMES: Final[dict[str, dict[str, str]]] = {}  # today's module -> old name -> new name
-PARAMETERS: Final[dict[str, dict[str, dict[str, str]]]] = {}  # today's module -> function -> old name -> new name
+NAMES: Final[dict[str, dict[str, str]]] = {}  # current module -> old name -> new name
+PARAMETERS: Final[dict[str, dict[str, dict[str, str]]]] = {}  # current module -> function -> old name -> new name
 
 
 def _read_table() -> None:

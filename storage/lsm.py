@@ -45,7 +45,7 @@ from storage.view import View
 
 log = logging.getLogger(__name__)
 
-# Trading goes first, but a compaction at the lowest priority would starve on busy cores until level 0 is full.
+# Trading has priority, but at the lowest priority a compaction would starve on busy cores until level 0 is full.
 COMPACTION_NICENESS = 5
 
 

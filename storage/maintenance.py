@@ -25,7 +25,7 @@ from storage.scrub import Scrubber
 log = logging.getLogger(__name__)
 
 BYTES_PER_SECOND = 32 * 1024 * 1024
-BUSY_S = 30.0  # writes count as heavy this long after a memtable fills: a few thousand orders per second
+BUSY_S = 30.0  # writes count as heavy for this long after a memtable fills (a few thousand orders per second)
 SLOWDOWN_MAX = 64  # under heavy writes, the rate limit of a compaction that is not urgent is divided by this
 SCRUB_BYTES_PER_SECOND = 1024 * 1024  # costs 2 % of a core, and 10 GB take three hours
 SCRUB_PAUSE_S = 60.0  # between scrub rounds

@@ -12,7 +12,7 @@ class Options:
     """The size limits and tuning options of the history storage engine. Sizes are in bytes."""
 
     memtable_bytes: int = 8 * _MIB  # memory, including Python overhead, at which a memtable is frozen
-    memtables_max: int = 4  # frozen memtables at which new work is rejected; after that the writer blocks
+    memtables_max: int = 4  # at this many frozen memtables, new work is rejected; beyond it the writer blocks
     block_bytes: int = 8 * 1024  # uncompressed size of a data block
     table_bytes: int = 8 * _MIB  # size at which a compaction starts a new output table
     level0_tables: int = 4  # level 0 tables that trigger a compaction

@@ -95,7 +95,7 @@ class StoredBlock:
     number: int
     low: bytes
     high: bytes
-    zstd_level: Callable[[bytes], int]  # the one that its table was written with
+    zstd_level: Callable[[bytes], int]  # gives the compression level that the block's table was written with
 
     def rows(self) -> Rows:
         """Read this SSTable data block from disk and decode its rows. Raises DamagedHistory."""

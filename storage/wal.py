@@ -88,7 +88,7 @@ class SyncJob:
         WriteFailed, after which the node must stop.
         """
         for directory in {item.segment.path.parent for item, _ in self._files if not item.published}:
-            sync_directory(directory)  # a seal asserts that the next segment exists
+            sync_directory(directory)  # sealing a segment implies that the next segment exists
         for item, end in self._files:
             if end is None:
                 item.file.datasync()

@@ -147,7 +147,8 @@ class LogShipper:
                 with self._replica.hold_log() as held:
                     if due <= held.base.index:  # trimmed meanwhile; the next poll reports it
                         break
-                    # The end of the log may have moved on. Only there is the state hash known.
+                    # The log may have grown meanwhile. Read to its current end, because the state hash is known only
+                    # there.
                     pieces = await _read(held, due, held.end.index if last >= self._seen else last)
                 end = pieces[-1][-1].index
                 times = (entry.time_of(one.command) for piece in reversed(pieces) for one in reversed(piece))

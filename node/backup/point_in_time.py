@@ -52,7 +52,7 @@ def parse_target(text: str, now_ns: int) -> Target:
         return Target(time_ns=time_ns)
     today = datetime.fromtimestamp(now_ns // 10**9, times.SHANGHAI).date()
     time_of_day = f"0{text}" if text[1:2] == ":" else text
-    for days in (-1, 0, 1, 2):  # with an offset of its own, the time may belong to another date
+    for days in (-1, 0, 1, 2):  # a time with its own UTC offset may fall on another date
         time_ns = times.time_ns(f"{today - timedelta(days=days)} {time_of_day}")
         if time_ns is not None and time_ns <= now_ns:
             return Target(time_ns=time_ns)

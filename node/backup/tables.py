@@ -25,7 +25,7 @@ from storage.options import Options
 from storage.truncation import truncate, unfinished_days
 
 PART: Final = HISTORY
-_OPTIONS: Final = Options(view_seconds=math.inf)  # cutting a large history takes long
+_OPTIONS: Final = Options(view_seconds=math.inf)  # no view timeout, because truncating a large history is slow
 _TRIES: Final = 3
 CHUNK_BYTES: Final = 1024 * 1024
 

@@ -90,7 +90,7 @@ def _was_imported(client: SyncClient, one: ImportUser, secret: bytes) -> bool:
         return False
     try:
         create(client, one, entropy.random_password(), secret)
-    except RateLimited:  # only a matching request id leads to a password check
+    except RateLimited:  # the password is checked only if the request id matches
         return True
     except Rejected as refused:
         if refused.name not in ("USERNAME_TAKEN", "REQUEST_ID_REUSED"):

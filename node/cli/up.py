@@ -193,7 +193,7 @@ async def _trade_and_show(
             if opening.is_requested(cluster.config):
                 traders = PlaybackWatcher(cluster.config)
                 nursery.start_soon(traders.run)
-            elif wanted and can_log_in and not cluster.config.classroom:  # demo traders fund themselves
+            elif wanted and can_log_in and not cluster.config.classroom:  # a classroom forbids self-funding
                 traders = DemoTraders(cluster.config, generated=generated)
                 nursery.start_soon(traders.run)
             with screen:

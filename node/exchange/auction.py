@@ -37,7 +37,7 @@ def clearing_price(book: Book, rule: int, reference_ticks: int) -> tuple[int, in
     bids, asks = book.bids.levels, book.asks.levels
     bid_keys, ask_keys = book.bids.keys, book.asks.keys  # best last; an ask's key is its price, negated
     i, j = len(bid_keys) - 1, len(ask_keys) - 1
-    bid_before = ask_before = 0  # lots of the levels better than i and j
+    bid_before = ask_before = 0  # total lots of the levels with better prices than levels i and j
     volume = bid_lots = ask_lots = highest = lowest = 0
     while i >= 0 and j >= 0 and bid_keys[i] >= -ask_keys[j]:
         highest, lowest = bid_keys[i], -ask_keys[j]
@@ -52,7 +52,8 @@ def clearing_price(book: Book, rule: int, reference_ticks: int) -> tuple[int, in
             j -= 1
     if volume == 0:
         return 0, 0, 0
-    # Find the highest tick at which more than V is bid, the lowest at which more than V is asked, and each excess.
+    # Find the highest price at which more than `volume` lots are bid, the lowest at which more than `volume` lots are
+    # offered, and the surplus at each.
     bids_over, bid_surplus = highest, bid_lots - volume
     if bid_surplus == 0:
         bids_over = lowest - 1

@@ -31,7 +31,7 @@ class Level:
         self.count = 0
         self.head: Order | None = None
         self.tail: Order | None = None
-        self.ahead: Order | None = None  # cache: one of the priority orders that the queue starts with
+        self.ahead: Order | None = None  # cache: one of the priority orders at the front of the queue
 
     def reduce(self, lots: int) -> None:
         """Subtract `lots` from the volume of this price level and of its book side, when a resting order shrinks in
@@ -53,7 +53,7 @@ class Level:
         self.head = self.tail = None
         for order in first + others:
             self.link(order, self.tail)
-        self.side.owners = None  # it follows the queues
+        self.side.owners = None  # the owner index depends on the queue order, so it must be rebuilt
 
     def link(self, order: Order, before: Order | None) -> None:
         """Insert an order into this price level's queue after the order `before`, or at the front if `before` is None.

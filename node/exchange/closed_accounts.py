@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from node.exchange.state import State
     from node.exchange.users import User
 
-COUNTS_NS: Final = 24 * 3600 * 10**9  # log time
+COUNTS_NS: Final = 24 * 3600 * 10**9  # log time for which a closed account still counts towards its user's quota
 RELEASES_PER_COMMAND: Final = 100  # accounts released from their quota in one command
 EVICTIONS_PER_RELEASE: Final = 2  # accounts evicted per release while the limit is reached
 
@@ -33,7 +33,8 @@ class ClosedAccounts:
     __slots__ = ("closing", "count", "keepers", "let_go_index")
 
     def __init__(self) -> None:
-        self.closing: OrderedDict[str, int] = OrderedDict()  # account id -> end of its quota day, earliest first
+        # account id -> when it stops counting towards the quota, earliest first
+        self.closing: OrderedDict[str, int] = OrderedDict()
         self.count = 0  # released accounts
         self.let_go_index = 0  # log index of the latest release
         self.keepers = UsageRanking()  # released accounts per user

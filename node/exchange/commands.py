@@ -539,13 +539,13 @@ class AdvanceFixSession(Command, frozen=True, tag=121):
     user_id: str
     name: str
     last_in: int  # `next_in` of the previous command; if that one was lost, `next_in` and `replies` are ignored
-    next_in: int  # every earlier message of the client has had its effect
-    next_out: int  # the leader has not used this number or any later one
-    skip: int  # numbers to leave free for messages that are not logged
+    next_in: int  # every client message with a lower sequence number has been processed
+    next_out: int  # the leader has not used this outgoing sequence number or any later one
+    skip: int  # sequence numbers to reserve for messages that are not logged
     claims: list[str]  # the ClOrdID of each of the session's commands that follow
     replies: list[str]  # encoded messages that must survive a failover, such as rejections
-    closes: bool = False  # the connection has ended, so no report gets a number
-    automatic: bool = False  # the reports of later entries get their numbers too, for a few seconds
+    closes: bool = False  # the connection has ended, so no report gets a sequence number
+    automatic: bool = False  # for a few seconds, the reports of later entries also get sequence numbers
 
 
 # Rules levels
@@ -564,7 +564,7 @@ class RaiseRules(Command, frozen=True, tag=38):
     origin: str = ""
 
 
-# Conditional orders, from level 4 of the rules on
+# Conditional orders, from rules level 4 on
 
 AS_IT_IS: Final = -(2**63)  # means "unchanged"; clients cannot send this value
 
@@ -581,7 +581,7 @@ class ModifyConditional(Command, frozen=True, tag=39):
     valid_until_ns: int = AS_IT_IS
 
 
-# Debts and price bands, from level 4 of the rules on
+# Debts and price bands, from rules level 4 on
 
 
 class SetFund(Command, frozen=True, tag=40):
@@ -756,7 +756,7 @@ class AllowReset(Command, frozen=True, tag=53):
     origin: str = ""
 
 
-# From level 6 of the rules on
+# From rules level 6 on
 
 
 class ChangeEmail(Command, frozen=True, tag=54):
@@ -1004,7 +1004,7 @@ class CallOffLiquidation(Command, frozen=True, tag=68):
     origin: str = ""
 
 
-# A recorded or generated market, from rules level 7 on
+# A recorded or simulated market, from rules level 7 on
 
 
 class PlaySnapshot(Command, frozen=True, tag=84):
@@ -1079,7 +1079,7 @@ class SetGenerator(Command, frozen=True, tag=93):
     running: bool
     seed: int = 0
     history_days: int = 0  # past trading days to generate for contracts that have never traded
-    demo_run: str = ""  # the id of the `qaexchange up` that asks for it; empty if an administrator does
+    demo_run: str = ""  # the id of the `qaexchange up` run that sent the command; empty if an administrator sent it
     by: str = ""
     origin: str = ""
 

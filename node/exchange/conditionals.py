@@ -17,10 +17,11 @@ from node.exchange.ledger import Account
 from node.exchange.quotas import UsageRanking
 from node.exchange.types import CONDITIONALS_ENDED_PER_ACCOUNT_MAX, Comparison, ConditionalState
 
-# Exchange-wide limit. Above it, the user with the most loses the oldest (before level 4: the account whose order just
-# ended).
+# Exchange-wide limit on ended conditional orders. Above it, the oldest one of the user who has the most is evicted.
+# Before rules level 4, it is evicted from the account whose order just ended.
 CONDITIONALS_ENDED_MAX: Final = 200_000
-# An offset beyond `types.Offset`: like CLOSEANY, but for all lots that are free when the order is entered.
+# An extra offset that is not in `types.Offset`: like CLOSEANY, but closes all lots that are free when the order is
+# entered.
 CLOSEALL: Final = 5
 ABOVE: Final = int(Comparison.AT_OR_ABOVE)
 PENDING: Final = int(ConditionalState.PENDING)

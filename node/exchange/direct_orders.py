@@ -63,7 +63,8 @@ class DirectOrders:
 
     def __init__(self, state: State) -> None:
         self._state = state
-        self._index: object = state.index  # as objects, which all stored results of the entry share
+        # typed as objects, so that all stored results of the entry share them when compiled
+        self._index: object = state.index
         self._time_ns: object = state.real_ns
         self._terms: object = None  # the terms and risk parameters from which the limits below were read
         self._risk: object = None

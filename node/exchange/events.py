@@ -31,7 +31,7 @@ class RequestRepeated(Event, frozen=True, tag=2):
 
     first_index: int
     first_time_ns: int
-    code: int  # 0: the first one succeeded
+    code: int  # error code of the first request; 0 if it succeeded
     detail: str
     ref: str  # account id of OpenAccount, announcement id of PublishAnnouncement; empty otherwise
     order_id: int  # 0 if the first request placed no order
@@ -292,7 +292,7 @@ class RiskAlerted(Event, frozen=True, tag=31):
     level: int  # types.RiskLevel
     previous_level: int
     margin_units: int
-    balance_units: int  # saturated
+    balance_units: int  # clamped to 64 bits
 
 
 class LiquidationStarted(Event, frozen=True, tag=32):
@@ -300,7 +300,7 @@ class LiquidationStarted(Event, frozen=True, tag=32):
     account_id: str
     reason: str  # empty: triggered by the risk ratio
     margin_units: int
-    balance_units: int  # saturated
+    balance_units: int  # clamped to 64 bits
 
 
 class LiquidationStepped(Event, frozen=True, tag=33):
@@ -319,7 +319,7 @@ class LiquidationEnded(Event, frozen=True, tag=34):
     account_id: str
     state: int  # types.LiquidationState
     margin_units: int
-    balance_units: int  # saturated
+    balance_units: int  # clamped to 64 bits
     loss_units: int  # fees minus close profit of its fills
 
 
@@ -351,7 +351,7 @@ class InstrumentSettled(Event, frozen=True, tag=37):
     low_ticks: int
     close_ticks: int
     volume: int
-    turnover_ticks: int  # saturated
+    turnover_ticks: int  # clamped to 64 bits
     open_interest: int
     upper_limit_ticks: int
     lower_limit_ticks: int
@@ -628,7 +628,7 @@ class FillReversed(Event, frozen=True, tag=76):
     volume: int
     fee_units: int  # refunded
     profit_units: int  # added to the close profit
-    change_units: int  # of the balance; saturated, like the next two
+    change_units: int  # change of the balance; clamped to 64 bits, like the next two fields
     balance_units: int
     margin_units: int
     cancelled_orders: int
@@ -661,7 +661,7 @@ class StatementCorrected(Event, frozen=True, tag=79):
     price_units: int
     profit_units: int  # added to the settled balance
     margin_change_units: int
-    balance_units: int  # after all prices of the command; saturated, like the margin
+    balance_units: int  # after all prices of the command; clamped to 64 bits, like the margin
     margin_units: int
     liquidation: int  # 0: no change; 1: called off; 2: will start
     reason: str
@@ -726,8 +726,8 @@ class CashAdjusted(Event, frozen=True, tag=71):
     account_id: str
     amount_units: int  # negative: a debit
     balance_units: int
-    available_units: int  # saturated
-    debt_units: int  # saturated
+    available_units: int  # clamped to 64 bits
+    debt_units: int  # clamped to 64 bits
     level: int  # types.RiskLevel
     order_ids: list[int]  # opening orders that the funds no longer cover; their OrderCancelled events follow
     corrects_index: int
@@ -779,7 +779,7 @@ class ExpiryClosed(Event, frozen=True, tag=67):
     profit_units: int  # since the last settlement
 
 
-# A recorded or generated market
+# A recorded or simulated market
 
 
 class SnapshotPlayed(Event, frozen=True, tag=84):
@@ -822,7 +822,7 @@ class BarsImported(Event, frozen=True, tag=80):
     """Historical price bars were imported for an instrument. The event says which of them were new."""
 
     instrument_id: str
-    part: int  # the part of the history that stores the rows
+    part: int  # the history partition that stores the rows
     periods: list[int]  # for each day, the mask of the periods that are new, or `history_import.TOO_LATE`
 
 
@@ -830,7 +830,7 @@ class TicksImported(Event, frozen=True, tag=81):
     """Historical ticks were imported for an instrument. The event says how many of them were new."""
 
     instrument_id: str
-    part: int  # the part of the history that stores the rows
+    part: int  # the history partition that stores the rows
     count: int  # how many of the command's last ticks are new
     too_late: bool  # the day is not before the instrument's own history
     with_bars: bool  # the day's 3-second bars are built from its ticks

@@ -24,7 +24,7 @@ STEPS_PER_COMMAND: Final = 4  # keys and accounts examined; more than a command 
 PROTECTED_KEYS: Final = (
     1_023  # Keys per user that are safe until the total is twice its limit. This is the top of a `UsageRanking` class.
 )
-SPARED_NS: Final = 10 * 10**9  # log time
+SPARED_NS: Final = 10 * 10**9  # log time for which a user is exempt from eviction
 PENDING: Final = int(ConditionalState.PENDING)
 
 

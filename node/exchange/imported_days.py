@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-PART_ROWS: Final = 50_000  # imported bars and ticks per part of the history; a full part is archived as one file
+PART_ROWS: Final = 50_000  # imported bars and ticks per history partition; a full partition is archived as one file
 
 
 class ImportedContract:

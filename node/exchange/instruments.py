@@ -169,7 +169,7 @@ class Instrument:
         self.settled_upper_units = 0
         self.set_terms(terms)
         self.book = Book()
-        self.played: Played | None = None  # set by the first snapshot of a recorded or generated market
+        self.played: Played | None = None  # set by the first snapshot of a recorded or simulated market
         self.holders: dict[str, Account] = {}  # accounts with a position record, by account id
         self.last_ticks = terms.pre_settlement_ticks
         self.open_interest = 0
@@ -183,7 +183,7 @@ class Instrument:
         self.auction_price_ticks = 0  # indicative auction price; 0: nothing crosses
         self.auction_volume = 0
         self.auction_surplus = 0
-        self.matching_ticks = 0  # price of an auction with trades still to make (`phase_changes`)
+        self.matching_ticks = 0  # price of an auction whose trades are not all executed yet (`phase_changes`)
         self.ending = 0  # time condition whose orders are still being expired
         self.assessed_ticks = terms.pre_settlement_ticks  # last price and volume that the risk monitor has seen
         self.assessed_volume = 0

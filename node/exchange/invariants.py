@@ -302,7 +302,7 @@ def check_resting(instrument: Instrument) -> None:
             user_id = order.account.user.user_id
             if side.direction < 0:
                 lowest[user_id] = min(price, lowest.get(user_id, price))
-            elif user_id in lowest and (continuous or order.order_id > 0):  # the market crosses itself in auctions
+            elif user_id in lowest and (continuous or order.order_id > 0):  # in auctions, market-account orders cross
                 _require(price < lowest[user_id], f"{where} crosses an ask of the same user at {lowest[user_id]}")
 
 

@@ -185,7 +185,8 @@ def holders(instrument: Instrument) -> list[str]:
     """Return the ids of accounts with lots or live orders in an instrument, earliest first. O(holders)."""
     held = []
     for account_id, account in instrument.holders.items():
-        if not account.positions[instrument.instrument_id].empty:  # a closing order implies lots, so this covers it
+        # this also finds closing orders, because they need lots to close
+        if not account.positions[instrument.instrument_id].empty:
             held.append(account_id)
     return held
 

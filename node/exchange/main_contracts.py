@@ -61,7 +61,7 @@ def choose(state: State) -> None:
         known = rolls(contracts)
         current = state.instruments[known[-1][1]]
         remaining = [one for one in contracts if _trades_after(one, cutoff)]
-        if product in venue.rolls:  # until then the market has not chosen, so an earlier month may still win
+        if product in venue.rolls:  # before the first roll, an earlier month may still become the main contract
             remaining = [one for one in remaining if _month(one) >= _month(current)] or remaining
         remaining.sort(key=lambda one: (one is not current, _month(one)))  # ties go to the first
         if not remaining:

@@ -97,7 +97,7 @@ def end_reason(order: Order, next_day: int) -> int:
     if not instrument.lower_limit_ticks <= order.price_ticks <= instrument.upper_limit_ticks:
         return OUTSIDE_LIMITS
     if order.offset == CLOSETODAY:
-        return NO_LONGER_RESERVED  # tomorrow its lots are history
+        return NO_LONGER_RESERVED  # after settlement, its lots no longer count as today's
     return 0
 
 
@@ -140,7 +140,7 @@ def mark(state: State, account: Account, budget: Budget, events: list[Event]) ->
     if emptied:
         account.forget_unused_products()
     for order in account.live.values():
-        if order.frozen_today:  # these lots are history now, and close at the history fee
+        if order.frozen_today:  # these lots now count as earlier days' lots, which have their own closing fee
             order.frozen_his += order.frozen_today
             order.frozen_today = 0
             fee = clearing.closing_fee(order.instrument, order.price_ticks, order.frozen_his, 0)

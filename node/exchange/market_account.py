@@ -47,7 +47,7 @@ class MarketSide:
     def __init__(self, direction: int) -> None:
         self.direction = direction
         self.queues: dict[int, list[Order]] = {}  # oldest first
-        self.taken: dict[int, int] = {}  # lots that users took, and that have not returned yet
+        self.taken: dict[int, int] = {}  # lots that users traded against, and that have not been replenished yet
 
     def lots(self, key: int) -> int:
         """Return the number of lots that the recorded or simulated market has resting at one price."""

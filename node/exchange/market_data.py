@@ -26,7 +26,7 @@ TRADES_MAX: Final = 16
 LOTS_MAX: Final = 10**9
 FILLED_LEVELS: Final = 5  # `filler_lots` completes a side to this many levels
 KEPT_TICKS: Final = 10  # levels beyond the snapshot's depth are kept up to this far behind its last level
-RETURN_DIVISOR: Final = 32  # one part in this many of the lots that users took returns with each snapshot
+RETURN_DIVISOR: Final = 32  # each snapshot replenishes 1/RETURN_DIVISOR of the lots that users traded against
 CONTINUOUS: Final = int(Phase.CONTINUOUS)
 AUCTION_ORDER: Final = int(Phase.AUCTION_ORDER)
 AUCTION_NO_CANCEL: Final = int(Phase.AUCTION_NO_CANCEL)
@@ -190,7 +190,7 @@ def _trim(instrument: Instrument, played: Played, side: MarketSide, levels: Leve
     direction, queues, taken = side.direction, side.queues, side.taken
     lower, upper = instrument.lower_limit_ticks, instrument.upper_limit_ticks
     shown = {direction * price: lots for price, lots in levels}
-    # The source does not show what lies behind a full side, so the levels there stay as they are.
+    # The source shows no prices beyond the depth of a full side, so the levels there stay unchanged.
     edge = hidden_from = 0
     if len(levels) >= snapshot.depth:
         edge = direction * levels[-1][0]

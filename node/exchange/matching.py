@@ -62,7 +62,7 @@ MIN: Final = int(VolumeCondition.MIN)
 CANCEL_TAKER: Final = int(SelfTrade.CANCEL_TAKER)
 CANCEL_MAKER: Final = int(SelfTrade.CANCEL_MAKER)
 CANCEL_BOTH: Final = int(SelfTrade.CANCEL_BOTH)
-TOO_FAR: Final = -1  # result of `fillable` if filling would exceed the limit on orders met
+TOO_FAR: Final = -1  # result of `fillable` if the order would match more resting orders than allowed
 EVICTION_BATCH: Final = 64  # finished orders evicted together, to amortise the search for the account
 
 
@@ -77,7 +77,8 @@ class Matcher:
     def __init__(self) -> None:
         self.orders: dict[int, Order] = {}
         self.finished_count = 0
-        self.stay_ns = FINISHED_ORDERS_STAY_NS  # 0 in recorded time, where a pause would stop all eviction
+        # 0 when the clock follows a recording, where a pause would stop all eviction
+        self.stay_ns = FINISHED_ORDERS_STAY_NS
         self.keepers = UsageRanking()  # finished orders per user, from rules level 4 on
         self.moved: list[Instrument] = []  # watched instruments that traded in this command
 

@@ -62,7 +62,7 @@ class Alert(msgspec.Struct, frozen=True, gc=False):
     level: int
     previous_level: int
     margin_units: int
-    balance_units: int  # saturated
+    balance_units: int  # clamped to 64 bits
 
 
 class Announced:
@@ -101,7 +101,7 @@ class Monitor:
         self.round_ns = 0  # when it began
         self.trades = 0  # trade count of all venues when it began
         self.assessed_day = 0  # the trading day on which it began
-        self.everything = False  # the next round walks the holders of every instrument
+        self.everything = False  # the next round checks the holders of every instrument
         self.instruments: deque[Instrument] = deque()  # instruments whose holders this round has yet to visit
         self.holders: list[Account] = []  # the accounts being visited now
         self.next_holder = 0

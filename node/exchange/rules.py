@@ -117,7 +117,7 @@ class Rules(NamedTuple):
     bounds_books: bool = False  # `quotas.BOOK_SIDE` applies
     bounds_work: bool = False  # limits the work per user and entry (`work_budget`), and per withdrawal
     shares_ids: bool = False  # exchange-wide limit on request ids (`idempotency_eviction`)
-    checks_askers: bool = False  # a command delayed by password hashing needs its login to be still valid
+    checks_askers: bool = False  # a command delayed by password hashing is rejected if its login is no longer valid
     idempotent_cancels: bool = False  # conditional orders take request ids; a repeated CancelAll knows its count
     imports_history: bool = False  # administrators can import past bars and ticks (`history_import`)
     has_corrections: bool = False  # administrators can correct mistakes, and a freeze cancels orders (`corrections`)
@@ -125,16 +125,16 @@ class Rules(NamedTuple):
     derives_prices: bool = False  # instruments without a trade get a settlement price (`settlement_prices`)
     has_brackets: bool = False  # PlaceBracketOrder and AttachBracket (`brackets`)
     closes_all: bool = False  # conditional orders may use `conditionals.CLOSEALL`
-    trailing_ticks: bool = False  # every change of a book is in a snapshot half a second later (`node.market.quotes`)
+    trailing_ticks: bool = False  # every book change appears in a snapshot within half a second (`node.market.quotes`)
     expires_overdue: bool = False  # a settlement also expires instruments whose last day it skips
     expiry_closes: bool = False  # an expired position ends with a closing trade (ExpiryClosed)
-    stops_follow_lots: bool = False  # settlement turns a pending CLOSETODAY into a close of history
+    stops_follow_lots: bool = False  # settlement turns a pending CLOSETODAY into a close of earlier days' lots
     # exchange -> whether its (lower, upper) price limits round away from the previous settlement price
     limits_round_out: Callable[[str], tuple[bool, bool]] = _rounds_inwards
     closes_first: bool = False  # closing orders have priority at the price limits (`limit_priority`)
     evicts_by_age: bool = False  # settlement evicts old finished orders and statements, which the history has
     sequences_keys: bool = False  # idempotency keys of the form in `sequenced_keys` are evicted early
-    has_market: bool = False  # recorded and generated markets (`market_data`, `playback`)
+    has_market: bool = False  # recorded and simulated markets (`market_data`, `playback`)
     has_fix: bool = False  # OpenFixSession and AdvanceFixSession
     has_contests: bool = False  # classes and contests (`contests`)
     has_median: bool = False  # ListMedianInstrument and ModifyMedianInstrument

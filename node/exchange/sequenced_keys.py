@@ -17,7 +17,7 @@ from node.exchange.types import REQUEST_MEMORY_NS
 MARK: Final = "~"
 DIGITS: Final = 12
 WINDOW: Final = 8_192  # a key this close to its session's newest is treated like an ordinary key
-STEP: Final = 1_024  # the floor rises by this much at a time
+STEP: Final = 1_024  # the oldest accepted key number advances by this much at a time
 SESSIONS_MAX: Final = 64  # per key store; the keys of further sessions are treated like ordinary keys
 
 

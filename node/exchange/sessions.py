@@ -256,7 +256,7 @@ def change_phase(state: State, instrument: Instrument, phase: int, events: list[
     elif phase == CONTINUOUS:
         if in_auction or auction.crossed(instrument.book):
             looked_at += phase_changes.match(state, instrument, ALL, events)
-        elif before != AUCTION_MATCH:  # their auction was halted
+        elif before != AUCTION_MATCH:  # the auction was halted, so expire its good-for-auction orders
             looked_at += phase_changes.expire(state, instrument, GFA, ALL, events)
     elif AUCTION_ORDER <= phase <= AUCTION_NO_CANCEL:
         auction.review(instrument, events)

@@ -449,7 +449,7 @@ def _settle(
         return False
     running.marked = None
     if account.risk_level or account.liquidating:
-        risk_monitor.touch(state, account)  # without positions, no price change would bring it to the monitor
+        risk_monitor.touch(state, account)  # without positions, no price change would make the monitor reassess it
     debts.settle(state, account, marked, events)
     publish_statement(account, running.trading_day, marked, events, running.closes)
     if state.rules.evicts_by_age:

@@ -500,7 +500,7 @@ def _queued(book: Book) -> Iterator[int]:
             yield order.order_id
 
 
-# A recorded or generated market
+# A recorded or simulated market
 
 
 def _playback_rows(machine: Machine) -> Rows:

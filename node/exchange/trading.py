@@ -108,7 +108,7 @@ def enter_order(state: State, command: PlaceOrder, source: int, events: list[Eve
     state.matcher.accept(order)
     if not opening:
         clearing.freeze_lots(order, his, today)
-    account.reserve(margin, fee)  # set_reservation of an order that holds nothing yet
+    account.reserve(margin, fee)  # same as `set_reservation` for an order that has reserved nothing yet
     order.frozen_margin = margin
     order.frozen_fee = fee
     events.append(
@@ -128,7 +128,7 @@ def enter_order(state: State, command: PlaceOrder, source: int, events: list[Eve
         )
     )
     deadline_ns = command.deadline_ns
-    if deadline_ns and state.playback.recorded_time:  # a deadline guards against delays, so it keeps to real time
+    if deadline_ns and state.playback.recorded_time:  # a deadline guards against delays, so it uses real time
         deadline_ns = PASSED_NS if state.real_ns > deadline_ns else 0
     if instrument.phase == CONTINUOUS:
         state.matcher.execute(order, time_ns, deadline_ns, events)

@@ -21,7 +21,7 @@ TRANSFER_UNITS_MAX: Final = 10**17  # per deposit or withdrawal
 BALANCE_UNITS_MAX: Final = 10**18  # deposits cannot raise a balance above this
 ENCODABLE_MAX: Final = 2**63 - 1  # largest integer in an event
 
-MARKET_ACCOUNT: Final = "MARKET"  # the account id of a recorded or generated market in trades (`market_account`)
+MARKET_ACCOUNT: Final = "MARKET"  # the account id of a recorded or simulated market in trades (`market_account`)
 TEXT_MAX: Final = 64  # characters of an id or a name that a client chooses
 USERS_MAX: Final = 1_000_000
 ACCOUNTS_PER_USER_MAX: Final = 1_000
@@ -35,7 +35,8 @@ OWN_CANCELS_MAX: Final = 10_000  # orders that one order cancels by self-trade p
 FINISHED_ORDERS_PER_ACCOUNT_MAX: Final = 10_000
 FINISHED_ORDERS_MAX: Final = 500_000
 # From level 4 on, finished orders are never evicted sooner than this, because responses and updates are built from them
-# and clients query them. A full exchange evicts from the user with the most (`quotas.UsageRanking`).
+# and clients query them. At the exchange-wide limit, orders are evicted from the user who has the most
+# (`quotas.UsageRanking`).
 FINISHED_ORDERS_STAY_NS: Final = 5 * 10**9
 FINISHED_ORDERS_AGE_MAX_NS: Final = 30 * 86_400 * 10**9  # from level 7 on, settlement evicts older ones
 FUNDS_FLOWS_KEPT: Final = 200  # deposits and withdrawals per account; older ones are in the history store
@@ -79,7 +80,7 @@ class CloseTakes(IntEnum):
     by exchange. The offsets CLOSETODAY and CLOSEYESTERDAY choose explicitly.
     """
 
-    HISTORY = 0  # history only; today's lots need CLOSETODAY
+    HISTORY = 0  # only lots from earlier days; today's lots need CLOSETODAY
     HISTORY_FIRST = 1
     TODAY_FIRST = 2
 
@@ -186,7 +187,7 @@ class InstrumentStatus(IntEnum):
 
     ACTIVE = 0
     SUSPENDED = 1
-    AUCTION = 2  # held in a call auction until it is made active, which matches it
+    AUCTION = 2  # in a call auction, which is matched when the instrument is made active
     CLOSED = 3
     DELISTED = 4
     EXPIRED = 5  # settled for the last time
@@ -199,7 +200,7 @@ class Phase(IntEnum):
     PRE_OPEN = 1
     AUCTION_ORDER = 2  # orders and cancels are accepted; nothing matches
     AUCTION_NO_CANCEL = 3
-    AUCTION_MATCH = 4  # the auction matches on entry; nothing is accepted until trading resumes
+    AUCTION_MATCH = 4  # the auction is matched when this phase starts; nothing is accepted until trading resumes
     CONTINUOUS = 5
     BREAK = 6
 

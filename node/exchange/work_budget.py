@@ -17,8 +17,8 @@ from node.exchange.users import User
 
 LOOKS_PER_EVENT: Final = 16
 EVENTS_PER_TRADE: Final = 4  # a trade costs as much as this many other events
-FREE_EVENTS: Final = 4  # per command: an order and three trades
-FREE_LOOKS: Final = 128  # per scan
+FREE_EVENTS: Final = 4  # events per command that are not charged: an order and three trades
+FREE_LOOKS: Final = 128  # a scan of at most this many items is not charged
 EVENTS_PER_ENTRY: Final = 12_000  # about 25 ms; enough to cancel all orders that an account may have
 USERS_PER_ENTRY: Final = 2  # the total budget, in user budgets
 

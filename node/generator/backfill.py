@@ -16,7 +16,7 @@ from node.generator.profile import Profile, by_expiry, of_month, of_product
 from node.recordings.imports import bar_commands, tick_commands
 from node.recordings.model import Contract
 
-CONTRACTS_MAX: Final = 60  # a history has about 5,000 bars, so only this many contracts get one, nearest months first
+CONTRACTS_MAX: Final = 60  # only this many contracts get a history (about 5,000 bars each), nearest months first
 
 
 class Backfill(NamedTuple):

@@ -24,9 +24,10 @@ TICK_BARS: Final = 200  # the last ten minutes also have ticks, from which DIFF 
 TIERS: Final = ((60, 2_500 * 60), (900, 600 * 900), (3_600, math.inf))  # period, and the trading seconds that it covers
 DISTANCE: Final = 0.07  # typical relative distance of old prices from the final one
 BREAKOUT_DAYS: Final = 25
-ACTIVITIES: Final = ((20, 0.7), (6_000, 0.4))  # memory in minutes and deviation of the log activity: hours and days
+# Short and long components of the logarithm of trading activity: (correlation time in minutes, standard deviation).
+ACTIVITIES: Final = ((20, 0.7), (6_000, 0.4))
 ACTIVITY_BIAS: Final = sum(size**2 for _, size in ACTIVITIES) / 2  # makes the mean activity 1
-BASIS_MINUTES: Final = 3_000  # memory of the price difference between two months
+BASIS_MINUTES: Final = 3_000  # correlation time of the price difference between two contract months
 BASIS_DEVIATION: Final = 3  # its size, in standard deviations of a minute
 
 Session = tuple[int, int]  # start and end, in ns

@@ -30,7 +30,7 @@ SNAPSHOTS_MAX: Final = 30  # per half second; with more contracts than this, the
 LATE_STEPS_MAX: Final = 10  # a trend makes up for at most this many missed steps
 BREAKOUT_RISE: Final = 0.003  # the first product opens with this rise, over one minute
 MOVING_ACTIVITY: Final = 2.5  # volume during a trend, relative to normal
-BASIS_STEPS: Final = 7_200  # memory of the price difference between two months
+BASIS_STEPS: Final = 7_200  # correlation time of the price difference between two contract months
 BASIS_DEVIATION: Final = 1.0  # its size, in standard deviations of a minute
 
 
@@ -152,7 +152,7 @@ class _Product:
             price = instrument.played.price_ticks  # unlike the last price, users cannot have moved this one
         elif instrument.played is not None or instrument.day_volume or nearest.played is None:
             price = instrument.last_ticks
-        else:  # a new month joins at today's change of the nearest one
+        else:  # a new contract month starts with the same relative change today as the nearest month
             price = round(instrument.last_ticks * nearest.played.price_ticks / nearest.pre_settlement_ticks)
         price = min(max(price, instrument.lower_limit_ticks, 1), instrument.upper_limit_ticks)
         locked_down = price == instrument.lower_limit_ticks and not instrument.book.depth(1, 1)

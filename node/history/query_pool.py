@@ -358,7 +358,7 @@ def _tables_named(request: bytes) -> list[Any]:
 
     These are all tables whose names appear in the request, plus the default table if it is a time series query.
     """
-    if b"\\" in request:  # a JSON escape next to a name, such as a line break, would hide it
+    if b"\\" in request:  # decode JSON escapes, because one next to a table name (such as \n) would hide the name
         request = ESCAPE.sub(lambda found: chr(int(found[1], 16)).encode() if found[1] else b" ", request)
     words = {word.decode() for word in WORD.findall(request.lower())}
     words |= {"trades"} if "timeseries" in words else set()

@@ -123,7 +123,7 @@ class RowWriter:
         self.history_lots: dict[object, int] = {}  # account -> lots from earlier days that its next trade closes
         self._live: dict[object, Any] = {}  # `Terms` by order id
         self._bars = bars
-        self._totals: TradeTotals | None = None  # of the trades that `bars` does not have yet
+        self._totals: TradeTotals | None = None  # totals of the trades that have not been added to `bars` yet
         self._orders = TableRows(orders, self.rows)
         self._fills = TableRows(fills, self.rows)
         self._trades = TableRows(trades, self.rows)

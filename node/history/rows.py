@@ -145,7 +145,7 @@ class Recorder:
         self._bars = Bars(candles)
         self._scales = self._bars.scales
         self._day = 0
-        self._closed = False  # the next PositionExpired has its profit in a fill
+        self._closed = False  # the profit of the next PositionExpired is already recorded in a fill row
         self._price_source: int | None = None  # of the next InstrumentSettled
         self._prefixes = {table: Prefixes(table) for table in history.TABLES}
         self._writer = RowWriter(self._bars, *(self._prefixes[table] for table in (ORDERS, FILLS, TRADES)))

@@ -50,7 +50,7 @@ from storage.view import View
 BACKLOG_COMMANDS: Final = 20_000  # commands queued without rows yet: about 0.1 s of work
 SLICE_S: Final = 0.002
 GATHER_S: Final = 0.05
-NEARLY_GATHERED_S: Final = 0.04  # an entry after this long ends batching, which saves a wake-up for the timer
+NEARLY_GATHERED_S: Final = 0.04  # an entry that arrives this late in a batch ends it, which saves a timer wake-up
 GATHERED_COMMANDS: Final = 250  # enough to fill a time slice, so batching ends early
 RETRY_MS: Final = 50
 DISK_RETRY_MS: Final = 500

@@ -26,7 +26,8 @@ from storage.errors import StorageError
 from storage.files import replace as write_over
 from storage.snapshot_store import SPARE_BYTES
 
-_LOADED: Final[tuple[Callable[[ClusterConfig, str], object], ...]] = (  # loaded at startup, except the disk id
+# Loaders for everything that a node reads at startup, except the disk id.
+_LOADED: Final[tuple[Callable[[ClusterConfig, str], object], ...]] = (
     lambda config, _: secrets.load_administrator(config),
     lambda config, name: certificates.load(config, name),
     lambda config, name: api_tls.load(config, name),

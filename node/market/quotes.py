@@ -68,7 +68,7 @@ class Quotes:
     def __init__(self) -> None:
         self._tops: dict[str, Top] = {}
         self._seen_ns: dict[str, int] = {}  # when the newest snapshot of a book was taken
-        self._postponed: dict[str, int] = {}  # when the snapshot of a book that has changed since is due
+        self._postponed: dict[str, int] = {}  # for each book with unrecorded changes: when its next snapshot is due
         self.due_ns = 0  # the earliest of those times, or 0
 
     def is_due(self, machine: Machine, instrument_id: str, time_ns: int) -> bool:

@@ -49,7 +49,7 @@ ORDERS: Final = 3_000
 ENTRY: Final = 50  # commands per entry
 MIDDLE: Final = 57_774  # mid price in ticks
 BEGAN_NS: Final = 1_800_000_000 * 10**9
-KEY_STEP: Final = 20  # between the numbers of sequenced keys, so that their floors rise
+KEY_STEP: Final = 20  # gap between the numbers of sequenced keys, so that old keys are evicted during the test
 
 
 class Outputs:

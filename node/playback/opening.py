@@ -20,7 +20,7 @@ from node.playback.store import DIRECTORY, Store
 from storage import files as storage_files
 
 FILE: Final = "recording.json"  # in the cluster's data directory; holds the StartPlayback command, as JSON
-PACE_FILE: Final = "pace.json"  # for an exchange that continues; the leader deletes it once the pace has been set
+PACE_FILE: Final = "pace.json"  # speed and pause setting for a resumed playback; the leader applies and deletes it
 
 
 def store_of(config: ClusterConfig, name: str) -> Store:

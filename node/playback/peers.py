@@ -23,7 +23,7 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 TIMEOUT_S: Final = 2.0
-AVOIDED_S: Final = 10.0  # an upload does not wait again for a peer that failed this recently
+AVOIDED_S: Final = 10.0  # uploads skip a peer for this long after it fails
 
 
 class _File(msgspec.Struct):

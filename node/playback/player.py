@@ -34,12 +34,13 @@ from node.tasks.advance_clock import Proposer
 
 log = logging.getLogger(__name__)
 
-POLL_S: Final = 0.25  # an election does not wake the task
+POLL_S: Final = 0.25  # polling interval; needed because an election does not wake the task
 RETRY_S: Final = 0.05
 PROBLEM_RETRY_S: Final = 5.0
 REJECTED_RETRY_S: Final = 60.0  # each rejected attempt adds a row to the audit trail
 LAG_S_MAX: Final = 1.0  # a playback that falls further behind continues at its pace instead of catching up
-SHORT_STEP_NS: Final = 10 * SECOND_NS  # a step up to this long gives each snapshot its own log entry, and so a tick
+# in a step up to this long, each snapshot gets its own log entry, and therefore its own tick
+SHORT_STEP_NS: Final = 10 * SECOND_NS
 SPEED_WINDOW_S: Final = 3.0
 IMPORTS: Final = ("ImportBars", "ImportTicks")
 TRANSIENT: Final = (rejects.SNAPSHOT_OUT_OF_ORDER.code, rejects.SETTLEMENT_IN_PROGRESS.code, rejects.NO_PLAYBACK.code)
@@ -56,7 +57,8 @@ class Pacer:
 
     def __init__(self) -> None:
         self._speed = 0
-        self._anchor: tuple[float, int] | None = None  # seconds and position
+        # (real time in seconds, playback position) from which the pace is measured
+        self._anchor: tuple[float, int] | None = None
         self._played_ns = 0
         self._samples: deque[tuple[float, int]] = deque()  # (seconds, `_played_ns`)
 

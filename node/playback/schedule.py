@@ -34,7 +34,7 @@ from node.playback.files import DayPrices, Manifest, Moment, PlannedDay
 BAR_NS: Final = 3 * SECOND_NS  # the shortest K-line; all trades of a log entry go into the same bar
 LEAD_NS: Final = 300 * SECOND_NS  # this much of an open market is played before a day's first snapshot
 BREAK_NS: Final = 60 * SECOND_NS  # in the exchange's own time, a longer gap between two snapshots is skipped
-CLOCK_TICKS_PER_S: Final = 4  # empty moments per second of real time, at high speeds
+CLOCK_TICKS_PER_S: Final = 4  # clock updates without snapshots per second of real time, at high speeds
 AUCTION_PHASES: Final = (Phase.AUCTION_ORDER, Phase.AUCTION_NO_CANCEL)
 OPEN_PHASES: Final = (*AUCTION_PHASES, Phase.CONTINUOUS)
 

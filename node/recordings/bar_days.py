@@ -21,7 +21,7 @@ from node.recordings.model import DAILY, Bar, Day
 from node.recordings.options import Stamp
 
 CLOSING_SECONDS: Final = (15 * 3_600, 15 * 3_600 + 900)  # some programs stamp a daily bar with the time of the close
-RUNNING_BARS_MIN: Final = 30  # bars that show that a file has the day's high and low instead of the bar's
+RUNNING_BARS_MIN: Final = 30  # bars needed to conclude that a file has the day's high and low instead of each bar's
 _PRICES: Final = ("open", "high", "low", "close")
 
 Sample = Sequence[tuple[Hours | None, list[int]]]  # the hours and the times of the rows, for some days of a file

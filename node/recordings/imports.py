@@ -9,7 +9,7 @@ from node.exchange.commands import ImportBars, ImportedBar, ImportedTick, Import
 from node.exchange.history_import import TICKS_MAX, WINDOW_NS
 from node.recordings.model import Bar, Contract, Snapshot
 
-COMMAND_BARS: Final = 1_500  # a command is closed at this size, so that it does not delay other commands for long
+COMMAND_BARS: Final = 1_500  # bars per command, limited so that it does not delay other commands for long
 
 
 def bar_commands(

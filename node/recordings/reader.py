@@ -68,7 +68,8 @@ class Recording:
         self._pieces: dict[Key, list[tuple[int, Piece, int]]] = defaultdict(list)  # file, place, number of rows
         self._symbols: dict[str, Symbol] = {}
         self._terms: dict[str, list[Contract]] = {}  # the terms that fit all prices so far; the first is used
-        self._odd: set[tuple[int, str]] = set()  # the files and contracts with a volume that cannot count both sides
+        # (file, contract) pairs with an odd volume, which therefore cannot count both sides of a trade
+        self._odd: set[tuple[int, str]] = set()
 
     def __enter__(self) -> Self:
         return self

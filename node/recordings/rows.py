@@ -140,7 +140,7 @@ class RowReader:
                 checks.append((field, lots.abs() > LOTS_MAX, f"{{}} is above the limit of {LOTS_MAX:,} lots"))
                 fraction = (lots - lots.round()).abs() > 1e-3
                 checks.append((field, fraction, "{} is not a whole number of lots; give the size of a lot with --lot"))
-                if field != "open_interest":  # which some files give as a change
+                if field != "open_interest":  # some files give open interest as a change, which may be negative
                     checks.append((field, value < 0, "expected a size of 0 or more, found {}"))
                 converted.append(lots.round().cast(pl.Int64).fill_null(0))
             elif field == "millisecond":

@@ -132,7 +132,7 @@ class TextTable:
         text = "".join(self._head[self._skipped :]) + self._read()
         while text:
             following = self._read()
-            if len(following) < LINE_CHARACTERS_MAX:  # the end of the file, which a footer must not be split from
+            if len(following) < LINE_CHARACTERS_MAX:  # end of the file: keep the footer in the last chunk
                 text, following = text + following, self._read()
             lines = pl.Series("text", text.split("\n")).to_frame().with_row_index(LINE, first)
             first += lines.height - 1

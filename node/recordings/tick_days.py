@@ -18,9 +18,11 @@ MILLISECOND_NS: Final = 10**6
 LATE_NS: Final = 2 * SECOND_NS  # exchanges send a session's last snapshot up to this long after its end
 LATE_TRADES_NS: Final = 60 * SECOND_NS  # a later row counts only if it has new volume
 OPENING_NS: Final = 60 * SECOND_NS  # a file whose first row is this soon after the opening has all the day's trades
-NIGHT_SHARE: Final = 0.1  # more of the day's volume than this in the morning's first row means that a night is missing
-FALLS_SHARE: Final = 0.2  # a volume that falls in more of its changes than this is not a running total
-TURNOVER_SHARE: Final = 0.9  # the share of rows whose turnover must give a price near the book, for it to be used
+# the night session is missing if the morning's first row has more than this share of the day's volume
+NIGHT_SHARE: Final = 0.1
+# if more than this share of the volume changes are decreases, the volume is not a running total
+FALLS_SHARE: Final = 0.2
+TURNOVER_SHARE: Final = 0.9  # turnover is used only if it gives a price near the book in this share of the rows
 _time: Final = pl.col("time_ns")
 _volume: Final = pl.col("volume")
 

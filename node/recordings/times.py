@@ -184,7 +184,7 @@ class Times:
             stated = self._days(rows, rows["trading_day"], "trading_day")
             by_trading_day = (
                 pl.col("contract").str.starts_with("DCE.") & (day == stated) & (clock >= EVENING_NS)
-            )  # its ActionDay
+            )  # DCE puts the trading day in ActionDay
         night = by_trading_day & ((clock >= EVENING_NS) | (clock < DAWN_NS))
         return rows.with_columns(day=pl.when(night).then(_previous_weekday(day) + (clock < DAWN_NS)).otherwise(day))
 

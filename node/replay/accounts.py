@@ -63,7 +63,7 @@ class AccountAllocator:
         self._makers = self._add_users("maker", accounts - taking - posting, 1)
         self._takers = self._add_users("taker", taking, 1)
         self._posters = self._add_users("poster", posting, POSTERS)
-        self._posting: dict[int, int] = {}  # order number -> user, for posters' orders that may rest
+        self._posting: dict[int, int] = {}  # order number -> user, for orders that trade first and may then rest
         self._next_positions = [0, 0, 0]
 
     def _add_users(self, kind: str, accounts: int, users_min: int) -> list[UserAccount]:

@@ -179,7 +179,7 @@ def _detach(fd: int, report: int, mask: Iterable[int], total_s: float) -> None:
     signal.signal(signal.SIGALRM, signal.SIG_DFL)
     signal.setitimer(signal.ITIMER_REAL, total_s)
     signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-    # not a range up to the limit, which can be a billion in containers
+    # List the open descriptors instead of closing a range up to the limit, which can be a billion in containers.
     for one in list(Path("/proc/self/fd").iterdir()):
         descriptor = int(one.name)
         if descriptor not in (fd, report):

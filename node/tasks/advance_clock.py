@@ -28,7 +28,7 @@ from node.runtime.logs import fields
 log = logging.getLogger(__name__)
 
 POLL_S: Final = 0.02  # the leader's pause before it tries again
-NEAR_S: Final = 0.2  # a deadline further away than this needs no timer, because a pulse comes first
+NEAR_S: Final = 0.2  # a later deadline needs no timer, because `pulse` wakes the task before then
 BARS_LAG_S: Final = 0.06  # a trade opens its K-line this long after its log entry, which may bring the deadline forward
 FOLLOWER_POLL_S: Final = 0.5  # a follower's polling interval; an election also wakes it
 BACK_OFF_S: Final = 1.0  # maximum delay after a failed proposal; the delay starts at POLL_S and doubles
@@ -111,7 +111,8 @@ class ClockAdvancer:
         """
         machine = self._machine
         due_ns = timers.due_ns(machine)
-        real_time = not machine.playback.recorded_time  # otherwise only the player reaches the end of a K-line
+        # when the clock follows a recording, only playback advances it to a K-line's end
+        real_time = not machine.playback.recorded_time
         bar_ns = self._bar_ends_ns() if real_time else 0
         if bar_ns > machine.time_ns:  # otherwise a later entry has been applied, and the K-line is about to close
             due_ns = min(due_ns or bar_ns, bar_ns)

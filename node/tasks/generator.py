@@ -75,7 +75,7 @@ class MarketGenerator:
         self._demo_run = demo_run
         self._market: GeneratedMarket | None = None
         self._backfilled: set[str] = set()  # instruments whose history this node has proposed
-        self._overruled = ""  # a run of `qaexchange up` that found an administrator's generator
+        self._overruled = ""  # id of a `qaexchange up` run that found the generator already started by an administrator
         self._logged = ""  # the last rejection
 
     async def run(self) -> None:
