@@ -160,7 +160,9 @@ class QueriesPort(Protocol):
 
     limits: QueryLimits
 
-    async def ask(self, request: bytes, scope: Scope, form: Form = "rows", asker: Requester = ...) -> QueryOutput: ...
+    async def ask(
+        self, request: bytes, scope: Scope, form: Form = "rows", requester: Requester = ...
+    ) -> QueryOutput: ...
 
 
 class RepairSourcePort(Protocol):

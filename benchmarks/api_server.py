@@ -375,7 +375,7 @@ def revocation_s(urls: list[str]) -> float:
         return time.perf_counter() - began
 
 
-async def revocation(_door: ApiServer, _seconds: float) -> list[Figure]:
+async def revocation(_server: ApiServer, _seconds: float) -> list[Figure]:
     async with started(3) as (cluster, _):
         urls = [node.api_url for node in cluster.config.nodes]
         longest = max([await trio.to_thread.run_sync(revocation_s, urls) for _ in range(LOGOUTS)])

@@ -60,7 +60,7 @@ async def measure_etcd(strikes: int, writers: int, ours: Sequence[float]) -> lis
 
 
 def figures(kind: str, seen: Timeline, verdict: Verdict) -> list[Figure]:
-    gaps = [blow.silence_s for blow in seen.blows if blow.silence_s is not None]
+    gaps = [fault.silence_s for fault in seen.blows if fault.silence_s is not None]
     count = verdict.figures["requests without a result after all repetitions"].value
     without_id = verdict.figures["requests without an id that had no result"].value
     note = f"of {seen.acknowledged}, {len(gaps)} strikes; {without_id:.0f} more had no id and could not be repeated"

@@ -54,7 +54,7 @@ def run(benchmark: Benchmark, *, quick: bool) -> Run:
         start_new_session=True,  # so that its nodes end with it
     )
     try:
-        said, _ = process.communicate(timeout=benchmark.limit_s)
+        output, _ = process.communicate(timeout=benchmark.limit_s)
     except subprocess.TimeoutExpired:
         raise BenchmarkFailed(f"it took longer than {benchmark.limit_s:g} s") from None
     finally:
@@ -63,7 +63,7 @@ def run(benchmark: Benchmark, *, quick: bool) -> Run:
     if process.returncode:
         raise BenchmarkFailed(f"it ended with status {process.returncode}")
     try:
-        report = msgspec.json.decode(said, type=Report)
+        report = msgspec.json.decode(output, type=Report)
     except msgspec.DecodeError as error:
         raise BenchmarkFailed(f"it printed no report: {error}") from error
     others = (busy_seconds() - busy - (_children_s() - own)) / seconds

@@ -65,7 +65,7 @@ async def _watch_books(server: ApiServer, way: Transport, clients: int, folder: 
         books = [await socket.subscribe_orderbook(INSTRUMENT) for socket in sockets]
         for socket in sockets:
             await socket.subscribe("tick", INSTRUMENT)
-        while way is not None and any(socket.nearby < 2 for socket in sockets):  # noqa: ASYNC110 (no event tells it)
+        while way is not None and any(socket.shared_memory_subscriptions < 2 for socket in sockets):  # noqa: ASYNC110 (no event tells it)
             await trio.sleep(0.05)
         while any(book.bids for book in books):  # noqa: ASYNC110 (of the changes that warmed it up)
             await trio.sleep(0.05)

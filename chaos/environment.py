@@ -15,7 +15,7 @@ def now() -> str:
 def commit() -> str:
     """Return the current commit, with a + if the tree is modified, or an empty string outside a checkout."""
     try:
-        said = subprocess.run(
+        completed = subprocess.run(
             ["git", "describe", "--always", "--dirty=+", "--exclude=*"],  # noqa: S607 (whichever git there is)
             cwd=Path(__file__).parent,
             capture_output=True,
@@ -24,7 +24,7 @@ def commit() -> str:
         )
     except (OSError, subprocess.CalledProcessError):
         return ""
-    return said.stdout.strip()
+    return completed.stdout.strip()
 
 
 def machine() -> str:

@@ -1,6 +1,6 @@
 """A user who consumes every resource up to its limit, and retries as soon as allowed.
 
-    hauls = await in_subprocess(take, url, token, order, 30.0)  # and concurrently:
+    usage = await in_subprocess(take, url, token, order, 30.0)  # and concurrently:
     more = await in_subprocess(listen, url, token, order, 30.0)
 
 Every request is one that any trader may make. The user acquires accounts, sockets, resting orders and conditional
@@ -28,7 +28,7 @@ from api.schemas.coercion import PERIODS
 from chaos.history import Refusal
 
 Connection = trio_websocket.WebSocketConnection
-Haul = tuple[str, int, list[tuple[Refusal, int]], list[str]]  # the fields of `history.Taken`
+ResourceUsage = tuple[str, int, list[tuple[Refusal, int]], list[str]]  # the fields of `history.Taken`
 
 ACCOUNTS, SOCKETS, SUBSCRIPTIONS = "accounts", "sockets", "subscriptions"
 ORDERS, CONDITIONALS, LISTS, QUESTIONS = "orders", "conditional orders", "lists", "questions"
@@ -50,7 +50,9 @@ MET: Final = {
 
 ACCOUNT_CASH: Final = 1_000_000_000
 OPENING: Final = 8  # concurrent requests for accounts, sockets and conditional orders
-ASKING: Final = 2  # concurrent lists and queries: one more query than a user may have on a node that runs two
+CONCURRENT_QUERIES: Final = (
+    2  # concurrent lists and queries: one more query than a user may have on a node that runs two
+)
 ORDERS_A_FRAME: Final = 100
 DIALS_MAX: Final = 1_000
 ANSWER_S: Final = 30.0  # far above any normal response time
@@ -73,7 +75,7 @@ _QUERY: Final = {"query_type": {"Sql": {"query": "SELECT event, count(*) FROM or
 
 class Greedy:
     """A client that tries to use up every resource that one user may have. Run `take` or `listen`, then read the totals
-    from `hauls`.
+    from `usage`.
     """
 
     def __init__(self, url: str, token: str, order: Mapping[str, Any]) -> None:
@@ -88,7 +90,7 @@ class Greedy:
         self._got: Counter[str] = Counter()
         self._refusals: dict[str, Counter[Refusal]] = {}
 
-    def hauls(self) -> list[Haul]:
+    def usage(self) -> list[ResourceUsage]:
         return [
             (
                 what,
@@ -105,7 +107,7 @@ class Greedy:
             for _ in range(OPENING):
                 nursery.start_soon(self._open_accounts)
                 nursery.start_soon(self._fill_accounts, self._place_conditionals)
-            for _ in range(ASKING):
+            for _ in range(CONCURRENT_QUERIES):
                 nursery.start_soon(self._read_lists)
                 nursery.start_soon(self._ask_history)
             for action in (self._submit, self._rest_everywhere, self._rest_and_cancel):
@@ -258,9 +260,9 @@ class Greedy:
         wait_s: float | None = 0.0
         while wait_s is not None:
             await connection.send_message(text)
-            while not (said := str(await connection.get_message())).startswith(_REPLIES):
+            while not (received := str(await connection.get_message())).startswith(_REPLIES):
                 pass
-            replies = msgspec.json.decode(said)
+            replies = msgspec.json.decode(received)
             taken += sum(one["success"] for one in replies)
             waits = [self._answered(ORDERS, one) for one in replies]
             wait_s = None if None in waits else max(wait for wait in waits if wait is not None)
@@ -317,17 +319,17 @@ def _subscriptions(instruments: Sequence[str]) -> list[str]:
     return [msgspec.json.encode({"type": "subscribe", "id": at, **one}).decode() for at, one in enumerate(wanted)]
 
 
-def take(url: str, token: str, order: Mapping[str, Any], seconds: float) -> list[Haul]:
+def take(url: str, token: str, order: Mapping[str, Any], seconds: float) -> list[ResourceUsage]:
     """Act as a user who tries to exhaust every limit, for `seconds`. Blocks.
 
     Return how much of each resource the user obtained, and the rejections that it received.
     """
     greedy = Greedy(url, token, order)
     trio.run(greedy.take, seconds)
-    return greedy.hauls()
+    return greedy.usage()
 
 
-def listen(url: str, token: str, order: Mapping[str, Any], seconds: float) -> list[Haul]:
+def listen(url: str, token: str, order: Mapping[str, Any], seconds: float) -> list[ResourceUsage]:
     """Open as many WebSockets and subscriptions as one user may have, and hold them for `seconds`. Blocks.
 
     Return how many of each the user obtained, and the rejections that it received.
@@ -335,4 +337,4 @@ def listen(url: str, token: str, order: Mapping[str, Any], seconds: float) -> li
     os.nice(19)  # let the node buffer unread messages instead of competing with it for CPU
     greedy = Greedy(url, token, order)
     trio.run(greedy.listen, seconds)
-    return greedy.hauls()
+    return greedy.usage()

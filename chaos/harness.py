@@ -1,8 +1,8 @@
 """A real local cluster prepared for fault injection.
 
-    async with Harness.open(directory, needs={"namespaces"}) as rig:
-        await rig.ready()
-        await Kill(await rig.leader()).inject(rig)
+    async with Harness.open(directory, needs={"namespaces"}) as harness:
+        await harness.ready()
+        await Kill(await harness.leader()).inject(harness)
 
 Only the capabilities in `needs` are set up, so simple scenarios start quickly on loopback. Closing the harness removes
 its processes, mounts and namespaces.
@@ -95,19 +95,19 @@ class Harness:
                 earlier = await trio.to_thread.run_sync(_unpacked, directory / "releases")
                 # every later release must be able to read it
                 overrides["base"] = next(iter(earlier.values())) / released.CONFIG
-            rig = cls(LocalCluster.temporary(directory, tables, **overrides), network, earlier=earlier)
+            harness = cls(LocalCluster.temporary(directory, tables, **overrides), network, earlier=earlier)
             if "proxy" in needs:
                 rng = random.Random(seed)  # noqa: S311 (of delays)
-                rig.wires = await surroundings.enter_async_context(_proxies(rig.config, network, rng))
+                harness.wires = await surroundings.enter_async_context(_proxies(harness.config, network, rng))
             if "fuse" in needs:
-                rig.disks = await surroundings.enter_async_context(_mounted(rig.config, directory))
+                harness.disks = await surroundings.enter_async_context(_mounted(harness.config, directory))
             library = await trio.to_thread.run_sync(clocks.build, directory) if "clocks" in needs else None
             hooked = bool(bug) or "failpoints" in needs
-            rig.launches = {name: rig._launch(name, hooked=hooked, bug=bug, library=library) for name in names}
+            harness.launches = {name: harness._launch(name, hooked=hooked, bug=bug, library=library) for name in names}
             for name in names:
-                rig.runs(name, next(iter(earlier), ""))
-            async with rig.cluster:
-                yield rig
+                harness.runs(name, next(iter(earlier), ""))
+            async with harness.cluster:
+                yield harness
 
     def _launch(self, name: str, *, hooked: bool, bug: str, library: Path | None) -> Launch:
         """Return the settings with which to start a node process so that the requested kinds of fault can be injected

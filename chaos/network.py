@@ -168,10 +168,10 @@ class Rule:
 
     def counts(self) -> dict[tuple[str, str], tuple[int, int]]:
         """Return how many packets this firewall rule has seen and dropped, for each pair of hosts."""
-        said = json.loads(self.network.nft("-j", "list", "table", "bridge", self.table))["nftables"]
+        ruleset = json.loads(self.network.nft("-j", "list", "table", "bridge", self.table))["nftables"]
         counters = [
             part["counter"]["packets"]
-            for item in said
+            for item in ruleset
             if "rule" in item
             for part in item["rule"]["expr"]
             if "counter" in part

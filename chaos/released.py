@@ -77,5 +77,7 @@ def _git(*words: str) -> bytes:
     except OSError as error:
         raise NoRelease(f"git cannot be run: {error.strerror}") from error
     except subprocess.CalledProcessError as error:
-        said = error.stderr.decode(errors="replace").strip().splitlines()
-        raise NoRelease(f"git {words[0]}: {said[-1] if said else f'exit status {error.returncode}'}") from error
+        stderr_lines = error.stderr.decode(errors="replace").strip().splitlines()
+        raise NoRelease(
+            f"git {words[0]}: {stderr_lines[-1] if stderr_lines else f'exit status {error.returncode}'}"
+        ) from error

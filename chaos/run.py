@@ -72,10 +72,10 @@ async def run_scenario(
 
     async def act(watched: Watcher) -> None:
         cluster, tables = to / directory.CLUSTER, scenario.tables(smoke=run_options.smoke)
-        async with Harness.open(cluster, needs=scenario.needs, bug=run_options.bug, seed=seed, **tables) as rig:
-            await rig.ready()
-            async with traffic(rig.config, rig.urls(), to, seed, scenario.size, watched) as here:
-                stage = ScenarioContext(rig, here, random.Random(seed), run_options.smoke)  # noqa: S311 (a seeded run)
+        async with Harness.open(cluster, needs=scenario.needs, bug=run_options.bug, seed=seed, **tables) as harness:
+            await harness.ready()
+            async with traffic(harness.config, harness.urls(), to, seed, scenario.size, watched) as here:
+                stage = ScenarioContext(harness, here, random.Random(seed), run_options.smoke)  # noqa: S311 (a seeded run)
                 await stage.trade(0.5)
                 while True:
                     await scenario.script(stage)

@@ -83,5 +83,5 @@ async def converged(config: ClusterConfig, history: History) -> None:
                         history.write(one)
                     return
                 await trio.sleep(LOOK_S)
-    said = ", ".join(f"{one.node}: {one.problem or one.applied_index}" for one in last)
-    raise Stuck(f"the nodes did not reach the same index within {CONVERGE_S:g} s: {said}")
+    details = ", ".join(f"{one.node}: {one.problem or one.applied_index}" for one in last)
+    raise Stuck(f"the nodes did not reach the same index within {CONVERGE_S:g} s: {details}")

@@ -34,7 +34,7 @@ class PeerClock:
         self._distances: deque[int] = deque(maxlen=_REMEMBERED)
         self.distance_ns: int | None = None  # None until the first reading
 
-    def said(self, time_ns: int, now_s: float) -> None:
+    def record_reading(self, time_ns: int, now_s: float) -> None:
         """Record a clock reading that a peer sent. Network delay only makes a reading look older, so the largest recent
         offset is the most accurate.
         """
@@ -59,9 +59,9 @@ class ClusterClock:
         self._wrong: set[str] = set()  # nodes whose wrong clocks have been logged
         self._log_ahead = False  # the warning that log time is ahead has been logged
 
-    def said(self, peer: Peer, time_ns: int) -> None:
+    def record_reading(self, peer: Peer, time_ns: int) -> None:
         """Record a clock reading from `peer`."""
-        peer.clock.said(time_ns, self._now())
+        peer.clock.record_reading(time_ns, self._now())
         self._distance_ns = None
 
     def was_set(self) -> bool:

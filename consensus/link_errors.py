@@ -46,7 +46,7 @@ class RejectionLog:
         self.counts: Counter[str] = Counter()
         self._now = now
         # (kind, member) -> time and count at the last log line
-        self._said: dict[tuple[str, str], tuple[float, int]] = {}
+        self._last_logged: dict[tuple[str, str], tuple[float, int]] = {}
 
     def note(self, refused: LinkRejected, doing: str, who: str, member: str = "") -> None:
         """Count a rejected connection, and log it unless the rate limit applies. Each known `member` has its own rate
@@ -55,11 +55,11 @@ class RejectionLog:
         self.counts[refused.kind] += 1
         key = (refused.kind, member)
         count = self.counts[refused.kind]
-        said_at, said_count = self._said.get(key, (-INTERVAL_S, 0))
-        if self._now() - said_at >= INTERVAL_S:
-            self._said[key] = (self._now(), count)
-            more = count - said_count - 1
-            silent = f" ({more} more like it since the last such line)" if more and said_count else ""
+        logged_at, logged_count = self._last_logged.get(key, (-INTERVAL_S, 0))
+        if self._now() - logged_at >= INTERVAL_S:
+            self._last_logged[key] = (self._now(), count)
+            more = count - logged_count - 1
+            silent = f" ({more} more like it since the last such line)" if more and logged_count else ""
             log.warning("%s %s: %s%s", doing, who, refused, silent)
 
 

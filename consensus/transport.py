@@ -518,7 +518,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
             self.send_term(peer)
 
     def _on_clock(self, peer: Peer, frame: Frame) -> None:
-        self._clocks.said(peer, frame.message["time_ns"])
+        self._clocks.record_reading(peer, frame.message["time_ns"])
 
     def _on_snapshotting(self, peer: Peer, frame: Frame) -> None:
         self.heard_snapshotting()

@@ -39,8 +39,8 @@ def serialized_fields(value: DataclassInstance, *, first: bool = False) -> dict[
     return found
 
 
-def known_fields(kind: type[DataclassInstance], said: Mapping[str, Any]) -> dict[str, Any]:
+def known_fields(kind: type[DataclassInstance], values: Mapping[str, Any]) -> dict[str, Any]:
     """Return the items of a mapping that are fields of the dataclass `kind`, dropping keys that a later release
     added.
     """
-    return {one.name: said[one.name] for one in fields(kind) if one.name in said}
+    return {one.name: values[one.name] for one in fields(kind) if one.name in values}

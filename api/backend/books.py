@@ -85,7 +85,7 @@ class Books:
         """Restore the order books' version counters from a snapshot."""
         self._versions = dict(versions)
 
-    def picture(self, instrument_id: str, levels: int) -> MarketSnapshot:
+    def market_snapshot(self, instrument_id: str, levels: int) -> MarketSnapshot:
         """Return a snapshot of an instrument's market data, with up to `levels` price levels on each side of the
         book.
         """
@@ -157,7 +157,7 @@ class Books:
                 recorded = self.quotes.is_due(self._machine, instrument_id, time_ns)
                 wanted = [levels for pair in listeners.values() for levels in (pair if recorded else pair[:1])]
                 levels = max((each for each in wanted if each is not None), default=None)
-                snapshot = self.picture(instrument_id, levels) if levels is not None else None
+                snapshot = self.market_snapshot(instrument_id, levels) if levels is not None else None
                 update = BookUpdate(
                     self.contracts.of(instrument_id), version, index, time_ns, trades, recorded, snapshot
                 )
@@ -179,7 +179,9 @@ class Books:
         """
         listeners = {one: pair for one, pair in self._listeners.get(instrument_id, {}).items() if pair[1] is not None}
         if listeners:
-            snapshot = self.picture(instrument_id, max(levels or 0 for pair in listeners.values() for levels in pair))
+            snapshot = self.market_snapshot(
+                instrument_id, max(levels or 0 for pair in listeners.values() for levels in pair)
+            )
             contract, version = self.contracts.of(instrument_id), self.version(instrument_id)
             for listener in listeners:
                 listener.touched(BookUpdate(contract, version, index, time_ns, [], True, snapshot))

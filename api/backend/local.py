@@ -87,7 +87,9 @@ class LocalBackend:
             backend_queries.NewestEvent: lambda query: hub.private.of(query.user_id).seq,
             backend_queries.Events: self._events,
             backend_queries.ResolveInstrument: self._named,
-            backend_queries.MarketSnapshotOf: lambda query: hub.market.picture(query.instrument_id, query.levels),
+            backend_queries.MarketSnapshotOf: lambda query: hub.market.market_snapshot(
+                query.instrument_id, query.levels
+            ),
             backend_queries.Listed: self._listed,
             backend_queries.AllListed: lambda _: listing.catalogue(self._machine),
             backend_queries.MainContracts: lambda _: products.main_contracts(self._machine),

@@ -228,7 +228,7 @@ def settle_by_order(caller: Caller, goal: Cancel | Modify, refusal: errors.Clien
 
     If the order shows that the earlier, unanswered attempt succeeded, return that result. Otherwise raise `refusal`.
     """
-    if not (refusal.after_unknown and reconcile.worth_asking(goal, refusal)):
+    if not (refusal.after_unknown and reconcile.may_have_succeeded(goal, refusal)):
         raise refusal
     path = f"/api/order/{quote(goal.order_id, safe='')}"
     done = yield from caller.send(Request("GET", path, refusal.asked))

@@ -232,7 +232,7 @@ class PendingRequests:
                 again.append(index)  # without the generated id: a full quota must not block a cancel
                 continue
             refusal = ticket.refusal(index, body)
-            if refusal.after_unknown and reconcile.worth_asking(ticket.requests[index], refusal):
+            if refusal.after_unknown and reconcile.may_have_succeeded(ticket.requests[index], refusal):
                 self._start(self._settle, ticket, index, refusal)
             else:
                 ticket.resolve(index, refusal)

@@ -14,7 +14,7 @@ from api.client.models import Cancel, Modify, Order, OrderResult
 _NOTHING_LEFT: Final[dict[type, int]] = {Cancel: ORDER_NOT_CANCELLABLE, Modify: ORDER_NOT_MODIFIABLE}
 
 
-def worth_asking(request: object, error: ClientError) -> bool:
+def may_have_succeeded(request: object, error: ClientError) -> bool:
     """Return True if `error`, received for a retried cancel or modification, may mean that an earlier attempt
     worked.
     """

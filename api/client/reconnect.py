@@ -61,7 +61,9 @@ class ReconnectingSocket:
         )
         self.books: dict[str, BookMirror] = {}
         self.feeds: dict[FeedKey, Feed] = {}
-        self.nearby = SharedMemoryReader(settings.shared_memory, self) if settings.shared_memory is not None else None
+        self.shm_reader = (
+            SharedMemoryReader(settings.shared_memory, self) if settings.shared_memory is not None else None
+        )
         self.decoder = wire.MessageDecoder(events=settings.events, form=self._form)
         self.url = ""  # the current or most recent node
         self.reconnects = 0
@@ -113,8 +115,8 @@ class ReconnectingSocket:
         try:
             async with trio.open_nursery() as nursery:
                 self.pending.run_in(nursery)
-                if self.nearby is not None:
-                    nursery.start_soon(self.nearby.run)
+                if self.shm_reader is not None:
+                    nursery.start_soon(self.shm_reader.run)
                 self._stop = nursery.cancel_scope
                 while True:
                     url = self._route.current
@@ -287,10 +289,10 @@ class ReconnectingSocket:
                 except IndexError:
                     raise LinkLost("the node sent a packed event that refers to an unknown group") from None
             elif isinstance(message, ChannelMessage):
-                if self.nearby is None:
+                if self.shm_reader is None:
                     self.deliver(message)
                 else:
-                    self.nearby.from_socket(message)
+                    self.shm_reader.from_socket(message)
             elif isinstance(message, wire.SubscribeResponse):
                 self._subscribed(message)
             elif isinstance(message, wire.LeaderChange):
@@ -328,7 +330,7 @@ class ReconnectingSocket:
     def _socket_subscriptions(self) -> list[FeedKey]:
         """Return the subscriptions whose messages arrive over the WebSocket rather than through shared memory."""
         keys = [*(("orderbook", instrument_id, "") for instrument_id in self.books), *self.feeds]
-        return keys if self.nearby is None else [key for key in keys if not self.nearby.serves(key)]
+        return keys if self.shm_reader is None else [key for key in keys if not self.shm_reader.serves(key)]
 
     def begin(self, key: FeedKey) -> None:
         """Subscribe to a channel on the current connection or, if disconnected, on the next one."""
@@ -346,8 +348,8 @@ class ReconnectingSocket:
 
     def _subscribe(self, mirror: BookMirror) -> None:
         """Subscribe to a book, which makes the node send a fresh snapshot."""
-        if self.nearby is not None:
-            self.nearby.back(("orderbook", mirror.instrument_id, ""))
+        if self.shm_reader is not None:
+            self.shm_reader.back(("orderbook", mirror.instrument_id, ""))
         if self.link is not None and self.books.get(mirror.instrument_id) is mirror:
             fields = {"channels": ["orderbook"], "instruments": [mirror.instrument_id], "depth": mirror.depth}
             self._asked[self._send_once("subscribe", **fields)] = partial(self._subscribe, mirror)

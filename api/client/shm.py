@@ -57,7 +57,7 @@ class _Source:
     """Tracks whether a subscription is read from the WebSocket or from shared memory, and how far it has been read."""
 
     listener: BookMirror | Feed
-    nearby: bool = False  # True if served from the file, False if from the socket
+    from_file: bool = False  # True if served from the file, False if from the socket
     newest: Mark = ()  # position of the last message delivered
     held: deque[tuple[Mark, ChannelMessage]] = field(default_factory=lambda: deque(maxlen=HELD_MAX))
 
@@ -78,7 +78,7 @@ class SharedMemoryReader:
 
     def serves(self, key: FeedKey) -> bool:
         source = self._source(key)
-        return source is not None and source.nearby
+        return source is not None and source.from_file
 
     def from_socket(self, message: ChannelMessage) -> None:
         key = _key_of(message)
@@ -86,7 +86,7 @@ class SharedMemoryReader:
         if source is None:
             self._socket.deliver(message)
             return
-        if isinstance(message, wire.BookSnapshot) and not source.nearby:  # a snapshot restarts the book's sequence
+        if isinstance(message, wire.BookSnapshot) and not source.from_file:  # a snapshot restarts the book's sequence
             source.newest = ()
         self._deliver(source, _mark_of(message), message)
         self._switch_to_file(key, source)
@@ -95,7 +95,7 @@ class SharedMemoryReader:
         """Record that a subscription is read from the WebSocket again, instead of from shared memory."""
         source = self._sources.get(key)
         if source is not None:
-            source.nearby = False
+            source.from_file = False
             source.held.clear()
 
     async def run(self) -> None:
@@ -162,7 +162,7 @@ class SharedMemoryReader:
         for message in messages:
             assert isinstance(message, ChannelMessage)
             mark = _mark_of(message)
-            if source.nearby:
+            if source.from_file:
                 self._deliver(source, mark, message)
             else:
                 source.held.append((mark, message))
@@ -173,11 +173,11 @@ class SharedMemoryReader:
 
         That is the case once the WebSocket has caught up with the first message buffered from the file.
         """
-        if source.nearby or not source.held or source.held[0][0] > source.newest:
+        if source.from_file or not source.held or source.held[0][0] > source.newest:
             return
         if isinstance(source.listener, BookMirror) and not source.listener.ready:
             return  # the book is waiting for a snapshot, so earlier deltas are useless
-        source.nearby = True
+        source.from_file = True
         held = list(source.held)
         source.held.clear()
         self._socket.end(key)
@@ -192,8 +192,8 @@ class SharedMemoryReader:
     def _fall_back_to_socket(self) -> None:
         for key, source in list(self._sources.items()):
             source.held.clear()
-            if source.nearby:
-                source.nearby = False
+            if source.from_file:
+                source.from_file = False
                 if self._source(key) is source:
                     self._socket.begin(key)
 

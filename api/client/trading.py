@@ -272,9 +272,9 @@ class TradingSocket:
         return self._connection.decoder.ignored
 
     @property
-    def nearby(self) -> int:
+    def shared_memory_subscriptions(self) -> int:
         """The number of subscriptions currently served from shared memory instead of the socket."""
-        return 0 if self._connection.nearby is None else self._connection.nearby.count
+        return 0 if self._connection.shm_reader is None else self._connection.shm_reader.count
 
     async def wait_connected(self) -> None:
         """Wait until the socket is connected and authenticated. If it has ended, raise the error that ended it."""

@@ -109,7 +109,7 @@ class ContractQueries:
 
     def __init__(self, symbols: Symbols) -> None:
         self._symbols = symbols
-        self._asking = trio.Lock()
+        self._query_lock = trio.Lock()
         self._answers: OrderedDict[tuple[Made, bytes], dict[str, Any]] = OrderedDict()
 
     async def ask(self, query: str, variables: dict[str, Any] | None, *, strict: bool = False) -> dict[str, Any]:
@@ -118,7 +118,7 @@ class ContractQueries:
         If `strict` is true, asking for an unknown instrument is an error.
         """
         asked = encode([query, variables, strict])
-        async with self._asking:
+        async with self._query_lock:
             key = self._symbols.made_of(), asked
             known = self._answers.get(key)
             if known is None:

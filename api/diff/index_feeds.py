@@ -44,9 +44,9 @@ class IndexQuoteFeed(QuoteFeed):
     def _snapshot(self) -> MarketSnapshot:
         return index.snapshot(self.backend, self.source)
 
-    def _describe(self, picture: MarketSnapshot) -> dict[str, Any]:
+    def _describe(self, snapshot: MarketSnapshot) -> dict[str, Any]:
         own = {"instrument_id": self.name, "instrument_name": self.name, "ins_class": "INDEX", "exchange_id": "KQ"}
-        described = super()._describe(picture) | own | {"expired": False}
+        described = super()._describe(snapshot) | own | {"expired": False}
         return {key: value for key, value in described.items() if not key.startswith(("expire_", "delivery_"))}
 
 

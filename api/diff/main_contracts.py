@@ -77,8 +77,8 @@ class MainFeed(QuoteFeed):
         super().__init__(backend, instrument_id, scheduler)
         self.name = name
 
-    def _describe(self, picture: MarketSnapshot) -> dict[str, Any]:
-        described = super()._describe(picture)
+    def _describe(self, snapshot: MarketSnapshot) -> dict[str, Any]:
+        described = super()._describe(snapshot)
         described.pop("expire_datetime", None)  # a main contract never expires
         own = {"instrument_id": self.name, "ins_class": "CONT", "exchange_id": "KQ"}
         return described | own | {"underlying_symbol": self.instrument_id}

@@ -77,26 +77,26 @@ class QuoteFeed(Feed):
         """
         if self._node is None or (self._stale and time.monotonic() >= self._cached_until):
             self._stale, self._cached_until = False, time.monotonic() + CACHE_S
-            picture = self._snapshot()
-            made_of = picture.edition, picture.status, picture.pre_settlement_ticks
+            snapshot = self._snapshot()
+            made_of = snapshot.edition, snapshot.status, snapshot.pre_settlement_ticks
             if made_of != self._terms_of:
-                self._terms_of, self._terms = made_of, self._describe(picture)
-            self._node = ObjectState(market(picture, self._time_ns) | self._closing_prices(picture) | self._terms)
+                self._terms_of, self._terms = made_of, self._describe(snapshot)
+            self._node = ObjectState(market(snapshot, self._time_ns) | self._closing_prices(snapshot) | self._terms)
         return self._node
 
-    def _closing_prices(self, picture: MarketSnapshot) -> dict[str, Any]:
+    def _closing_prices(self, snapshot: MarketSnapshot) -> dict[str, Any]:
         """Return the quote's `close` and `settlement` prices. They are present only from the end of one trading day to
         the opening of the next.
         """
         if self._hours is None:
             self._hours = self._trading_hours()
         opening_ns, closing_ns = self._hours
-        if picture.day_volume:
-            return {"close": price(picture, picture.last_ticks)} if 0 < closing_ns <= picture.time_ns else {}
-        if picture.time_ns < opening_ns:  # the day has been settled, so its prices have moved to `pre_`
+        if snapshot.day_volume:
+            return {"close": price(snapshot, snapshot.last_ticks)} if 0 < closing_ns <= snapshot.time_ns else {}
+        if snapshot.time_ns < opening_ns:  # the day has been settled, so its prices have moved to `pre_`
             return {
-                "close": _price_or_none(picture, picture.pre_close_ticks),
-                "settlement": price(picture, picture.pre_settlement_ticks),
+                "close": _price_or_none(snapshot, snapshot.pre_close_ticks),
+                "settlement": price(snapshot, snapshot.pre_settlement_ticks),
             }
         return {}
 
@@ -113,8 +113,8 @@ class QuoteFeed(Feed):
     def _snapshot(self) -> MarketSnapshot:
         return self.backend.ask(MarketSnapshotOf(self.instrument_id, DEPTH))
 
-    def _describe(self, picture: MarketSnapshot) -> dict[str, Any]:
-        return terms(picture, self.backend.ask(DetailsOf(self.instrument_id)))
+    def _describe(self, snapshot: MarketSnapshot) -> dict[str, Any]:
+        return terms(snapshot, self.backend.ask(DetailsOf(self.instrument_id)))
 
 
 def market(instrument: MarketSnapshot, time_ns: int) -> dict[str, Any]:

@@ -104,19 +104,19 @@ async def check_password(
     client: str = "",
     device: str = "",
     code: str | None = None,
-    asker: User | None = None,
+    requester: User | None = None,
 ) -> User:
     """Verify a user's password and two-factor `code`, and return the user. `code=None` skips the two-factor check.
 
     Concurrent guesses are checked one at a time, each after the previous one was counted, so they cannot bypass the
     delay. An unknown `name` is treated the same way. `login_id` identifies the session being started, `device` comes
-    from `Tokens.device_of`, and `asker` is the user whose token came with the request.
+    from `Tokens.device_of`, and `requester` is the user whose token came with the request.
 
     Raises Unauthenticated, or 429 after too many failures in a row.
     """
     attempt = _Attempt(services, user, name, origin, device)
     attempt.check_delay()
-    claimant = attempt.claimant if asker is None else authenticated_requester(asker, origin)
+    claimant = attempt.claimant if requester is None else authenticated_requester(requester, origin)
     async with services.passwords.turn(attempt.counted, claimant):
         attempt.check_delay()
         checked_hash = user.password_hash if user is not None else None

@@ -137,11 +137,11 @@ class Allow:
     """The access rule of an API route. The route is either public, only for other cluster nodes, or for users who have
     at least one of the listed permissions.
 
-    `oneself` also admits users who have yet to set up required two-factor authentication. `market_data` also
+    `self_service` also admits users who have yet to set up required two-factor authentication. `market_data` also
     admits requests without a token, if `[api] public_market_data` is set.
     """
 
-    __slots__ = ("any_of", "market_data", "nodes", "oneself", "public")
+    __slots__ = ("any_of", "market_data", "nodes", "public", "self_service")
 
     def __init__(
         self,
@@ -149,12 +149,12 @@ class Allow:
         *,
         public: bool = False,
         nodes: bool = False,
-        oneself: bool = False,
+        self_service: bool = False,
         market_data: bool = False,
     ) -> None:
         self.any_of = frozenset(any_of)
         self.market_data = market_data
-        self.oneself = oneself
+        self.self_service = self_service
         self.public = public
         self.nodes = nodes
         if public + nodes + bool(self.any_of) != 1:
@@ -169,4 +169,4 @@ def any_of(*permissions: Permission) -> Allow:
 
 
 EVERYBODY: Final = any_of(*Permission)  # any role; for routes that affect only the caller
-ONESELF: Final = Allow(Permission, oneself=True)
+SELF_SERVICE: Final = Allow(Permission, self_service=True)

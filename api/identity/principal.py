@@ -49,7 +49,7 @@ class Principal:
 
     def require(self, allow: Allow) -> None:
         """Raise Forbidden, naming the required permissions, unless the route's access rule allows this user."""
-        if not allow.oneself:
+        if not allow.self_service:
             self.require_factor()
         elif self.lacks_factor:
             return

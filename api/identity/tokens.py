@@ -185,13 +185,13 @@ class Tokens:
         self._random_bytes = random_bytes
         self._verified: OrderedDict[str, Claims] = OrderedDict()
 
-    def enforce_idle_timeout(self, judges: bool) -> None:
+    def enforce_idle_timeout(self, enabled: bool) -> None:
         """Start or stop enforcing the session idle timeout, when this node gains or loses leadership.
 
         Idle time counts from this call, because this node did not see the requests that the previous leader served.
         """
         self._last_used.clear()
-        self._idle_checks_from_s = self.now_s() if judges else None
+        self._idle_checks_from_s = self.now_s() if enabled else None
 
     def issue(self, user: User, grant: Grant = NO_GRANT, generation: int = 0) -> tuple[str, int]:
         """Issue an access token, and return it with its expiry time in Unix seconds.

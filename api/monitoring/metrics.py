@@ -27,12 +27,12 @@ class NodeSample:
         self.services = services
         self.context = services.context
         self.machine = services.context.machine
-        self.vitals = services.context.vitals
+        self.stats = services.context.vitals
         self.status = services.context.replica.status()
 
     @cached_property
     def history(self) -> HistoryStats:
-        return self.vitals.history()
+        return self.stats.history()
 
     @cached_property
     def timings(self) -> Timings | None:
@@ -40,7 +40,7 @@ class NodeSample:
 
     @cached_property
     def disk(self) -> DiskStats:
-        return self.vitals.disk()
+        return self.stats.disk()
 
     def backup_failed(self) -> float | None:
         backups = self.context.scheduled_backups()
@@ -157,22 +157,22 @@ METRICS: Final = (
                metric="snapshot_age_seconds"),
     # All nodes that have reached the mark hash the same entry, so different hashes mean diverged states.
     MetricSpec("index of the first entry in the latest minute of the log",
-               lambda seen: seen.vitals.mark.index if seen.vitals.mark else None, metric="state_mark_index"),
+               lambda seen: seen.stats.mark.index if seen.stats.mark else None, metric="state_mark_index"),
     MetricSpec("first 48 bits of the state hash after the entry at state_mark_index",
-               lambda seen: int.from_bytes(seen.vitals.mark.digest[:6], "big") if seen.vitals.mark else None,
+               lambda seen: int.from_bytes(seen.stats.mark.digest[:6], "big") if seen.stats.mark else None,
                metric="state_mark_hash"),
     # The exchange.
     MetricSpec("current rules level", lambda seen: seen.machine.rules.level, metric="rules_level"),
     MetricSpec("1 if the exchange runs compiled; 0 if interpreted, which makes orders take twice as long",
-               lambda seen: not seen.vitals.interpreted_because, metric="compiled"),
+               lambda seen: not seen.stats.interpreted_because, metric="compiled"),
     MetricSpec("1 if a calendar's list of holidays is about to run out",
                lambda seen: bool(seen.context.holiday_warning()),
                metric="calendar_ends"),
     MetricSpec("time by which the settlement of the open trading day is overdue; 0 if it is not",
                lambda seen: seen.context.settlement_overdue_s(), metric="settlement_overdue_seconds"),
-    MetricSpec("orders accepted per second, over the last few seconds", lambda seen: seen.vitals.orders_per_second(),
+    MetricSpec("orders accepted per second, over the last few seconds", lambda seen: seen.stats.orders_per_second(),
                ("performance.orders_per_second", "cluster.orders_per_second")),
-    MetricSpec("orders accepted", lambda seen: seen.vitals.orders, ("performance.orders_accepted",), "orders",
+    MetricSpec("orders accepted", lambda seen: seen.stats.orders, ("performance.orders_accepted",), "orders",
                counts=True),
     MetricSpec("trades since the start of the log", lambda seen: seen.context.tape.count, ("system.trades",),
                counts=True),

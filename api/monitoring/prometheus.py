@@ -132,7 +132,7 @@ def _info(seen: NodeSample) -> Values:
 
 
 def _rejects(seen: NodeSample) -> Values:
-    return [((str(code), _NAMES[code]), count) for code, count in sorted(seen.vitals.rejects.items())]
+    return [((str(code), _NAMES[code]), count) for code, count in sorted(seen.stats.rejects.items())]
 
 
 def _answers(seen: NodeSample) -> Values:
@@ -160,7 +160,7 @@ LISTED: Final = (
            lambda seen: [((task,), count) for task, count in sorted(seen.context.supervisor.failures.items())]),
     # Latency histograms.
     Family("http_duration_seconds", "histogram", "time from the last byte of a REST request to its response",
-           timed=lambda seen: seen.vitals.timings().answer),
+           timed=lambda seen: seen.stats.timings().answer),
     Family("queue_duration_seconds", "histogram", "time that a submission waited before it was appended to the log",
            timed=_consensus(lambda timings: timings.queue)),
     Family("acknowledgement_duration_seconds", "histogram",
@@ -171,10 +171,10 @@ LISTED: Final = (
     Family("log_sync_duration_seconds", "histogram", "time to sync the log to disk",
            timed=_consensus(lambda timings: timings.sync)),
     Family("apply_duration_seconds", "histogram", "time for the exchange to apply a committed entry",
-           timed=lambda seen: seen.vitals.timings().apply),
+           timed=lambda seen: seen.stats.timings().apply),
     Family("fan_out_duration_seconds", "histogram",
            "time to publish an entry's events to streams, books, bars and the history",
-           timed=lambda seen: seen.vitals.timings().fan_out),
+           timed=lambda seen: seen.stats.timings().fan_out),
     Family("raft_turn_wait_seconds", "histogram",
            "time that consensus work waited for the event loop",
            timed=_consensus(lambda timings: timings.turn)),

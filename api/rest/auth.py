@@ -14,7 +14,7 @@ from api.identity.client_address import address_key
 from api.identity.common_passwords import refuse_common
 from api.identity.hash_queue import Priority, Requester, authenticated_requester
 from api.identity.logins import check_password, log_in
-from api.identity.permissions import ONESELF, PUBLIC
+from api.identity.permissions import PUBLIC, SELF_SERVICE
 from api.identity.principal import Principal
 from api.identity.tokens import Grant
 from api.render import objects as render
@@ -78,14 +78,14 @@ async def register_user(call: Call, body: NewUser, command: Callable[[NewUser, s
     return made
 
 
-async def _check_retry_password(call: Call, known: User, body: NewUser, asker: User | None) -> None:
+async def _check_retry_password(call: Call, known: User, body: NewUser, requester: User | None) -> None:
     """Raise Refused if a retried registration has a different password than the original request.
 
     The client would otherwise believe that its new password was set. A mismatch counts as a failed login, so this check
     cannot be used to guess passwords.
     """
     try:
-        await check_password(call.services, known, body.password, call.origin, asker=asker)
+        await check_password(call.services, known, body.password, call.origin, requester=requester)
     except Unauthenticated:
         detail = f"request_id {body.request_id!r} was used with another password, or the password has changed since"
         raise Refused(rejects.REQUEST_ID_REUSED, detail, zh="该请求编号曾用于另一个密码，或密码已被修改") from None
@@ -188,7 +188,7 @@ async def password(call: Call) -> Result:
             zh="当前规则级别不支持同时撤销密钥，请逐个撤销",
         )
     await refuse_common("new_password", body.new_password, user.username)
-    await check_password(call.services, user, body.old_password, call.origin, asker=user)
+    await check_password(call.services, user, body.old_password, call.origin, requester=user)
     new_hash = await call.services.passwords.hash(body.new_password, authenticated_requester(user, call.origin))
     if user.generation != generation or not principal.is_valid:
         raise Unauthenticated("the password or the session changed during this request", LOGIN_FAILED)
@@ -239,8 +239,8 @@ async def me(call: Call) -> Result:
 ROUTES: Final[tuple[Route, ...]] = (
     write("POST", "/api/auth/register", PUBLIC, register, trading_schemas.Register),
     write("POST", "/api/auth/login", PUBLIC, login, trading_schemas.Login),
-    write("POST", "/api/auth/logout", ONESELF, logout),
-    write("POST", "/api/auth/refresh", ONESELF, refresh),
-    write("POST", "/api/auth/password", ONESELF, password, admin_schemas.ChangePassword),
-    read("/api/auth/me", ONESELF, me),
+    write("POST", "/api/auth/logout", SELF_SERVICE, logout),
+    write("POST", "/api/auth/refresh", SELF_SERVICE, refresh),
+    write("POST", "/api/auth/password", SELF_SERVICE, password, admin_schemas.ChangePassword),
+    read("/api/auth/me", SELF_SERVICE, me),
 )

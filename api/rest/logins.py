@@ -8,7 +8,7 @@ from api.bodies.logins import Key, Keys, Session, Sessions
 from api.errors import PERMISSION_DENIED, ApiError, Malformed, Refused
 from api.identity import api_keys, password_reset
 from api.identity.client_address import is_network
-from api.identity.permissions import EVERYBODY, ONESELF, SCOPE_NAMES
+from api.identity.permissions import EVERYBODY, SCOPE_NAMES, SELF_SERVICE
 from api.rest.route import Call, Result, Route, read, write
 from api.rest.second_factor import reauthenticate
 from api.schemas import admin as schemas
@@ -120,8 +120,8 @@ async def end_key(call: Call) -> Result:
 
 
 ROUTES: Final[tuple[Route, ...]] = (
-    read("/api/auth/sessions", ONESELF, sessions),
-    write("DELETE", "/api/auth/sessions/<session_id>", ONESELF, end_session),
+    read("/api/auth/sessions", SELF_SERVICE, sessions),
+    write("DELETE", "/api/auth/sessions/<session_id>", SELF_SERVICE, end_session),
     read("/api/auth/keys", EVERYBODY, keys),
     write("POST", "/api/auth/keys", EVERYBODY, create_key, schemas.CreateKey),
     write("DELETE", "/api/auth/keys/<key_id>", EVERYBODY, end_key),

@@ -78,7 +78,7 @@ async def capital(call: Call) -> Result:
 async def performance(call: Call) -> Result:
     """Get a node's throughput and latency over its last few thousand commands. Values not yet measured are null."""
     seen = NodeSample(call.services)
-    rejects, answered = seen.vitals.rejects, call.services.answered
+    rejects, answered = seen.stats.rejects, call.services.answered
     return Result(
         {
             "node": seen.status.node,
@@ -122,7 +122,7 @@ def _side(instrument: Instrument, name: str, side: Side) -> dict[str, Any]:
 async def system(call: Call) -> Result:
     """Get a node's uptime, connections and object counts."""
     seen = NodeSample(call.services)
-    status, machine, started_ns = seen.status, seen.machine, seen.vitals.started_ns
+    status, machine, started_ns = seen.status, seen.machine, seen.stats.started_ns
     return Result(
         {
             "node": status.node,

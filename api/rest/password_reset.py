@@ -9,7 +9,7 @@ from api.errors import Malformed, Refused
 from api.identity import email_addresses, password_reset
 from api.identity.common_passwords import refuse_common
 from api.identity.hash_queue import authenticated_requester
-from api.identity.permissions import ONESELF, PUBLIC
+from api.identity.permissions import PUBLIC, SELF_SERVICE
 from api.rest.route import Call, Result, Route, write
 from api.rest.second_factor import reauthenticate
 from api.schemas import admin as schemas
@@ -74,5 +74,5 @@ async def set_email(call: Call) -> Result:
 ROUTES: Final[tuple[Route, ...]] = (
     write("POST", "/api/auth/forgot", PUBLIC, ask, schemas.ForgotPassword),
     write("POST", "/api/auth/reset", PUBLIC, choose, schemas.ChooseForgotten),
-    write("PUT", "/api/auth/email", ONESELF, set_email, schemas.SetEmail),
+    write("PUT", "/api/auth/email", SELF_SERVICE, set_email, schemas.SetEmail),
 )

@@ -125,19 +125,19 @@ class Call:
         """
         # All commands of one request are of one kind.
         require_disk_space(self.context, commands[0])
-        asking = self.services.asking
+        pending_by_user = self.services.asking
         user_id = self.maybe_principal.user_id if self.maybe_principal is not None else ""
-        refusal = check_admission(self.context.replica, commands[0], len(commands), idle=not asking[user_id])
+        refusal = check_admission(self.context.replica, commands[0], len(commands), idle=not pending_by_user[user_id])
         refused: list[Result | Exception] = []
         if refusal is not None:
             if (
                 len(commands) == 1
-                or check_admission(self.context.replica, commands[0], idle=not asking[user_id]) is not None
+                or check_admission(self.context.replica, commands[0], idle=not pending_by_user[user_id]) is not None
             ):
                 raise refusal
             refused = [from_consensus(refusal, None)] * (len(commands) - 1)  # admit only the first, as on a WebSocket
             commands = commands[:1]
-        asking[user_id] += 1
+        pending_by_user[user_id] += 1
         if self.trace is not None:
             self.trace.submits()
         try:
@@ -145,9 +145,9 @@ class Call:
                 [encode_command(with_origin(command, self.origin)) for command in commands]
             )
         finally:
-            asking[user_id] -= 1
-            if not asking[user_id]:
-                del asking[user_id]
+            pending_by_user[user_id] -= 1
+            if not pending_by_user[user_id]:
+                del pending_by_user[user_id]
         if self.trace is not None:
             self.trace.commits(receipts[0].index)
         results: list[Result | Exception] = []

@@ -10,7 +10,7 @@ from api.bodies.logins import NewFactor, RecoveryCodes, SecondFactor
 from api.errors import Forbidden, Refused, Unauthenticated
 from api.identity import second_factor
 from api.identity.logins import check_password
-from api.identity.permissions import ONESELF, P, any_of
+from api.identity.permissions import SELF_SERVICE, P, any_of
 from api.rest.auth import second_factor_status, token_of
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import admin as schemas
@@ -82,7 +82,7 @@ async def end(call: Call) -> Result:
     return Result({**ended.data, **token_of(call, user, grant, command.generation + 1)}, ended.receipt)
 
 
-async def take_off(call: Call) -> Result:
+async def disable_for_user(call: Call) -> Result:
     """Turn off two-factor authentication for a user who has lost their authenticator app and recovery codes."""
     user = call.context.machine.users.get(call.path["user_id"])
     if user is None:
@@ -96,16 +96,16 @@ async def reauthenticate(call: Call, password: str, code: str) -> User:
     principal = call.principal
     principal.reject_api_key()
     user, generation = principal.user, principal.user.generation
-    await check_password(call.services, user, password, call.origin, code=code, asker=user)
+    await check_password(call.services, user, password, call.origin, code=code, requester=user)
     if user.generation != generation or not principal.is_valid:
         raise Unauthenticated("the password or the session changed during this request")
     return user
 
 
 ROUTES: Final[tuple[Route, ...]] = (
-    read("/api/auth/second-factor", ONESELF, shown),
-    write("POST", "/api/auth/second-factor", ONESELF, begin, schemas.ProveOneself),
-    write("POST", "/api/auth/second-factor/confirm", ONESELF, confirm, schemas.ConfirmFactor),
-    write("POST", "/api/auth/second-factor/end", ONESELF, end, schemas.ProveOneself),
-    write("POST", "/admin/users/<user_id>/end-second-factor", any_of(P.CREATE_USER), take_off),
+    read("/api/auth/second-factor", SELF_SERVICE, shown),
+    write("POST", "/api/auth/second-factor", SELF_SERVICE, begin, schemas.ProveOneself),
+    write("POST", "/api/auth/second-factor/confirm", SELF_SERVICE, confirm, schemas.ConfirmFactor),
+    write("POST", "/api/auth/second-factor/end", SELF_SERVICE, end, schemas.ProveOneself),
+    write("POST", "/admin/users/<user_id>/end-second-factor", any_of(P.CREATE_USER), disable_for_user),
 )

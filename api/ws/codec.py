@@ -21,7 +21,7 @@ from api.schemas import big_integers
 from api.schemas.encoding import encode
 from api.schemas.trading import NUMBERS_CACHED, BodyReader, read_coerced, read_decimal, read_number
 from api.sockets.encoding import Encoding
-from api.ws.requests import AnyRequest, Envelope, OrderGlance, PackedParts
+from api.ws.requests import AnyRequest, Envelope, OrderSummary, PackedParts
 
 Payload = bytes | bytearray | memoryview
 
@@ -49,7 +49,7 @@ class Codec(Encoding):
         # Partial decoders, for shedding and for messages that failed to parse. They raise `reading.UNDECODABLE`.
         self.read_parts: Callable[[Payload], list[msgspec.Raw]] = decoder(list[msgspec.Raw]).decode
         self.read_envelope: Callable[[Payload], Envelope] = decoder(Envelope).decode
-        self.read_glance: Callable[[Payload], OrderGlance] = decoder(OrderGlance).decode
+        self.read_order_summary: Callable[[Payload], OrderSummary] = decoder(OrderSummary).decode
         self.read_packed_parts: Callable[[Payload], PackedParts] = decoder(PackedParts).decode
 
 

@@ -42,7 +42,7 @@ def refuse(codec: Codec, payloads: Iterable[Payload], refusal: Overloaded) -> tu
 
     Return the number rejected and their encoded reply frames.
     """
-    read, encode, before = codec.read_glance, codec.encode, _refusal(codec, refusal)
+    read, encode, before = codec.read_order_summary, codec.encode, _refusal(codec, refusal)
     count, behind, parts = 0, before.behind, []
     try:
         for payload in payloads:

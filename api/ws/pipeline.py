@@ -240,10 +240,10 @@ class Pipeline:
 
         If the node is overloaded, queue none and return False, because each order must then be admitted separately.
         """
-        insists, count = self._ignores_overload, len(orders)
-        if self._replica.check_admission(0, insists=insists) or self._replica.check_admission(count, insists=insists):
+        ignores, count = self._ignores_overload, len(orders)
+        if self._replica.check_admission(0, insists=ignores) or self._replica.check_admission(count, insists=ignores):
             return False
-        if (insists or not (self._in_flight or self._orders)) and not _CANCELS_AND_ROWS.issuperset(map(type, orders)):
+        if (ignores or not (self._in_flight or self._orders)) and not _CANCELS_AND_ROWS.issuperset(map(type, orders)):
             self._priority_ends = self._connection.heard_at + PRIORITY_S
         self._orders += orders
         self._pending.append((frame, first, count))

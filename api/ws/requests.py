@@ -108,7 +108,7 @@ class PackedParts(msgspec.Struct, forbid_unknown_fields=True):
 AnyRequest = Auth | Subscribe | Unsubscribe | Ping | Order | PackedOrders | AnyQuery
 
 
-class OrderGlance(msgspec.Struct, gc=False):
+class OrderSummary(msgspec.Struct, gc=False):
     """The few fields of an order that are decoded to reject it cheaply when the node is overloaded."""
 
     type: Literal["submit_order"]

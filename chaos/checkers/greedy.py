@@ -44,8 +44,8 @@ def undocumented(refusal: Refusal, beyond: Sequence[str]) -> str:
     """Describe how a rejection departs from the documented limit behaviour, or return an empty string."""
     if _NOT_REJECTIONS & {refusal.name, refusal.closed}:
         return ""
-    said = {refusal.name, str(refusal.status), str(refusal.closed)} - {"", "0"}
-    promised = [words for words in beyond if said & set(_words(words))]
+    identifiers = {refusal.name, str(refusal.status), str(refusal.closed)} - {"", "0"}
+    promised = [words for words in beyond if identifiers & set(_words(words))]
     if not promised:
         return "which no limit documents"
     waits = refusal.status in _LATER or all(_RETRY_DELAY.search(words) for words in promised)

@@ -195,8 +195,10 @@ def _difference_of_order(result: Mapping[str, Any], events: Sequence[Event], mac
     }
     if isinstance(first, OrderAccepted):
         expected["average_price"] = average(cost, filled, instrument)
-    said = {"filled_volume": 0, "volume_left": 0, **result}  # empty fields are not recorded
+    reported = {"filled_volume": 0, "volume_left": 0, **result}  # empty fields are not recorded
     if "repeated" not in result:  # a repeated response lists only the trades that the node still holds
         expected["trades"] = trades
-        said["trades"] = [(number(one["trade_id"]), one["price"], one["volume"]) for one in result.get("trades", ())]
-    return mismatches(said, expected)
+        reported["trades"] = [
+            (number(one["trade_id"]), one["price"], one["volume"]) for one in result.get("trades", ())
+        ]
+    return mismatches(reported, expected)

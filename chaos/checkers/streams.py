@@ -176,8 +176,8 @@ class Streams(Checker):
         if not shown <= alive.keys() or len(shown) < min(len(alive), _ORDERS_IN_A_RESET):
             wrong.append(f"{len(shown)} live orders of {len(alive)}")
         if any(wrong):
-            said = "; ".join(filter(None, wrong))
-            self.report(f"{pushed.client} received a reset at log index {step.entry.index} with {said}", line)
+            details = "; ".join(filter(None, wrong))
+            self.report(f"{pushed.client} received a reset at log index {step.entry.index} with {details}", line)
 
     def finish(self) -> None:
         for client, since_s in self._behind.items():

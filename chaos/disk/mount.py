@@ -70,8 +70,8 @@ class MountedDisk:
         while not self.mountpoint.is_mount():
             if self._process.poll() is not None or time.monotonic() > deadline:
                 self._end()
-                said = (self._behind / "filesystem.log").read_text("utf-8", "replace")[-2_000:]
-                raise DiskError(f"{self.mountpoint}: cannot be mounted as a FUSE disk: {said}")
+                log_tail = (self._behind / "filesystem.log").read_text("utf-8", "replace")[-2_000:]
+                raise DiskError(f"{self.mountpoint}: cannot be mounted as a FUSE disk: {log_tail}")
             time.sleep(0.01)
 
     def change(self, **behaviour: Any) -> Evidence:

@@ -1,9 +1,9 @@
 """Faults for a running cluster. Each has three steps: inject, verify and heal.
 
     fault = Kill("n1")
-    await fault.inject(rig)
-    evidence = await fault.verify(rig)     # NotInjected makes the run invalid
-    await fault.heal(rig)
+    await fault.inject(harness)
+    evidence = await fault.verify(harness)     # NotInjected makes the run invalid
+    await fault.heal(harness)
 
 A fault object names its target, holds its own undo state and is used once.
 """
@@ -31,13 +31,13 @@ class Fault(Protocol):
     def target(self) -> str:
         """The affected nodes, for display: `n1`, `n1 → n2`, `n1, n2 | n3`."""
 
-    async def inject(self, rig: Harness) -> None:
+    async def inject(self, harness: Harness) -> None:
         """Inject the fault, without waiting for its effects."""
 
-    async def verify(self, rig: Harness) -> str:
+    async def verify(self, harness: Harness) -> str:
         """Confirm that the fault took effect, and return a line of text that describes the evidence. Raises
         NotInjected.
         """
 
-    async def heal(self, rig: Harness) -> None:
+    async def heal(self, harness: Harness) -> None:
         """Undo the fault, without waiting for the cluster to recover."""

@@ -29,12 +29,12 @@ class ClockJump:
     def name(self) -> str:
         return f"clock {self.offset_s:+d} s"
 
-    async def inject(self, rig: Harness) -> None:
-        set_clock(rig.clock_path(self.target), self.offset_s)
+    async def inject(self, harness: Harness) -> None:
+        set_clock(harness.clock_path(self.target), self.offset_s)
 
-    async def verify(self, rig: Harness) -> str:
+    async def verify(self, harness: Harness) -> str:
         """Wait until the Date header of the node's HTTP responses shows that its clock has jumped."""
-        url = f"{rig.config.node(self.target).api_url}/api/cluster"
+        url = f"{harness.config.node(self.target).api_url}/api/cluster"
         off = 0.0
         async with httpx.AsyncClient(trust_env=False, timeout=NOTICED_TIMEOUT_S) as client:
             with trio.move_on_after(NOTICED_TIMEOUT_S):
@@ -49,5 +49,5 @@ class ClockJump:
             f"{self.offset_s:+d} s"
         )
 
-    async def heal(self, rig: Harness) -> None:
-        set_clock(rig.clock_path(self.target), 0)
+    async def heal(self, harness: Harness) -> None:
+        set_clock(harness.clock_path(self.target), 0)

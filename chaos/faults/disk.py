@@ -41,30 +41,30 @@ class PowerLoss:
     def target(self) -> str:
         return ", ".join(self.nodes)
 
-    async def inject(self, rig: Harness) -> None:
-        disks = {node: _disk(rig, node) for node in self.nodes}
+    async def inject(self, harness: Harness) -> None:
+        disks = {node: _disk(harness, node) for node in self.nodes}
         for disk in disks.values():
             disk.change(sync_s=BUSY_DISK_S)
-        running = [node for node in self.nodes if rig.cluster.is_running(node)]
+        running = [node for node in self.nodes if harness.cluster.is_running(node)]
         with trio.move_on_after(EVIDENCE_TIMEOUT_S):
             while not all(disks[node].look().pages_unsynced for node in running):  # noqa: ASYNC110 (other processes)
                 await trio.sleep(0.005)
         for node in running:  # pause all first, because a kill waits for the process's pending syncs
-            rig.cluster.pause(node)
+            harness.cluster.pause(node)
         for disk in disks.values():
             disk.change(power_fails=True)
         for node in running:
-            rig.cluster.kill(node)
+            harness.cluster.kill(node)
         async with trio.open_nursery() as nursery:
             for node in self.nodes:
-                nursery.start_soon(self._lose, rig, node)
+                nursery.start_soon(self._lose, harness, node)
 
-    async def _lose(self, rig: Harness, node: str) -> None:
-        self._lost[node] = await trio.to_thread.run_sync(_disk(rig, node).lose_power, self.torn)
+    async def _lose(self, harness: Harness, node: str) -> None:
+        self._lost[node] = await trio.to_thread.run_sync(_disk(harness, node).lose_power, self.torn)
 
-    async def verify(self, rig: Harness) -> str:
+    async def verify(self, harness: Harness) -> str:
         for node in self.nodes:
-            status = rig.cluster.exit_status(node)
+            status = harness.cluster.exit_status(node)
             if node not in self._lost or status != -signal.SIGKILL:
                 raise NotInjected(f"the power loss did not take effect: {node} still has power")
         if not any(lost.pages_lost or lost.names_lost for lost in self._lost.values()):
@@ -76,10 +76,10 @@ class PowerLoss:
             f"{node} lost {lost.pages_lost} pages and {lost.names_lost} names" for node, lost in self._lost.items()
         )
 
-    async def heal(self, rig: Harness) -> None:
+    async def heal(self, harness: Harness) -> None:
         for node in self.nodes:
-            await trio.to_thread.run_sync(_disk(rig, node).mount)
-            rig.cluster.start(node)
+            await trio.to_thread.run_sync(_disk(harness, node).mount)
+            harness.cluster.start(node)
 
 
 @dataclass(slots=True)
@@ -89,17 +89,17 @@ class FailingSyncs:
     target: str
     name: str = field(default="fsync EIO", init=False)
 
-    async def inject(self, rig: Harness) -> None:
-        await trio.to_thread.run_sync(lambda: _disk(rig, self.target).change(sync_fails=True))
+    async def inject(self, harness: Harness) -> None:
+        await trio.to_thread.run_sync(lambda: _disk(harness, self.target).change(sync_fails=True))
 
-    async def verify(self, rig: Harness) -> str:
+    async def verify(self, harness: Harness) -> str:
         """Confirm the fault by waiting until one of the node's fsync calls has failed."""
-        evidence = await _wait_for(rig, self.target, "syncs_failed")
+        evidence = await _wait_for(harness, self.target, "syncs_failed")
         return f"{evidence.syncs_failed} syncs of {self.target} failed"
 
-    async def heal(self, rig: Harness) -> None:
-        await _ended(rig, self.target)
-        await _repair(rig, self.target, sync_fails=False)
+    async def heal(self, harness: Harness) -> None:
+        await _ended(harness, self.target)
+        await _repair(harness, self.target, sync_fails=False)
 
 
 @dataclass(slots=True)
@@ -110,16 +110,16 @@ class SlowSyncs:
     more_s: float
     name: str = field(default="slow disk", init=False)
 
-    async def inject(self, rig: Harness) -> None:
-        await trio.to_thread.run_sync(lambda: _disk(rig, self.target).change(sync_s=self.more_s))
+    async def inject(self, harness: Harness) -> None:
+        await trio.to_thread.run_sync(lambda: _disk(harness, self.target).change(sync_s=self.more_s))
 
-    async def verify(self, rig: Harness) -> str:
+    async def verify(self, harness: Harness) -> str:
         """Confirm the fault by waiting until one of the node's fsync calls has been delayed."""
-        evidence = await _wait_for(rig, self.target, "syncs_slow")
+        evidence = await _wait_for(harness, self.target, "syncs_slow")
         return f"{evidence.syncs_slow} syncs of {self.target} took {1000 * self.more_s:g} ms longer"
 
-    async def heal(self, rig: Harness) -> None:
-        await trio.to_thread.run_sync(lambda: _disk(rig, self.target).change(sync_s=0.0))
+    async def heal(self, harness: Harness) -> None:
+        await trio.to_thread.run_sync(lambda: _disk(harness, self.target).change(sync_s=0.0))
 
 
 @dataclass(slots=True)
@@ -134,19 +134,19 @@ class FullDisk:
     copy_on_write: bool = False
     name: str = field(default="disk full", init=False)
 
-    async def inject(self, rig: Harness) -> None:
-        change = partial(_disk(rig, self.target).change, full=True, copy_on_write=self.copy_on_write)
+    async def inject(self, harness: Harness) -> None:
+        change = partial(_disk(harness, self.target).change, full=True, copy_on_write=self.copy_on_write)
         await trio.to_thread.run_sync(change)
 
-    async def verify(self, rig: Harness) -> str:
+    async def verify(self, harness: Harness) -> str:
         """Wait until the node has received ENOSPC."""
-        evidence = await _wait_for(rig, self.target, "refused")
+        evidence = await _wait_for(harness, self.target, "refused")
         return f"{self.target} received ENOSPC {evidence.refused} times"
 
-    async def heal(self, rig: Harness) -> None:
+    async def heal(self, harness: Harness) -> None:
         if self.copy_on_write:
-            await _ended(rig, self.target)
-        await _repair(rig, self.target, full=False, copy_on_write=False)
+            await _ended(harness, self.target)
+        await _repair(harness, self.target, full=False, copy_on_write=False)
 
 
 @dataclass(slots=True)
@@ -162,11 +162,11 @@ class BitFlip:
     name: str = field(default="bit flip", init=False)
     _where: tuple[Path, int, int] | None = field(default=None, init=False)  # file, offset, original byte
 
-    async def inject(self, rig: Harness) -> None:
+    async def inject(self, harness: Harness) -> None:
         """Kill the node and flip a bit. Raises NotInjected if no matching file has data."""
-        if rig.cluster.is_running(self.target):
-            rig.cluster.kill(self.target)
-        paths = sorted(rig.config.node_dir(self.target).glob(self.pattern))
+        if harness.cluster.is_running(self.target):
+            harness.cluster.kill(self.target)
+        paths = sorted(harness.config.node_dir(self.target).glob(self.pattern))
         written = written_bytes(paths[-1].read_bytes()) if paths else 0
         if not written:
             raise NotInjected(f"cannot flip a bit: {self.target} has written nothing to {self.pattern}")
@@ -176,7 +176,7 @@ class BitFlip:
         self._where = (paths[-1], offset, before)
         _set_byte(paths[-1], offset, before ^ 1 << bit)
 
-    async def verify(self, rig: Harness) -> str:
+    async def verify(self, harness: Harness) -> str:
         if self._where is None:
             raise NotInjected("cannot verify the bit flip: nothing was flipped yet")
         path, offset, before = self._where
@@ -185,48 +185,48 @@ class BitFlip:
             raise NotInjected(f"the bit flip did not take effect in {path}: byte {offset} is unchanged")
         return f"{path.name} of {self.target}: byte {offset} is {now:#04x}, was {before:#04x}"
 
-    async def heal(self, rig: Harness) -> None:
-        if rig.cluster.is_running(self.target):
-            await rig.cluster.stop(self.target)
+    async def heal(self, harness: Harness) -> None:
+        if harness.cluster.is_running(self.target):
+            await harness.cluster.stop(self.target)
         if self._where is not None:
             path, offset, before = self._where
             _set_byte(path, offset, before)
-        rig.cluster.start(self.target)
+        harness.cluster.start(self.target)
 
 
-def _disk(rig: Harness, node: str) -> MountedDisk:
-    if node not in rig.disks:
+def _disk(harness: Harness, node: str) -> MountedDisk:
+    if node not in harness.disks:
         raise NotInjected('disk faults need FUSE, but the harness was opened without needs={"fuse"}')
-    return rig.disks[node]
+    return harness.disks[node]
 
 
-async def _wait_for(rig: Harness, node: str, field_name: str) -> Evidence:
+async def _wait_for(harness: Harness, node: str, field_name: str) -> Evidence:
     """Wait until the node's disk has injected a fault, as counted by `field_name`, and return the disk's counters.
     Raises NotInjected.
     """
-    disk = _disk(rig, node)
+    disk = _disk(harness, node)
     with trio.move_on_after(EVIDENCE_TIMEOUT_S):
         while True:
             evidence = await trio.to_thread.run_sync(disk.look)
             if getattr(evidence, field_name):
                 return evidence
             await trio.sleep(0.02)
-    status = "runs" if rig.cluster.is_running(node) else describe_exit(rig.cluster.exit_status(node))
+    status = "runs" if harness.cluster.is_running(node) else describe_exit(harness.cluster.exit_status(node))
     raise NotInjected(f"{node} ({status}) did not hit the disk fault within {EVIDENCE_TIMEOUT_S:g} s")
 
 
-async def _ended(rig: Harness, node: str) -> None:
+async def _ended(harness: Harness, node: str) -> None:
     """Wait up to a timeout for a node to exit by itself. Whether it should have exited is checked by the scenario."""
     with trio.move_on_after(EVIDENCE_TIMEOUT_S):
-        while rig.cluster.is_running(node):  # noqa: ASYNC110 (another process)
+        while harness.cluster.is_running(node):  # noqa: ASYNC110 (another process)
             await trio.sleep(0.02)
 
 
-async def _repair(rig: Harness, node: str, **behaviour: bool) -> None:
+async def _repair(harness: Harness, node: str, **behaviour: bool) -> None:
     """Remove a disk fault, and restart the node if it has stopped."""
-    await trio.to_thread.run_sync(partial(_disk(rig, node).change, **behaviour))
-    if not rig.cluster.is_running(node):
-        rig.cluster.start(node)
+    await trio.to_thread.run_sync(partial(_disk(harness, node).change, **behaviour))
+    if not harness.cluster.is_running(node):
+        harness.cluster.start(node)
 
 
 def _byte(path: Path, offset: int) -> int:

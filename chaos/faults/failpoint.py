@@ -28,22 +28,22 @@ class EndAt:
     def name(self) -> str:
         return f"SIGKILL {self.point}"
 
-    async def inject(self, rig: Harness) -> None:
-        path = rig.end_path(self.target)
+    async def inject(self, harness: Harness) -> None:
+        path = harness.end_path(self.target)
         path.with_suffix(REACHED).unlink(missing_ok=True)
         path.write_text(self.point, "utf-8")
 
-    async def verify(self, rig: Harness) -> str:
+    async def verify(self, harness: Harness) -> str:
         """Wait up to `REACH_TIMEOUT_S` for the node to reach the failpoint."""
         with trio.move_on_after(REACH_TIMEOUT_S):
-            while rig.cluster.is_running(self.target):  # noqa: ASYNC110 (another process)
+            while harness.cluster.is_running(self.target):  # noqa: ASYNC110 (another process)
                 await trio.sleep(0.01)
-        reached = rig.end_path(self.target).with_suffix(REACHED)
-        if rig.cluster.exit_status(self.target) != -signal.SIGKILL or not reached.exists():
+        reached = harness.end_path(self.target).with_suffix(REACHED)
+        if harness.cluster.exit_status(self.target) != -signal.SIGKILL or not reached.exists():
             raise NotInjected(f"{self.target} did not reach the failpoint {self.point!r}")
         return f"{self.target} killed itself {reached.read_text('utf-8')}"
 
-    async def heal(self, rig: Harness) -> None:
-        rig.end_path(self.target).unlink(missing_ok=True)
-        if not rig.cluster.is_running(self.target):
-            rig.cluster.start(self.target)
+    async def heal(self, harness: Harness) -> None:
+        harness.end_path(self.target).unlink(missing_ok=True)
+        if not harness.cluster.is_running(self.target):
+            harness.cluster.start(self.target)

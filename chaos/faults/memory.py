@@ -33,19 +33,19 @@ class OutOfMemory:
     name: str = field(default="out of memory", init=False)
     _evidence: str = field(default="", init=False)
 
-    async def inject(self, rig: Harness) -> None:
+    async def inject(self, harness: Harness) -> None:
         """Wait until the node's memory use has grown by `more_bytes`, then kill the node or one of its child processes.
 
         Raises NotInjected if that takes longer than `GROWTH_TIMEOUT_S`.
         """
-        node = rig.cluster.pid(self.target)
+        node = harness.cluster.pid(self.target)
         limit = _held(node) + self.more_bytes
         with trio.move_on_after(GROWTH_TIMEOUT_S):
             while (held := _held(node)) <= limit:  # noqa: ASYNC110 (another process)
                 await trio.sleep(_LOOK_S)
             child = _kill_a_child(node)
             if child is None:
-                rig.cluster.kill(self.target)
+                harness.cluster.kill(self.target)
             who = self.target if child is None else f"process {child}, a child of {self.target},"
             self._evidence = f"{who} was killed at {held >> 20} MiB; the limit was {limit >> 20} MiB"
             return
@@ -54,14 +54,14 @@ class OutOfMemory:
             f"{limit >> 20} MiB"
         )
 
-    async def verify(self, rig: Harness) -> str:
+    async def verify(self, harness: Harness) -> str:
         if not self._evidence:
             raise NotInjected(f"no process of {self.target} was killed for using too much memory")
         return self._evidence
 
-    async def heal(self, rig: Harness) -> None:
-        if not rig.cluster.is_running(self.target):
-            rig.cluster.start(self.target)
+    async def heal(self, harness: Harness) -> None:
+        if not harness.cluster.is_running(self.target):
+            harness.cluster.start(self.target)
 
 
 def _kill_a_child(node: int) -> int | None:

@@ -19,10 +19,10 @@ class _Dropping:
 
     _rule: Rule | None = field(default=None, init=False)
 
-    async def verify(self, rig: Harness) -> str:
-        return await _cut(rig, self._rule)
+    async def verify(self, harness: Harness) -> str:
+        return await _cut(harness, self._rule)
 
-    async def heal(self, rig: Harness) -> None:
+    async def heal(self, harness: Harness) -> None:
         if self._rule is not None:
             self._rule.lift()
 
@@ -40,10 +40,10 @@ class Partition(_Dropping):
     def target(self) -> str:
         return " | ".join(", ".join(sorted(group)) for group in self.groups)
 
-    async def inject(self, rig: Harness) -> None:
-        names = [node.name for node in rig.config.nodes]
+    async def inject(self, harness: Harness) -> None:
+        names = [node.name for node in harness.config.nodes]
         together = {pair for group in self.groups for pair in permutations(group, 2)}
-        self._rule = network_of(rig).drop([pair for pair in permutations(names, 2) if pair not in together])
+        self._rule = network_of(harness).drop([pair for pair in permutations(names, 2) if pair not in together])
 
 
 @dataclass(slots=True)
@@ -60,8 +60,8 @@ class OneWay(_Dropping):
     def target(self) -> str:
         return f"{self.source} → {self.to}"
 
-    async def inject(self, rig: Harness) -> None:
-        self._rule = network_of(rig).drop([(self.source, self.to)])
+    async def inject(self, harness: Harness) -> None:
+        self._rule = network_of(harness).drop([(self.source, self.to)])
 
 
 @dataclass(slots=True)
@@ -75,11 +75,11 @@ class Loss(_Dropping):
     def target(self) -> str:
         return f"{self.share:.0%} between all nodes"
 
-    async def inject(self, rig: Harness) -> None:
-        names = [node.name for node in rig.config.nodes]
-        self._rule = network_of(rig).drop(list(permutations(names, 2)), self.share)
+    async def inject(self, harness: Harness) -> None:
+        names = [node.name for node in harness.config.nodes]
+        self._rule = network_of(harness).drop(list(permutations(names, 2)), self.share)
 
-    async def verify(self, rig: Harness) -> str:
+    async def verify(self, harness: Harness) -> str:
         rule = _injected(self._rule)
         for source, target in rule.pairs:
             rule.network.chatter(source, target)
@@ -94,10 +94,10 @@ class Loss(_Dropping):
         return f"{lost} of {came} packets between the nodes were lost"
 
 
-def network_of(rig: Harness) -> Network:
-    if rig.network is None:
+def network_of(harness: Harness) -> Network:
+    if harness.network is None:
         raise NotInjected('network faults need namespaces, but the harness was opened without needs={"namespaces"}')
-    return rig.network
+    return harness.network
 
 
 def _injected(rule: Rule | None) -> Rule:
@@ -106,7 +106,7 @@ def _injected(rule: Rule | None) -> Rule:
     return rule
 
 
-async def _cut(rig: Harness, rule: Rule | None) -> str:
+async def _cut(harness: Harness, rule: Rule | None) -> str:
     """Verify that a partition is in effect: a connection attempt from each source must time out, and the firewall must
     have dropped its packets.
     """
@@ -114,7 +114,7 @@ async def _cut(rig: Harness, rule: Rule | None) -> str:
     reached: list[str] = []
 
     async def call(source: str, target: str) -> None:
-        port = rig.config.node(target).raft.port
+        port = harness.config.node(target).raft.port
         if await trio.to_thread.run_sync(rule.network.connects, source, target, port):
             reached.append(f"{source} still reaches {target}")
 

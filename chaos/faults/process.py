@@ -28,14 +28,14 @@ class Kill:
     target: str
     name: str = field(default="SIGKILL", init=False)
 
-    async def inject(self, rig: Harness) -> None:
-        rig.cluster.kill(self.target)
+    async def inject(self, harness: Harness) -> None:
+        harness.cluster.kill(self.target)
 
-    async def verify(self, rig: Harness) -> str:
-        return _ended_by(rig, self.target, -signal.SIGKILL)
+    async def verify(self, harness: Harness) -> str:
+        return _ended_by(harness, self.target, -signal.SIGKILL)
 
-    async def heal(self, rig: Harness) -> None:
-        rig.cluster.start(self.target)
+    async def heal(self, harness: Harness) -> None:
+        harness.cluster.start(self.target)
 
 
 @dataclass(slots=True)
@@ -45,14 +45,14 @@ class Stop:
     target: str
     name: str = field(default="SIGTERM", init=False)
 
-    async def inject(self, rig: Harness) -> None:
-        await rig.cluster.stop(self.target)
+    async def inject(self, harness: Harness) -> None:
+        await harness.cluster.stop(self.target)
 
-    async def verify(self, rig: Harness) -> str:
-        return _ended_by(rig, self.target, 0)
+    async def verify(self, harness: Harness) -> str:
+        return _ended_by(harness, self.target, 0)
 
-    async def heal(self, rig: Harness) -> None:
-        rig.cluster.start(self.target)
+    async def heal(self, harness: Harness) -> None:
+        harness.cluster.start(self.target)
 
 
 @dataclass(slots=True)
@@ -62,11 +62,11 @@ class Pause:
     target: str
     name: str = field(default="SIGSTOP", init=False)
 
-    async def inject(self, rig: Harness) -> None:
-        rig.cluster.pause(self.target)
+    async def inject(self, harness: Harness) -> None:
+        harness.cluster.pause(self.target)
 
-    async def verify(self, rig: Harness) -> str:
-        pid = rig.cluster.pid(self.target)
+    async def verify(self, harness: Harness) -> str:
+        pid = harness.cluster.pid(self.target)
         with trio.move_on_after(STOPPED_TIMEOUT_S):
             while _state(pid) != "T":  # noqa: ASYNC110 (a signal takes its time)
                 await trio.sleep(0.001)
@@ -77,8 +77,8 @@ class Pause:
             )
         return f"{self.target} (pid {pid}) is in state T (stopped)"
 
-    async def heal(self, rig: Harness) -> None:
-        rig.cluster.resume(self.target)
+    async def heal(self, harness: Harness) -> None:
+        harness.cluster.resume(self.target)
 
 
 @dataclass(slots=True)
@@ -94,32 +94,32 @@ class KillAll:
     def target(self) -> str:
         return ", ".join(self.order)
 
-    async def inject(self, rig: Harness) -> None:
+    async def inject(self, harness: Harness) -> None:
         for node in self.order:  # pause all first, because each kill waits for the exit
-            rig.cluster.pause(node)
+            harness.cluster.pause(node)
         for node in self.order:
-            rig.cluster.kill(node)
+            harness.cluster.kill(node)
 
-    async def verify(self, rig: Harness) -> str:
-        left = [node.name for node in rig.config.nodes if rig.cluster.is_running(node.name)]
+    async def verify(self, harness: Harness) -> str:
+        left = [node.name for node in harness.config.nodes if harness.cluster.is_running(node.name)]
         if left:
             raise NotInjected(f"{', '.join(left)} still run, although all nodes were sent SIGKILL")
-        return "; ".join([_ended_by(rig, node, -signal.SIGKILL) for node in self.order])
+        return "; ".join([_ended_by(harness, node, -signal.SIGKILL) for node in self.order])
 
-    async def heal(self, rig: Harness) -> None:
-        async with StatusPoller(rig.config) as observer:
+    async def heal(self, harness: Harness) -> None:
+        async with StatusPoller(harness.config) as observer:
             for node in self.order:
-                rig.cluster.start(node)
+                harness.cluster.start(node)
                 with trio.move_on_after(ANSWER_TIMEOUT_S):  # the checkers report a node that never responds
-                    while (await observer.ask(rig.config.node(node))).view is None:  # noqa: ASYNC110 (another process)
+                    while (await observer.ask(harness.config.node(node))).view is None:  # noqa: ASYNC110 (another process)
                         await trio.sleep(0.05)
 
 
-def _ended_by(rig: Harness, node: str, expected: int) -> str:
-    status = rig.cluster.exit_status(node)
+def _ended_by(harness: Harness, node: str, expected: int) -> str:
+    status = harness.cluster.exit_status(node)
     if status != expected:
-        said = "still runs" if status is None else f"ended with {describe_exit(status)}"
-        raise NotInjected(f"the node did not exit as expected: {node} {said}, not with {describe_exit(expected)}")
+        actual = "still runs" if status is None else f"ended with {describe_exit(status)}"
+        raise NotInjected(f"the node did not exit as expected: {node} {actual}, not with {describe_exit(expected)}")
     return f"{node} ended with {describe_exit(status)}"
 
 

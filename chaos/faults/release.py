@@ -27,29 +27,29 @@ class Replace:
     by: signal.Signals = signal.SIGTERM
     name: str = field(default="another release", init=False)
 
-    async def inject(self, rig: Harness) -> None:
+    async def inject(self, harness: Harness) -> None:
         if self.by == signal.SIGKILL:
-            rig.cluster.kill(self.target)
+            harness.cluster.kill(self.target)
         else:
-            await rig.cluster.stop(self.target)
-        rig.runs(self.target, self.release)
-        rig.cluster.start(self.target)
+            await harness.cluster.stop(self.target)
+        harness.runs(self.target, self.release)
+        harness.cluster.start(self.target)
 
-    async def verify(self, rig: Harness) -> str:
-        said = ""
-        async with StatusPoller(rig.config) as observer:
+    async def verify(self, harness: Harness) -> str:
+        reported = ""
+        async with StatusPoller(harness.config) as observer:
             with trio.move_on_after(ANSWER_TIMEOUT_S):
-                while (view := (await observer.ask(rig.config.node(self.target))).view) is None:  # noqa: ASYNC110 (another process)
+                while (view := (await observer.ask(harness.config.node(self.target))).view) is None:  # noqa: ASYNC110 (another process)
                     await trio.sleep(0.05)
-                said = view.release
-        if said != self.release:
+                reported = view.release
+        if reported != self.release:
             raise NotInjected(
-                f"the release change did not take effect: {self.target} runs {said or 'nothing that answers'}, "
+                f"the release change did not take effect: {self.target} runs {reported or 'nothing that answers'}, "
                 f"not {self.release}"
             )
-        return f"{self.target} runs {said}"
+        return f"{self.target} runs {reported}"
 
-    async def heal(self, rig: Harness) -> None:
+    async def heal(self, harness: Harness) -> None:
         """Do nothing: the node keeps its new release."""
 
 
@@ -64,16 +64,16 @@ class Outdate:
     release: str
     name: str = field(default="outdated release", init=False)
 
-    async def inject(self, rig: Harness) -> None:
-        await rig.cluster.stop(self.target)
-        rig.runs(self.target, self.release)
-        rig.cluster.start(self.target)
+    async def inject(self, harness: Harness) -> None:
+        await harness.cluster.stop(self.target)
+        harness.runs(self.target, self.release)
+        harness.cluster.start(self.target)
         with trio.move_on_after(ANSWER_TIMEOUT_S):
-            while rig.cluster.is_running(self.target):  # noqa: ASYNC110 (another process)
+            while harness.cluster.is_running(self.target):  # noqa: ASYNC110 (another process)
                 await trio.sleep(0.05)
 
-    async def verify(self, rig: Harness) -> str:
-        status = rig.cluster.exit_status(self.target)
+    async def verify(self, harness: Harness) -> str:
+        status = harness.cluster.exit_status(self.target)
         if status is None or status <= 0:
             raise NotInjected(
                 f"{self.target} should have exited with an error when started on the outdated release {self.release}; "
@@ -81,6 +81,6 @@ class Outdate:
             )
         return f"{self.target} as {self.release} ended with {describe_exit(status)}"
 
-    async def heal(self, rig: Harness) -> None:
-        rig.runs(self.target, RELEASE)
-        rig.cluster.start(self.target)
+    async def heal(self, harness: Harness) -> None:
+        harness.runs(self.target, RELEASE)
+        harness.cluster.start(self.target)

@@ -30,13 +30,13 @@ class Delay:
         pieces = f" in pieces of {self.piece_bytes} bytes" if self.piece_bytes else ""
         return f"{1000 * self.delay_s:.0f} ± {1000 * self.jitter_s:.0f} ms{pieces} on all connections"
 
-    async def inject(self, rig: Harness) -> None:
-        for wire in rig.wires.values():
+    async def inject(self, harness: Harness) -> None:
+        for wire in harness.wires.values():
             for way in (wire.there, wire.back):
                 way.change(delay_s=self.delay_s, jitter_s=self.jitter_s, piece_bytes=self.piece_bytes)
 
-    async def verify(self, rig: Harness) -> str:
-        ways = [wire.there for wire in _between_nodes(rig)]
+    async def verify(self, harness: Harness) -> str:
+        ways = [wire.there for wire in _between_nodes(harness)]
         if not ways or any(way.delay_s != self.delay_s for way in ways):
             raise NotInjected("the network delay did not take effect: the TCP proxies are not set to that delay")
         with trio.move_on_after(EVIDENCE_TIMEOUT_S):
@@ -56,8 +56,8 @@ class Delay:
         carried = sum(way.carried for way in ways)
         return f"{carried} chunks of data between the nodes took {1000 * least:.0f} to {1000 * greatest:.0f} ms"
 
-    async def heal(self, rig: Harness) -> None:
-        for wire in rig.wires.values():
+    async def heal(self, harness: Harness) -> None:
+        for wire in harness.wires.values():
             wire.there.change()
             wire.back.change()
 
@@ -77,32 +77,32 @@ class Hold:
     def target(self) -> str:
         return ", ".join(self.nodes)
 
-    async def inject(self, rig: Harness) -> None:
-        for wire in self._wires(rig):
+    async def inject(self, harness: Harness) -> None:
+        for wire in self._wires(harness):
             wire.there.change(held=True)
             wire.back.change(held=True)
 
-    async def verify(self, rig: Harness) -> str:
+    async def verify(self, harness: Harness) -> str:
         """Verify that the proxies forward no traffic for several heartbeat intervals."""
-        wires = self._wires(rig)
+        wires = self._wires(harness)
         if not wires or not all(wire.there.held and wire.back.held for wire in wires):
             raise NotInjected("the network stall did not take effect: the TCP proxies are not set to hold back traffic")
         before = [wire.there.carried for wire in wires]
-        await trio.sleep(4 * rig.config.raft.heartbeat_ms / 1000)
+        await trio.sleep(4 * harness.config.raft.heartbeat_ms / 1000)
         if [wire.there.carried for wire in wires] != before:
             raise NotInjected("traffic is still being forwarded, although the proxies should be holding it back")
         return f"{len(wires)} proxies with {sum(wire.connections for wire in wires)} connections carry nothing"
 
-    async def heal(self, rig: Harness) -> None:
-        for wire in self._wires(rig):
+    async def heal(self, harness: Harness) -> None:
+        for wire in self._wires(harness):
             wire.there.change()
             wire.back.change()
 
-    def _wires(self, rig: Harness) -> list[TcpProxy]:
+    def _wires(self, harness: Harness) -> list[TcpProxy]:
         inside = set(self.nodes)
         return [
             wire
-            for (source, target), wire in rig.wires.items()
+            for (source, target), wire in harness.wires.items()
             if source != OUTSIDE and (source in inside) != (target in inside)
         ]
 
@@ -121,22 +121,22 @@ class Reset:
     def name(self) -> str:
         return "half-open connections" if self.half_open else "reset connections"
 
-    async def inject(self, rig: Harness) -> None:
-        for (source, target), wire in rig.wires.items():
+    async def inject(self, harness: Harness) -> None:
+        for (source, target), wire in harness.wires.items():
             if self.target in (source, target):
                 self._broken += wire.half_open() if self.half_open else wire.reset()
 
-    async def verify(self, rig: Harness) -> str:
+    async def verify(self, harness: Harness) -> str:
         if not self._broken:
             raise NotInjected(f"{self.target} had no connection to reset, so the fault had no effect")
         return f"{self._broken} connections of {self.target} were broken"
 
-    async def heal(self, rig: Harness) -> None:
-        for wire in rig.wires.values():
+    async def heal(self, harness: Harness) -> None:
+        for wire in harness.wires.values():
             wire.hang_up()
 
 
-def _between_nodes(rig: Harness) -> list[TcpProxy]:
+def _between_nodes(harness: Harness) -> list[TcpProxy]:
     """Return the TCP proxies that carry the traffic between running nodes."""
-    running = {node.name for node in rig.config.nodes if rig.cluster.is_running(node.name)}
-    return [wire for ends, wire in rig.wires.items() if set(ends) <= running]
+    running = {node.name for node in harness.config.nodes if harness.cluster.is_running(node.name)}
+    return [wire for ends, wire in harness.wires.items() if set(ends) <= running]

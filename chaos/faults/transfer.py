@@ -22,12 +22,12 @@ class Transfer:
     target: str
     name: str = field(default="transfer", init=False)
 
-    async def inject(self, rig: Harness) -> None:
+    async def inject(self, harness: Harness) -> None:
         """Ask the leader to transfer leadership. Raises NotInjected if it rejects the request."""
         async with httpx.AsyncClient(
-            base_url=rig.config.node(self.target).api_url, timeout=ANSWER_S, trust_env=False
+            base_url=harness.config.node(self.target).api_url, timeout=ANSWER_S, trust_env=False
         ) as http:
-            login = {"username": ADMIN_USERNAME, "password": rig.cluster.administrator_password}
+            login = {"username": ADMIN_USERNAME, "password": harness.cluster.administrator_password}
             token = (await http.post("/api/auth/login", json=login)).json()["data"]["token"]
             answer = await http.post("/admin/cluster/transfer", json={}, headers={"Authorization": f"Bearer {token}"})
         if answer.status_code != httpx.codes.OK:
@@ -36,11 +36,11 @@ class Transfer:
                 f"{answer.json()['error']['message']}"
             )
 
-    async def verify(self, rig: Harness) -> str:
-        leader = await rig.leader()
+    async def verify(self, harness: Harness) -> str:
+        leader = await harness.leader()
         if leader == self.target:
             raise NotInjected(f"{self.target} still leads after it was asked to transfer leadership")
         return f"{leader} leads now"
 
-    async def heal(self, rig: Harness) -> None:
+    async def heal(self, harness: Harness) -> None:
         """Do nothing, because a leadership transfer does not need to be undone."""

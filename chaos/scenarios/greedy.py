@@ -71,10 +71,10 @@ async def _compare(
     url = stage.rig.config.node(now.node).api_url
     if now.term != before.term:
         raise NotInjected("an election happened without a fault: this machine is too busy for a valid run")
-    hauls: list[greedy.Haul] = []
+    usage: list[greedy.ResourceUsage] = []
 
-    async def grab(how: Callable[..., list[greedy.Haul]]) -> None:
-        hauls.extend(await flood.in_subprocess(how, url, token, order, seconds))
+    async def grab(how: Callable[..., list[greedy.ResourceUsage]]) -> None:
+        usage.extend(await flood.in_subprocess(how, url, token, order, seconds))
 
     _mark(stage, "with")
     async with trio.open_nursery() as nursery:
@@ -85,11 +85,11 @@ async def _compare(
         nursery.start_soon(_until_failure, _administrator, stage, admin)
     await stage.trade()
     _mark(stage, "over")
-    for what, count, refusals, beyond in hauls:
+    for what, count, refusals, beyond in usage:
         stage.traffic.history.write(Taken(stage.traffic.history.now(), what, count, refusals, beyond))
         output = ", ".join(sorted({one.name or str(one.closed) for one, _ in refusals})) or "never refused"
         stage.note(f"a greedy user: {count} {what}; {output}")
-    if not any(refusals for _, _, refusals, _ in hauls):
+    if not any(refusals for _, _, refusals, _ in usage):
         raise NotInjected(
             "the run is invalid: the test user who tries to exhaust every limit never reached one, "
             "because this machine is too busy"

@@ -51,9 +51,9 @@ async def operate(stage: ScenarioContext, *words: str, config: LocalCluster | No
     raise Stuck(f"{' '.join(words)}: {output}")
 
 
-def _run(rig: Harness, command: Sequence[str], token: str) -> subprocess.CompletedProcess[str]:
+def _run(harness: Harness, command: Sequence[str], token: str) -> subprocess.CompletedProcess[str]:
     """Run a command in the clients' network namespace."""
-    with nullcontext() if rig.network is None else rig.network.inside(OUTSIDE):
+    with nullcontext() if harness.network is None else harness.network.inside(OUTSIDE):
         process = subprocess.Popen(  # noqa: S603 (our own interpreter and module)
             command,
             stdout=subprocess.PIPE,
@@ -117,21 +117,21 @@ class LostDisk:
     name: str = field(default="lost disk", init=False)
     _before: str = field(default="", init=False)
 
-    async def inject(self, rig: Harness) -> None:
-        self._before = disk_identity.load(rig.config, self.target).disk
-        rig.cluster.kill(self.target)
+    async def inject(self, harness: Harness) -> None:
+        self._before = disk_identity.load(harness.config, self.target).disk
+        harness.cluster.kill(self.target)
         self.stage.traffic.keeper.look()
-        shutil.rmtree(rig.config.node_dir(self.target))
+        shutil.rmtree(harness.config.node_dir(self.target))
         await operate(self.stage, "init", "--node", self.target)
-        rig.cluster.start(self.target)
+        harness.cluster.start(self.target)
 
-    async def verify(self, rig: Harness) -> str:
-        now = disk_identity.load(rig.config, self.target).disk
+    async def verify(self, harness: Harness) -> str:
+        now = disk_identity.load(harness.config, self.target).disk
         if not self._before or now == self._before:
             raise NotInjected(f"the disk was not replaced: {self.target} still has disk {now}")
         return f"{self.target} has disk {now}, had {self._before}"
 
-    async def heal(self, rig: Harness) -> None:
+    async def heal(self, harness: Harness) -> None:
         """Do nothing, because the scenario itself adds the node back to the cluster."""
 
 

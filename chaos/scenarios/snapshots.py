@@ -27,29 +27,29 @@ class KillWhileInstalling:
     target: str
     name: str = field(default="SIGKILL while a snapshot is installed", init=False)
 
-    async def inject(self, rig: Harness) -> None:
+    async def inject(self, harness: Harness) -> None:
         """Wait until the node starts to receive a snapshot, and kill it. Raises NotInjected if no snapshot arrives."""
         with trio.move_on_after(INSTALL_TIMEOUT_S):
-            while not self._arriving(rig):  # noqa: ASYNC110 (another process)
+            while not self._arriving(harness):  # noqa: ASYNC110 (another process)
                 await trio.sleep(0.0005)
-            rig.cluster.kill(self.target)
+            harness.cluster.kill(self.target)
             return
         raise NotInjected(f"{self.target} was sent no snapshot within {INSTALL_TIMEOUT_S:g} s")
 
-    async def verify(self, rig: Harness) -> str:
+    async def verify(self, harness: Harness) -> str:
         """Confirm that the node was killed before it had installed the incoming snapshot."""
-        if rig.cluster.exit_status(self.target) != -signal.SIGKILL:
+        if harness.cluster.exit_status(self.target) != -signal.SIGKILL:
             raise NotInjected(f"{self.target} was not killed while it was receiving a snapshot")
-        arrived = self._arriving(rig)
+        arrived = self._arriving(harness)
         if not arrived:
             raise NotInjected(f"the kill came too late: {self.target} had installed the snapshot before it died")
         return f"{self.target} left {arrived[0].name}"
 
-    async def heal(self, rig: Harness) -> None:
-        rig.cluster.start(self.target)
+    async def heal(self, harness: Harness) -> None:
+        harness.cluster.start(self.target)
 
-    def _arriving(self, rig: Harness) -> list[Path]:
-        return list((rig.config.node_dir(self.target) / "snapshots").glob("*.incoming"))
+    def _arriving(self, harness: Harness) -> list[Path]:
+        return list((harness.config.node_dir(self.target) / "snapshots").glob("*.incoming"))
 
 
 async def fall_behind(stage: ScenarioContext, node: str) -> None:

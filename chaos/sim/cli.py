@@ -26,7 +26,7 @@ def run(seeds: range, settings: Settings, trace: bool, mutation: str | None) -> 
     planted: AbstractContextManager[Any] = nullcontext()
     if mutation is not None:
         planted = named(mutation).plant()
-    began = said = time.monotonic()
+    began = reported_at = time.monotonic()
     simulated_s, totals, failed, invalid = 0.0, Counter[str](), 0, 0
     faults, injected = Counter[str](), Counter[str]()
     if trace:
@@ -51,8 +51,8 @@ def run(seeds: range, settings: Settings, trace: bool, mutation: str | None) -> 
             elif not verdict.valid:
                 invalid += 1
                 typer.echo(f"seed {seed} INVALID: no fault was injected in {settings.seconds:g} s")
-            if time.monotonic() - said > _PROGRESS_S:
-                said = time.monotonic()
+            if time.monotonic() - reported_at > _PROGRESS_S:
+                reported_at = time.monotonic()
                 typer.echo(f"{done} of {len(seeds)} seeds, {failed} failed, {totals['reads']} reads", err=True)
     wall_s = time.monotonic() - began
     typer.echo(

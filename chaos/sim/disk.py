@@ -6,7 +6,7 @@ and listing stay real.
 * A process crash keeps everything that was written.
 * A power loss keeps synced data and any sectors or prefix of the rest. Unsynced directory changes may or may not
   survive.
-* Power can fail between any two writes or syncs, including during start-up (`Disk.light_fuse`).
+* Power can fail between any two writes or syncs, including during start-up (`Disk.schedule_power_loss`).
 * A failed sync marks pages clean, so later syncs succeed without writing them ("fsyncgate"). The next power loss
   discards them.
 """
@@ -71,7 +71,7 @@ class Disk:
         self._marks: Marks | None = None
         self.failing: set[Path] = set()  # roots whose syncs fail
         self.injected: Counter[str] = Counter()  # counts of the faults that took effect
-        self._fuses: dict[Path, int] = {}  # root → operations until it loses power
+        self._power_loss_countdowns: dict[Path, int] = {}  # root → operations until it loses power
 
     def __getattr__(self, name: str) -> Any:
         return getattr(os, name)
@@ -160,11 +160,11 @@ class Disk:
                 link.unlink()
 
     def _count_down_to_power_loss(self, path: Path) -> None:
-        for root in self._fuses:
+        for root in self._power_loss_countdowns:
             if root == path or root in path.parents:
-                self._fuses[root] -= 1
-                if self._fuses[root] < 0:
-                    del self._fuses[root]
+                self._power_loss_countdowns[root] -= 1
+                if self._power_loss_countdowns[root] < 0:
+                    del self._power_loss_countdowns[root]
                     self.injected["power lost between two disk operations"] += 1
                     raise PowerLost(f"{root.name} loses power (simulated) just before a disk operation on {path.name}")
                 return
@@ -175,21 +175,21 @@ class Disk:
 
     # Faults.
 
-    def light_fuse(self, root: Path, operations: int) -> None:
+    def schedule_power_loss(self, root: Path, operations: int) -> None:
         """Schedule a simulated power loss: raise PowerLost after `operations` more writes and syncs in the directory
         `root`.
         """
-        self._fuses[root] = operations
+        self._power_loss_countdowns[root] = operations
 
     def forget(self, root: Path) -> None:
         """Discard what the virtual disk has recorded about the files in the directory `root`, as if the node's disk
         were replaced.
         """
-        self.put_out_fuse(root)
+        self.cancel_power_loss(root)
         self._names = {path: names for path, names in self._names.items() if root not in path.parents}
 
-    def put_out_fuse(self, root: Path) -> None:
-        self._fuses.pop(root, None)
+    def cancel_power_loss(self, root: Path) -> None:
+        self._power_loss_countdowns.pop(root, None)
 
     def marks(self, root: Path) -> Marks:
         """Return how many bytes have been written so far to each file under `root`."""

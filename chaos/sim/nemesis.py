@@ -120,7 +120,7 @@ class Nemesis:
     def begin(self) -> None:
         rng = self._rng
         delay_s = rng.choice((0.0002, 0.0002, 0.002, 0.02))
-        self._network.weather = Conditions(
+        self._network.conditions = Conditions(
             delay_s,
             delay_s * rng.choice((0.3, 1.0, 3.0)),
             rng.choice((0.0, 0.0, 0.001, 0.01)),
@@ -129,7 +129,7 @@ class Nemesis:
         for process in self._processes:
             process.sync_s = rng.choice((0.0003, 0.002, 0.01, 0.04))
             process.wall_offset_ns = rng.randint(-UNSTEADY_NS, UNSTEADY_NS)
-        self._log(f"{self._network.weather}, syncs of {[process.sync_s for process in self._processes]} s")
+        self._log(f"{self._network.conditions}, syncs of {[process.sync_s for process in self._processes]} s")
         self._active = True
         self._timeline.after(rng.uniform(0.0, _FIRST_S), self._inject)
 
@@ -138,11 +138,11 @@ class Nemesis:
         self._active = False
         self._log("heals everything")
         self._traps.release()
-        self._network.weather = Conditions()
+        self._network.conditions = Conditions()
         self._network.heal()
         self._disk.failing.clear()
         for process in self._processes:
-            self._disk.put_out_fuse(process.root)
+            self._disk.cancel_power_loss(process.root)
             process.sync_s = 0.001
             process.crash_point = None
             process.resume()
@@ -319,7 +319,7 @@ class Nemesis:
     def _schedule_power_loss(self) -> bool:
         """Schedule a power loss between two disk operations, possibly during recovery."""
         process = self._rng.choice(self._processes)
-        self._disk.light_fuse(process.root, int(self._rng.expovariate(1 / 6)))
+        self._disk.schedule_power_loss(process.root, int(self._rng.expovariate(1 / 6)))
         return True
 
     def _damage_snapshot(self) -> bool:

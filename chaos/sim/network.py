@@ -62,7 +62,7 @@ class Network:
         self._processes: dict[str, Process] = {}
         self._links: dict[tuple[str, str], Link] = {}
         self.cuts: set[tuple[str, str]] = set()  # (from, to): packets vanish
-        self.weather = Conditions()
+        self.conditions = Conditions()
         self.injected: Counter[str] = Counter()  # counts of the faults that took effect
         self.tap: Callable[[str, str, bytes], None] | None = None  # called with each frame sent
 
@@ -175,7 +175,7 @@ class Network:
                 if self.tap is not None:
                     self.tap(process.name, name, frame)
             transport.drained(peer)
-            if self.weather.reset and self._rng.random() < self.weather.reset:
+            if self.conditions.reset and self._rng.random() < self.conditions.reset:
                 self.reset(process.name, name)
             else:
                 self._expect(link)
@@ -183,8 +183,8 @@ class Network:
     # One link.
 
     def _delay(self) -> float:
-        weather = self.weather
-        return weather.delay_s + self._rng.expovariate(1.0) * weather.jitter_s
+        conditions = self.conditions
+        return conditions.delay_s + self._rng.expovariate(1.0) * conditions.jitter_s
 
     def _is_cut(self, link: Link) -> bool:
         return (link.source, link.target) in self.cuts or (link.target, link.source) in self.cuts
@@ -221,7 +221,7 @@ class Network:
         link.queue.clear()
         link.expected = link.watched = False
         link.size = 0
-        self._repeat(link, self.weather.duplicate)
+        self._repeat(link, self.conditions.duplicate)
         link.target_up = True
         target.link_changed(link.source, incoming=True)
         self._expect(link)
@@ -287,7 +287,7 @@ class Network:
             link.recent.append(frame)
             target.frame_arrived(link.source, frame)
         if link.number == number:
-            self._repeat(link, self.weather.duplicate / 10)
+            self._repeat(link, self.conditions.duplicate / 10)
             if self._is_cut(link):
                 self._watch(link)
             self._expect(link)

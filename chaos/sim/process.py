@@ -158,7 +158,7 @@ class Process:
         """Simulate a power loss: unsynced data may be lost, and peers are not notified."""
         if self.node is None:
             return
-        self._disk.put_out_fuse(self.root)
+        self._disk.cancel_power_loss(self.root)
         if flip_bit and (where := self._disk.flip_bit(self.root / "raft", self._rng)) is not None:
             self.ruined = True
             self._log(f"loses {where}")

@@ -37,10 +37,10 @@ def where(node: SimNode | None) -> str:
 def describe(frame: bytes) -> str:
     """Describe a frame sent between nodes as a Raft message, such as an append or a vote request, for the trace."""
     term, sequence, message = wire.decode(frame)
-    return f"{_said(message)} (term {term}{f', request {sequence}' if sequence else ''})"
+    return f"{_describe_body(message)} (term {term}{f', request {sequence}' if sequence else ''})"
 
 
-def _said(message: Message) -> str:
+def _describe_body(message: Message) -> str:
     kind = message["type"]
     if kind == "append_entries":
         entries = message["entries"]

@@ -63,12 +63,12 @@ class Traps:
         self._network.tap = None
         self._network.heal()
         if self._saved_conditions is not None:
-            self._network.weather, self._saved_conditions = self._saved_conditions, None
+            self._network.conditions, self._saved_conditions = self._saved_conditions, None
 
     def _slow_down(self) -> None:
         if self._saved_conditions is None:
-            self._saved_conditions = self._network.weather
-        self._network.weather = _SLOW
+            self._saved_conditions = self._network.conditions
+        self._network.conditions = _SLOW
 
     def _then(self, delay_s: float, action: Callable[[], None]) -> None:
         """Run `action` after a delay, unless the scripted fault sequence is cancelled first."""
@@ -165,7 +165,7 @@ class Traps:
         others = self._others(leader)
         for other in others:
             self._network.reset(leader.name, other.name)
-        self._then(0.001 + 3 * self._network.weather.delay_s, partial(self._partition, [leader], others))
+        self._then(0.001 + 3 * self._network.conditions.delay_s, partial(self._partition, [leader], others))
         return True
 
     def late_acknowledgement(self) -> bool:
@@ -247,7 +247,7 @@ class Traps:
         return True
 
     def _schedule_power_loss(self, process: Process) -> None:
-        disk.installed().light_fuse(process.root, self._rng.randint(0, 60))
+        disk.installed().schedule_power_loss(process.root, self._rng.randint(0, 60))
 
     def _burst(self, process: Process) -> None:
         self._rng.choice(self._clients).burst(process, _BURST)

@@ -142,7 +142,7 @@ class World:
         self.timeline = Timeline(Clock())
         self._began = self.timeline.now
         agreeing = settings.nodes > 1 and self._rng("clocks").random() >= CLOCKLESS
-        self.judges = Checks(self._right_ns if agreeing else None)
+        self.checks = Checks(self._right_ns if agreeing else None)
         clock.use(self.timeline.clock)
         names = [f"n{number}" for number in range(1, settings.nodes + 1)]
         rng = self._rng("members")
@@ -180,7 +180,7 @@ class World:
                 program,
                 self.timeline,
                 self.network,
-                self.judges,
+                self.checks,
                 self._rng(name),
                 say,
                 segment_bytes,
@@ -197,7 +197,7 @@ class World:
                 self._requests,
                 self.processes,
                 self.timeline,
-                self.judges,
+                self.checks,
                 self._rng(f"client{number}"),
                 pause_s,
             )
@@ -213,13 +213,13 @@ class World:
             self.timeline,
             self.network,
             disk.installed(),
-            self.judges,
+            self.checks,
             self.clients,
             self.operator if changing else None,
             self._rng("nemesis"),
             say,
         )
-        self.auditor = Auditor(self.processes, self.timeline, self.judges)
+        self.auditor = Auditor(self.processes, self.timeline, self.checks)
 
     def _rng(self, name: str) -> random.Random:
         """Return a separate random generator for one component of the simulation, so that changing that component does
@@ -267,7 +267,7 @@ class World:
             client.stopped = True
         self.auditor.stopped = True
         self._until(self._converged, CONVERGE_S, "after everything healed, the nodes did not converge")
-        self.judges.final(self._members(), len(self.operator.voters) // 2 + 1)
+        self.checks.final(self._members(), len(self.operator.voters) // 2 + 1)
 
     def _until(self, condition: Callable[[], bool], within_s: float, otherwise: str) -> None:
         end = self.timeline.now + within_s
@@ -294,11 +294,11 @@ class World:
             violation,
             evidence,
             self.timeline.now - self._began,
-            self.judges.acknowledgements,
-            self.judges.reads,
-            self.judges.terms,
+            self.checks.acknowledgements,
+            self.checks.reads,
+            self.checks.terms,
             sum(process.snapshots for process in self.processes),
-            self.judges.restores,
+            self.checks.restores,
             sum(process.installs for process in self.processes),
             self.operator.done,
             self.nemesis.faults | ({} if self.upgrade is None else self.upgrade.happened),

@@ -190,16 +190,16 @@ class Workload:
 
     async def collect(self) -> None:
         """Record the traders' final accounts, positions, orders and trades. Call this once the cluster is idle."""
-        for account_id, asking in self._accounts.items():
-            account = await asking.account(account_id)
+        for account_id, owner_client in self._accounts.items():
+            account = await owner_client.account(account_id)
             self._hold("account", account_id, [account])
-            self._hold("positions", account_id, await asking.positions(account_id))
+            self._hold("positions", account_id, await owner_client.positions(account_id))
             for page in range(1, 1_000_000):
-                orders = await asking.orders(account_id, page=page, page_size=PAGE_SIZE)
+                orders = await owner_client.orders(account_id, page=page, page_size=PAGE_SIZE)
                 self._hold("orders", account_id, orders.items)
                 if page * PAGE_SIZE >= orders.total:
                     break
-            self._hold("trades", account_id, await _trades(asking, account_id))
+            self._hold("trades", account_id, await _trades(owner_client, account_id))
 
     def _hold(self, what: Holding, account_id: str, items: Sequence[Any]) -> None:
         self._history.write(Held(self._history.now(), what, account_id, items))
@@ -409,11 +409,11 @@ def _field(result: Any, name: str) -> Any:
     return result[name] if isinstance(result, Mapping) else getattr(result, name)
 
 
-async def _trades(asking: TrioClient, account_id: str) -> list[Any]:
+async def _trades(owner_client: TrioClient, account_id: str) -> list[Any]:
     """Fetch an account's trades from the cluster, which keeps the newest thousand."""
     trades: list[Any] = []
     for page in range(1, 1_000):
-        found = await asking.trades(account_id, page=page, page_size=PAGE_SIZE)
+        found = await owner_client.trades(account_id, page=page, page_size=PAGE_SIZE)
         trades += found.items
         if page * PAGE_SIZE >= found.total:
             break

@@ -71,9 +71,9 @@ def _unbalanced(user: str, trade: Mapping[str, Any]) -> Iterator[str]:
             sum((one.get("frozen_margin", 0) for one in orders.values() if one["status"] == "ALIVE"), Decimal()),
         ),
     ]
-    for name, said, computed in equations:
-        if said != computed:
-            yield f"{user}: {name} is {said}, but its parts add up to {computed}"
+    for name, reported, computed in equations:
+        if reported != computed:
+            yield f"{user}: {name} is {reported}, but its parts add up to {computed}"
     filled: Counter[str] = Counter()
     for one in trades.values():
         filled[one["order_id"]] += one["volume"]

@@ -173,9 +173,9 @@ class DiffSocket(ReconnectingSocket):
             if order["exchange_order_id"]:
                 self._names[order["exchange_order_id"]] = order_id
                 return _done(order)
-            said: str = order["last_msg"]
-            code = next((code for text, code in self._errors.items() if text.endswith(said)), 0)
-            return {"outcome": "fail", "code": code, "error": said}
+            last_message: str = order["last_msg"]
+            code = next((code for text, code in self._errors.items() if text.endswith(last_message)), 0)
+            return {"outcome": "fail", "code": code, "error": last_message}
         if action == "cancel" and order is not None and order["last_msg"] == _CANCELLED:
             return _done(order)
         for text, code in self._errors.items():

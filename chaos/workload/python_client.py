@@ -44,8 +44,8 @@ class ClientRest:
         """Do nothing: HTTP connections hold no client state."""
 
     async def ask(self, action: str, arguments: Mapping[str, Any], level: Level) -> Result:
-        asking = self._client.with_options(level="stale") if level == "stale" else self._client
-        return await _result(action, _on_rest(asking, action, arguments)) | {"node": self._client.leader_url}
+        client = self._client.with_options(level="stale") if level == "stale" else self._client
+        return await _result(action, _on_rest(client, action, arguments)) | {"node": self._client.leader_url}
 
 
 class ClientSocket:

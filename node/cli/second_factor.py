@@ -27,9 +27,9 @@ def show(client: SyncClient) -> Any:
 def enable(client: SyncClient) -> Any:
     """Enable two-factor authentication with an authenticator app. API keys do not need codes."""
     made = client.new_second_factor(ask_password("password"), _code_now(client))
-    picture = io.StringIO()
-    segno.make(made.uri).terminal(picture, compact=True)
-    typer.echo(f"{picture.getvalue()}\nScan this with an authenticator app, or enter the secret: {made.secret}")
+    qr_code = io.StringIO()
+    segno.make(made.uri).terminal(qr_code, compact=True)
+    typer.echo(f"{qr_code.getvalue()}\nScan this with an authenticator app, or enter the secret: {made.secret}")
     done = client.confirm_second_factor(made.setup, ask_code("current code from the app"))
     codes = "\n".join(f"    {code}" for code in done.recovery_codes)
     typer.echo(

@@ -116,7 +116,7 @@ class PlainScreen:
         self.address = ""
         self._console = console
         self._clock = SystemClock()
-        self._said: set[str] = set()
+        self._reported: set[str] = set()
 
     def __enter__(self) -> Self:
         return self
@@ -125,11 +125,11 @@ class PlainScreen:
         pass
 
     def show(self, overview: Overview, dead: dict[str, str], below: list[str]) -> None:
-        for name in self._said - dead.keys():
-            self._said.remove(name)
+        for name in self._reported - dead.keys():
+            self._reported.remove(name)
         for name, text in dead.items():
-            if name not in self._said:
-                self._said.add(name)
+            if name not in self._reported:
+                self._reported.add(name)
                 say(self._console, text)
         now = datetime.fromtimestamp(self._clock.wall_ns() // 10**9, UTC)
         say(self._console, plain_line(overview, f"{now:%H:%M:%S}Z", below))

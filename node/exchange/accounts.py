@@ -164,12 +164,12 @@ def bind_account(state: State, command: BindAccount, raw: bytes, events: list[Ev
     account.client_orders.follow(state, user)
     account.requests.follow(state, user)
     if state.rules.fair_shares:
-        for keepers, kept in (
+        for ranking, kept in (
             (state.matcher.keepers, len(account.finished)),
             (state.triggers.keepers, len(account.ended_conditionals)),
         ):
-            keepers.add(previous, -kept)
-            keepers.add(user, kept)
+            ranking.add(previous, -kept)
+            ranking.add(user, kept)
     events.append(AccountBound(account.account_id, user.user_id, previous.user_id))
 
 

@@ -665,11 +665,11 @@ def check_shares(machine: Machine) -> None:
         former.count == sum(counts[2] for counts in kept.values()),
         f"wrong count of closed accounts that no longer use a quota: {former.count}",
     )
-    for place, keepers in enumerate((machine.matcher.keepers, machine.triggers.keepers, former.keepers)):
+    for place, ranking in enumerate((machine.matcher.keepers, machine.triggers.keepers, former.keepers)):
         counts = {user_id: counts[place] for user_id, counts in kept.items() if counts[place]}
         _require(
-            keepers.counts == counts, f"finished records per user are {counts}, but the counters say {keepers.counts}"
+            ranking.counts == counts, f"finished records per user are {counts}, but the counters say {ranking.counts}"
         )
-        classed = {user_id: length for length, users in keepers.classes.items() for user_id in users}
+        classed = {user_id: length for length, users in ranking.classes.items() for user_id in users}
         lengths = {user_id: count.bit_length() for user_id, count in counts.items()}
         _require(classed == lengths, f"the ranking of users by usage is {classed}, expected {lengths}")

@@ -112,7 +112,7 @@ REQUESTS: Final = Layout(IdempotencyKeys, linked="_by_id sequences", derived="_a
 KEY_SEQUENCE: Final = Layout(KeySequence, stored="floor next_key raised_ns")
 IDS: Final = Layout(KeyUsage, linked="keepers spared", derived="total")
 FORMER: Final = Layout(ClosedAccounts, stored="count let_go_index", linked="closing keepers")
-KEEPERS: Final = Layout(UsageRanking, linked="counts classes")
+USAGE_RANKING: Final = Layout(UsageRanking, linked="counts classes")
 
 CALENDAR: Final = Layout(
     Calendar, stored="calendar_id exchange phase forced following next_ns hour_ns", linked="day night holidays"
@@ -255,7 +255,7 @@ LAYOUTS: Final[tuple[Layout[Any], ...]] = (
     KEY_SEQUENCE,
     IDS,
     FORMER,
-    KEEPERS,
+    USAGE_RANKING,
     CALENDAR,
     VENUE,
     INSTRUMENT,

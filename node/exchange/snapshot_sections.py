@@ -799,7 +799,7 @@ def _load_armed(machine: Machine, row: list[Any]) -> None:
 # Per-user usage rankings
 
 
-def _keepers(machine: Machine) -> dict[str, UsageRanking]:
+def _usage_rankings(machine: Machine) -> dict[str, UsageRanking]:
     return {
         "orders": machine.matcher.keepers,
         "conditionals": machine.triggers.keepers,
@@ -808,25 +808,25 @@ def _keepers(machine: Machine) -> dict[str, UsageRanking]:
     }
 
 
-def _keepers_rows(machine: Machine) -> Rows:
+def _usage_ranking_rows(machine: Machine) -> Rows:
     """Yield the snapshot rows for the rankings of users by resource usage. The (user, count) pairs come first, marked
     as bucket 0, followed by the users in each power-of-two bucket of counts.
     """
-    for name, keepers in _keepers(machine).items():
-        for pairs in _blocks(keepers.counts.items()):
+    for name, ranking in _usage_rankings(machine).items():
+        for pairs in _blocks(ranking.counts.items()):
             yield name, 0, pairs
-        for length, users in keepers.classes.items():
+        for length, users in ranking.classes.items():
             for ids in _blocks(users):
                 yield name, length, ids
 
 
-def _load_keepers(machine: Machine, row: list[Any]) -> None:
+def _load_usage_rankings(machine: Machine, row: list[Any]) -> None:
     name, length, block = row
-    keepers = _keepers(machine)[name]
+    ranking = _usage_rankings(machine)[name]
     if length:
-        keepers.classes.setdefault(length, OrderedDict()).update((user_id, machine.users[user_id]) for user_id in block)
+        ranking.classes.setdefault(length, OrderedDict()).update((user_id, machine.users[user_id]) for user_id in block)
     else:
-        keepers.counts.update(block)
+        ranking.counts.update(block)
 
 
 SECTIONS: Final = (
@@ -1047,7 +1047,7 @@ SECTIONS: Final = (
         lambda machine: machine.former.closing.items(),
         lambda machine, pairs: machine.former.closing.update(pairs),
     ),
-    Section("keepers", ("of", "length", "users"), _keepers_rows, _load_keepers),
+    Section("keepers", ("of", "length", "users"), _usage_ranking_rows, _load_usage_rankings),
     _of_users("places", PLACE, lambda: LoginSource(""), "name", lambda user: user.places),
     _of_users("logins", LOGIN, lambda: Login("", 0, "", ""), "login_id", lambda user: user.logins),
     _of_users("keys", KEY, lambda: ApiKey("", "", "", 0, 0), "key_id", lambda user: user.keys),

@@ -17,7 +17,7 @@ from typing import Final
 import trio
 
 from api.ports import QueryRefused
-from node.history.query_pool import FoundDamage, QueryPool
+from node.history.query_pool import QueryDamageError, QueryPool
 from node.history.store import History
 from node.runtime.logs import fields
 from storage.archive import Day
@@ -67,7 +67,7 @@ class Archiver:
                 unread = unread or [file.path for days in files for file in days.values() if file is not None]
                 if unread:
                     await trio.to_thread.run_sync(self._history.archive.mark_if_damaged, Path(unread.pop()))
-            except (DamagedHistory, FoundDamage) as damage:
+            except (DamagedHistory, QueryDamageError) as damage:
                 await trio.to_thread.run_sync(self._history.repair, damage.path)
             except (QueryRefused, TooManyViews, ViewExpired) as refused:  # a view expires if this process was paused
                 log.warning("could not archive a settled day; will retry", extra=fields(why=refused))
@@ -82,7 +82,7 @@ class Archiver:
     async def once(self) -> int:
         """Archive the trading days that are old enough, and delete expired ones. Return the number of files written.
 
-        Raises QueryRefused, DamagedHistory, FoundDamage.
+        Raises QueryRefused, DamagedHistory, QueryDamageError.
         """
         await trio.to_thread.run_sync(self._history.archive.refresh)
         await self._drop()  # first, because archiving needs the space

@@ -56,7 +56,7 @@ class QueryProcessDied(Exception):
     """The worker process exited during a query."""
 
 
-class FoundDamage(Exception):
+class QueryDamageError(Exception):
     """A worker found a damaged history file."""
 
     def __init__(self, text: str, path: Path) -> None:
@@ -142,17 +142,19 @@ class QueryPool:
             await process.kill()
         self._idle.clear()
 
-    async def ask(self, request: bytes, scope: Scope, form: Form = "rows", asker: Requester = ANONYMOUS) -> QueryOutput:
+    async def ask(
+        self, request: bytes, scope: Scope, form: Form = "rows", requester: Requester = ANONYMOUS
+    ) -> QueryOutput:
         """Run a history query (a JSON `QueryRequest`) on the rows that the user may read (`scope`).
 
         The result includes everything this node had applied at the time of the call. Raises QueryRefused.
         """
-        with self._slots.take(asker):
+        with self._slots.take(requester):
             try:
                 return await self._ask(request, scope, form)
             except QueryRefused as refused:
                 if refused.ended:
-                    self._slots.pause(asker)
+                    self._slots.pause(requester)
                 raise
 
     async def _ask(self, request: bytes, scope: Scope, form: Form) -> QueryOutput:
@@ -219,10 +221,10 @@ class QueryPool:
         pruned = archive.pruned()
         try:
             return await self._answer(request, scope, form)
-        except (FoundDamage, QueryRefused) as error:
+        except (QueryDamageError, QueryRefused) as error:
             await trio.to_thread.run_sync(archive.refresh)
             if archive.pruned() == pruned:
-                if not isinstance(error, FoundDamage):
+                if not isinstance(error, QueryDamageError):
                     raise
                 await trio.to_thread.run_sync(self._history.repair, error.path)  # the result then reports the gap
         return await self._answer(request, scope, form)
@@ -262,7 +264,7 @@ class QueryPool:
         return header, body, index, gaps
 
     async def _ask_process(self, question: list[bytes], bytes_max: int) -> tuple[Header, list[bytes]]:
-        """Run a job in a query worker process. Raises QueryRefused or FoundDamage if the worker reports an error."""
+        """Run a job in a query worker process. Raises QueryRefused or QueryDamageError if the job fails there."""
         process = self._idle.pop() if self._idle else await QueryProcess.start(self.limits)
         try:
             header, body = await process.ask(question, bytes_max)
@@ -300,7 +302,7 @@ class QueryPool:
         )
         try:
             return await self._ask_process([jobs.frame(jobs.encode(job)), jobs.END], PIECE_BYTES_MAX)
-        except FoundDamage as damage:
+        except QueryDamageError as damage:
             await trio.to_thread.run_sync(self._history.repair, damage.path)
             raise QueryRefused("busy", str(damage)) from None
 
@@ -327,9 +329,9 @@ def _names(machine: Machine) -> dict[str, str]:
 
 
 def _raise_for_error(header: Header) -> Header:
-    """Raise QueryRefused or FoundDamage if a query worker's response reports an error."""
+    """Raise QueryRefused or QueryDamageError if a query worker's response reports an error."""
     if header.refusal == "damaged":
-        raise FoundDamage(header.text, Path(header.damaged))
+        raise QueryDamageError(header.text, Path(header.damaged))
     if header.refusal:
         raise QueryRefused(header.refusal, header.text)
     return header

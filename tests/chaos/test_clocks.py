@@ -53,23 +53,23 @@ def test_wall_clock_jumps_immediately_and_sleeps_are_unaffected(tmp_path: Path) 
 @pytest.mark.skipif(bool(clocks.why_not()), reason=clocks.why_not())
 async def test_leader_clock_jump_does_not_move_cluster_time_and_is_reported(tmp_path: Path) -> None:
     async with (
-        Harness.open(tmp_path, needs={"clocks"}, instruments=[]) as rig,
-        StatusPoller(rig.config, timeout_s=30) as eyes,
+        Harness.open(tmp_path, needs={"clocks"}, instruments=[]) as harness,
+        StatusPoller(harness.config, timeout_s=30) as eyes,
     ):
-        await rig.ready()
-        leader = await rig.leader()
+        await harness.ready()
+        leader = await harness.leader()
 
         async def until_said(fits: Callable[[list[str]], bool]) -> None:
             with trio.fail_after(120):
                 while not fits([line for view in (await eyes.look()).views for line in notes(view)]):  # noqa: ASYNC110
                     await trio.sleep(0.1)
 
-        clocks.set_clock(rig.clock_path(leader), 6 * 3_600)
-        async with TrioClient(rig.urls(), timeout_s=60) as client:
+        clocks.set_clock(harness.clock_path(leader), 6 * 3_600)
+        async with TrioClient(harness.urls(), timeout_s=60) as client:
             await client.register("ada", "a good password")
             await client.login("ada", "a good password")
             opened = await client.open_account("main")
             assert abs((await client.account(opened.account_id)).created_at_ns / 1e9 - time.time()) < 3_600
         await until_said(lambda lines: len(lines) == 1 and lines[0].startswith(f"{leader}: its clock is 21,"))
-        clocks.set_clock(rig.clock_path(leader), 0)
+        clocks.set_clock(harness.clock_path(leader), 0)
         await until_said(lambda lines: not lines)

@@ -31,8 +31,8 @@ class Rehearsal(ScenarioContext):
             is_running=lambda _: status is None, exit_status=lambda _: status, log_tail=lambda _: "stops"
         )
         config = SimpleNamespace(nodes=[SimpleNamespace(name=name) for name in names])
-        rig = SimpleNamespace(config=config, cluster=cluster, leader=self._leader)
-        super().__init__(cast(Any, rig), cast(Any, None), random.Random(seed), smoke=False)
+        harness = SimpleNamespace(config=config, cluster=cluster, leader=self._leader)
+        super().__init__(cast(Any, harness), cast(Any, None), random.Random(seed), smoke=False)
         self.names = names
         self.struck: list[int | None] = []  # per fault: the leader's position in its target
 

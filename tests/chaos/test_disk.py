@@ -99,7 +99,7 @@ def test_overwriting_with_different_bytes_makes_them_unsynced(tmp_path: Path) ->
 def test_scheduled_power_loss_precedes_the_next_operation(tmp_path: Path, operations: int) -> None:
     virtual, done = disk.installed(), 0
     file = AppendFile(tmp_path / "f", create=True)
-    virtual.light_fuse(tmp_path, operations)
+    virtual.schedule_power_loss(tmp_path, operations)
     with pytest.raises(PowerLost):
         while True:
             file.write(b"x") if done % 2 == 0 else file.datasync()

@@ -31,9 +31,9 @@ MISSING = "; ".join(f"{means.name}: {means.why}" for means in detect().values() 
 
 
 @asynccontextmanager
-async def deposits(rig: Harness) -> AsyncIterator[None]:
+async def deposits(harness: Harness) -> AsyncIterator[None]:
     """Deposit continuously during the block, then check that no deposit is missing or duplicated."""
-    async with TrioClient(rig.urls(), timeout_s=60) as client:
+    async with TrioClient(harness.urls(), timeout_s=60) as client:
         await client.register("ada", "a good password")
         await client.login("ada", "a good password")
         account = await client.open_account("main")
@@ -54,30 +54,30 @@ async def deposits(rig: Harness) -> AsyncIterator[None]:
         assert (await client.account(account.account_id)).deposit == made * DEPOSIT
 
 
-async def do(rig: Harness, fault: Fault) -> None:
+async def do(harness: Harness, fault: Fault) -> None:
     with pytest.raises(NotInjected):
-        await fault.verify(rig)
+        await fault.verify(harness)
     started = trio.current_time()
-    await fault.inject(rig)
-    said = await fault.verify(rig)
-    await fault.heal(rig)
-    await rig.ready()
+    await fault.inject(harness)
+    said = await fault.verify(harness)
+    await fault.heal(harness)
+    await harness.ready()
     print(f"{trio.current_time() - started:.1f} s: {fault.name} of {fault.target}: {said}")
 
 
 @pytest.mark.timeout(SLOW_MACHINE_S)
 async def test_process_and_connection_faults(tmp_path: Path, pytestconfig: pytest.Config) -> None:
-    async with Harness.open(tmp_path, needs={"proxy", "failpoints"}, instruments=[]) as rig:
-        await rig.ready()
-        async with deposits(rig):
-            follower = await rig.follower()
+    async with Harness.open(tmp_path, needs={"proxy", "failpoints"}, instruments=[]) as harness:
+        await harness.ready()
+        async with deposits(harness):
+            follower = await harness.follower()
             for fault in (Delay(0.02, 0.01, piece_bytes=100), Hold([follower]), Reset(follower), Pause(follower)):
-                await do(rig, fault)
-            await do(rig, Reset(await rig.leader(), half_open=True))
-            await do(rig, Stop(await rig.leader()))
-            await do(rig, EndAt(await rig.leader(), "after fsync, before send"))
+                await do(harness, fault)
+            await do(harness, Reset(await harness.leader(), half_open=True))
+            await do(harness, Stop(await harness.leader()))
+            await do(harness, EndAt(await harness.leader(), "after fsync, before send"))
             if pytestconfig.getoption("--slow"):
-                await do(rig, KillAll(["n3", "n1", "n2"]))
+                await do(harness, KillAll(["n3", "n1", "n2"]))
 
 
 @pytest.mark.slow
@@ -85,10 +85,10 @@ async def test_process_and_connection_faults(tmp_path: Path, pytestconfig: pytes
 @pytest.mark.timeout(SLOW_MACHINE_S)
 async def test_disk_and_clock_faults(tmp_path: Path) -> None:
     """Run the faults in sequence. `test_scenarios` covers most of them in the default suite."""
-    async with Harness.open(tmp_path, needs={"fuse", "clocks"}, instruments=[]) as rig:
-        await rig.ready()
-        async with deposits(rig):
-            leader, follower = await rig.leader(), await rig.follower()
+    async with Harness.open(tmp_path, needs={"fuse", "clocks"}, instruments=[]) as harness:
+        await harness.ready()
+        async with deposits(harness):
+            leader, follower = await harness.leader(), await harness.follower()
             faults: list[Fault] = [ClockJump(leader, 3_600), ClockJump(leader, -3_600), SlowSyncs(follower, 0.05)]
             faults += [
                 FullDisk(follower, copy_on_write=True),
@@ -96,7 +96,7 @@ async def test_disk_and_clock_faults(tmp_path: Path) -> None:
                 BitFlip(follower, "raft/*.wal", seed=1),
             ]
             for fault in (*faults, OutOfMemory(leader, 0), PowerLoss(["n1", "n2", "n3"], torn=1)):
-                await do(rig, fault)
+                await do(harness, fault)
 
 
 @pytest.mark.slow
@@ -104,17 +104,17 @@ async def test_disk_and_clock_faults(tmp_path: Path) -> None:
 @pytest.mark.skipif(bool(MISSING), reason=f"not on this machine: {MISSING}")
 async def test_power_loss_without_fsync_loses_acknowledged_commands(tmp_path: Path) -> None:
     """This validates the test above: with the bug, the nodes fail to restart or lose deposits."""
-    async with Harness.open(tmp_path, needs={"fuse"}, bug="no-fsync", instruments=[]) as rig:
-        await rig.ready()
-        async with TrioClient(rig.urls()) as client:
+    async with Harness.open(tmp_path, needs={"fuse"}, bug="no-fsync", instruments=[]) as harness:
+        await harness.ready()
+        async with TrioClient(harness.urls()) as client:
             await client.register("ada", "a good password")
         loss = PowerLoss(["n1", "n2", "n3"])
-        await loss.inject(rig)
-        await loss.verify(rig)
-        await loss.heal(rig)
+        await loss.inject(harness)
+        await loss.verify(harness)
+        await loss.heal(harness)
         with pytest.raises((LocalClusterError, ClientError)):
-            await rig.ready()
-            async with TrioClient(rig.urls()) as client:
+            await harness.ready()
+            async with TrioClient(harness.urls()) as client:
                 await client.login("ada", "a good password")
 
 
@@ -125,9 +125,10 @@ def test_killing_the_harness_leaves_nothing_behind(tmp_path: Path) -> None:
         "from pathlib import Path\n"
         "from chaos.harness import Harness\n"
         "async def main():\n"
-        "    async with Harness.open(Path('cluster'), needs={'fuse', 'namespaces'}, nodes=1, instruments=[]) as rig:\n"
-        "        await rig.ready()\n"
-        "        print(rig.cluster.pid('n1'), flush=True)\n"
+        "    needs = {'fuse', 'namespaces'}\n"
+        "    async with Harness.open(Path('cluster'), needs=needs, nodes=1, instruments=[]) as harness:\n"
+        "        await harness.ready()\n"
+        "        print(harness.cluster.pid('n1'), flush=True)\n"
         "        await trio.sleep_forever()\n"
         "trio.run(main)\n"
     )

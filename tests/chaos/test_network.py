@@ -57,29 +57,29 @@ def test_two_networks_can_use_the_same_addresses(three: Network) -> None:
 
 
 async def test_clients_can_connect_from_either_side_of_a_partition(tmp_path: Path) -> None:
-    async with Harness.open(tmp_path, needs={"namespaces"}, instruments=[]) as rig:
-        await rig.ready()
-        old = await rig.leader()
-        rest = {node.name for node in rig.config.nodes} - {old}
+    async with Harness.open(tmp_path, needs={"namespaces"}, instruments=[]) as harness:
+        await harness.ready()
+        old = await harness.leader()
+        rest = {node.name for node in harness.config.nodes} - {old}
         partition = Partition([{old}, rest])
         with pytest.raises(NotInjected):
-            await partition.verify(rig)
-        await partition.inject(rig)
-        assert f"{old} → " in await partition.verify(rig)
+            await partition.verify(harness)
+        await partition.inject(harness)
+        assert f"{old} → " in await partition.verify(harness)
         with trio.fail_after(100):
-            while (new := await rig.leader()) == old:  # noqa: ASYNC110 (other processes)
+            while (new := await harness.leader()) == old:  # noqa: ASYNC110 (other processes)
                 await trio.sleep(0.05)
         assert new in rest
         for place, reached in ((OUTSIDE, {old, new}), (old, {old}), (new, {new})):
-            with network_of(rig).beside(place):
-                assert {name for name in (old, new) if await answers(rig.config.node(name).api_url)} == reached
-        await partition.heal(rig)
-        await rig.ready()
+            with network_of(harness).beside(place):
+                assert {name for name in (old, new) if await answers(harness.config.node(name).api_url)} == reached
+        await partition.heal(harness)
+        await harness.ready()
         for fault in (OneWay(new, old), Loss(0.3)):
-            await fault.inject(rig)
-            assert "lost" in await fault.verify(rig)
-            await fault.heal(rig)
-        await rig.ready()
+            await fault.inject(harness)
+            assert "lost" in await fault.verify(harness)
+            await fault.heal(harness)
+        await harness.ready()
 
 
 async def answers(url: str) -> bool:

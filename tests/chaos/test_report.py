@@ -70,9 +70,9 @@ def test_outage_is_measured_around_the_leader_fault(tmp_path: Path) -> None:
     a_run(tmp_path / "run")
     made = timeline((record for _, record in read(tmp_path / "run" / directory.HISTORY)))
     assert made.acknowledged == 1170
-    (blow,) = made.blows
-    assert (blow.leader, blow.evidence, blow.from_s, blow.to_s) == (True, "n1 ended with signal SIGKILL", 4.0, 8.0)
-    assert blow.silence_s == made.silence_s == pytest.approx(0.31, abs=0.02)
+    (fault,) = made.blows
+    assert (fault.leader, fault.evidence, fault.from_s, fault.to_s) == (True, "n1 ended with signal SIGKILL", 4.0, 8.0)
+    assert fault.silence_s == made.silence_s == pytest.approx(0.31, abs=0.02)
     assert [(one.role, one.term) for one in made.nodes["n1"]] == [("leader", 1), ("", 0), ("follower", 2)]
 
 
@@ -80,7 +80,7 @@ def test_leader_fault_while_a_node_is_down_is_not_a_failover(tmp_path: Path) -> 
     a_run(tmp_path / "run")
     before = [Fault(3.0, "SIGSTOP", "n3", phase) for phase in ("injected", "verified")]
     made = timeline([*before, *(record for _, record in read(tmp_path / "run" / directory.HISTORY))])
-    assert [blow.silence_s for blow in made.blows] == [None, None]
+    assert [fault.silence_s for fault in made.blows] == [None, None]
     assert made.silence_s > 0.3
 
 

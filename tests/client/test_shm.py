@@ -50,45 +50,45 @@ async def test_shared_memory_matches_the_socket_before_and_after_a_kill(tmp_path
     ):
         accounts = await trader(ada, "ada"), await trader(bob, "bob")
         async with ada.open_socket(near) as first, bob.open_socket() as second:
-            nearby, plain = Subscriber(first, CU), Subscriber(second, CU)
-            await nearby.subscribe()
+            shared, plain = Subscriber(first, CU), Subscriber(second, CU)
+            await shared.subscribe()
             await plain.subscribe()
 
             async def trade(price: int) -> None:
                 await first.submit(order(accounts[0], "BUY", price))
                 await second.submit(order(accounts[1], "SELL", price))
 
-            async def all_nearby() -> None:
+            async def all_on_shared_memory() -> None:
                 for turn in range(200):
-                    if first.nearby == 1 + len(FEEDS):
+                    if first.shared_memory_subscriptions == 1 + len(FEEDS):
                         return
                     await trade(69_000 + turn % 5 * 10)
                     await trio.sleep(0.05)
-                raise AssertionError(first.nearby)
+                raise AssertionError(first.shared_memory_subscriptions)
 
             async def same() -> None:
                 """Check that both subscribers receive the same messages from now on."""
                 await trio.sleep(0.6)  # two bar updates
-                nearby.told(), plain.told()
+                shared.told(), plain.told()
                 for price in range(69_000, 69_200, 10):
                     await trade(price)
                 await second.submit(order(accounts[1], "BUY", 68_000))
-                await until(lambda: nearby.book.seq == plain.book.seq)
+                await until(lambda: shared.book.seq == plain.book.seq)
                 await trio.sleep(0.6)
                 told = plain.told()
-                assert nearby.told() == told and all(told) and len(told[2]) == 20
-                assert nearby.book.book == plain.book.book and nearby.book.deltas
+                assert shared.told() == told and all(told) and len(told[2]) == 20
+                assert shared.book.book == plain.book.book and shared.book.deltas
 
-            await all_nearby()
+            await all_on_shared_memory()
             await same()
             (left,) = memory.iterdir()
             was = left.stat().st_ino
             cluster.nodes.kill("n1")
-            await until(lambda: not first.nearby)
+            await until(lambda: not first.shared_memory_subscriptions)
             assert left.stat().st_ino == was
             cluster.nodes.start("n1")
             await first.wait_connected()
-            await all_nearby()
+            await all_on_shared_memory()
             assert [left] == list(memory.iterdir()) and left.stat().st_ino != was
             await same()
 
@@ -128,7 +128,7 @@ async def test_a_slow_reader_blocks_nothing_and_resynchronizes_over_the_socket(t
                 book = await socket.subscribe_orderbook(COPPER)
                 with trio.fail_after(100):
                     price = 69_000
-                    while not socket.nearby:
+                    while not socket.shared_memory_subscriptions:
                         await socket.submit(buy(account_id, price := price + 10))
                         await trio.sleep(0.05)
                     snapshots = book.snapshots
@@ -137,7 +137,7 @@ async def test_a_slow_reader_blocks_nothing_and_resynchronizes_over_the_socket(t
                     publisher._file.publish()
                     while book.snapshots == snapshots:
                         await book.changed()
-                    while not socket.nearby or len(book.bids) < 10 or book.bids[0].price != price:
+                    while not socket.shared_memory_subscriptions or len(book.bids) < 10 or book.bids[0].price != price:
                         await socket.submit(buy(account_id, price := price + 10))
                         await trio.sleep(0.05)
                 assert book.breaks == 0 and len(book.bids) == 10
@@ -159,7 +159,7 @@ async def test_a_followers_data_continues_across_a_leader_change(tmp_path):
                 book = await socket.subscribe_orderbook(COPPER)
                 with trio.fail_after(100):
                     price = 69_000
-                    while not socket.nearby:
+                    while not socket.shared_memory_subscriptions:
                         await socket.submit(buy(account_id, price := price + 10))
                         await trio.sleep(0.05)
                     snapshots = book.snapshots
@@ -167,7 +167,7 @@ async def test_a_followers_data_continues_across_a_leader_change(tmp_path):
                     await socket.submit(buy(account_id, price := price + 10))
                     while book.best_bid.price != price:  # type: ignore[union-attr]
                         await book.changed()
-                assert socket.reconnects and socket.nearby and book.snapshots == snapshots
+                assert socket.reconnects and socket.shared_memory_subscriptions and book.snapshots == snapshots
 
 
 def contents(reader: Reader) -> list[tuple[bytes, bytes]]:

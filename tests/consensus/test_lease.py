@@ -107,11 +107,11 @@ def test_without_the_guarantee_another_node_leads_during_the_lease(
     monkeypatch.setattr(Elections, "withholds_vote", lambda self, now: False)
     hear = Elections.hear
 
-    def hear_without_vow(self: Elections, leader: str, now: float) -> None:
+    def hear_without_guarantee(self: Elections, leader: str, now: float) -> None:
         hear(self, leader, now)
         self._withheld_until = now - 1
 
-    monkeypatch.setattr(Elections, "hear", hear_without_vow)
+    monkeypatch.setattr(Elections, "hear", hear_without_guarantee)
     with calm(tmp_path) as (simulation, old, rest):
         for node in rest:
             transport = node.core.transport

@@ -159,7 +159,7 @@ def test_clients_that_ignore_retry_hints_leave_capacity_for_others_and_are_shed_
 
 def test_workers_of_one_leader_converge_to_equal_shares() -> None:
     """Each sees only its own commands, and one has the leader to itself before the other starts."""
-    crowds, queues = (AdmissionController(), AdmissionController()), (deque[float](), deque[float]())
+    controllers, queues = (AdmissionController(), AdmissionController()), (deque[float](), deque[float]())
     order: deque[int] = deque()  # the owner of each queued command
     done: list[int] = []
     for turn in range(1_500):
@@ -170,9 +170,9 @@ def test_workers_of_one_leader_converge_to_equal_shares() -> None:
         here = (0, 1) if turn >= 500 else (0,)
         for whose in here:
             queue = queues[whose]
-            crowds[whose].look(now, now - queue[0] if queue else 0.0, len(queue), 0)
+            controllers[whose].look(now, now - queue[0] if queue else 0.0, len(queue), 0)
         for whose in here * 30:
-            if crowds[whose].refusal(20) is None:
+            if controllers[whose].refusal(20) is None:
                 queues[whose].extend([now] * 20)
                 order.extend([whose] * 20)
     assert len(done) >= 0.95 * 300 * 1_500

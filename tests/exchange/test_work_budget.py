@@ -110,7 +110,7 @@ def kill_before_an_own_order(piles: Piles, count: int) -> Command:
     return order(piles.two, SELL, count + 1, 7_000, IOC, MIN, count + 1)
 
 
-def reject_behind_a_stranger(piles: Piles, count: int) -> Command:
+def reject_behind_others(piles: Piles, count: int) -> Command:
     piles.pile(piles.other_user, count)
     piles.pile(piles.one, 1)
     return order(piles.two, SELL, count + 1, 7_000, self_trade=REJECT, deadline_ns=1)
@@ -146,7 +146,7 @@ def withdrawal_with_many_accounts(piles: Piles, count: int) -> Command:
 CASES = {
     case.__name__: case
     for case in (
-        kill_against_own, kill_against_levels, kill_before_an_own_order, reject_behind_a_stranger, cancel_all_elsewhere,
+        kill_against_own, kill_against_levels, kill_before_an_own_order, reject_behind_others, cancel_all_elsewhere,
         kill_with_many_accounts, withdrawal_with_many_accounts,
     )
 } | {f"auction_{mode.name}": own_cross_in_an_auction(int(mode)) for mode in SelfTrade}  # fmt: skip
@@ -176,7 +176,7 @@ def order_in_a_wide_auction(piles: Piles, count: int) -> Command:
 
 @pytest.mark.parametrize(
     "prepare",
-    [kill_against_own, kill_against_levels, reject_behind_a_stranger, unknown_client_id, order_in_a_wide_auction],
+    [kill_against_own, kill_against_levels, reject_behind_others, unknown_client_id, order_in_a_wide_auction],
 )
 def test_long_scans_count_against_the_budget(prepare: Callable[[Piles, int], Command]) -> None:
     piles = Piles()
@@ -315,7 +315,7 @@ def test_cancel_all_is_atomic_under_the_budget_and_other_users_continue() -> Non
 
 def test_work_between_entries_is_not_charged() -> None:
     piles = Piles()
-    asked = reject_behind_a_stranger(piles, 1_000)
+    asked = reject_behind_others(piles, 1_000)
     account, instrument = piles.machine.accounts[piles.two], piles.machine.instruments[CU]
     for _ in range(100):
         matching.meets_own_order(account, instrument, SELL, 7_000, 1_001)

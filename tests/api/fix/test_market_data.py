@@ -58,7 +58,7 @@ async def test_a_snapshot_and_its_updates_reproduce_the_book_and_every_trade(nod
                 book[key] = one.get(271, "")
                 if one[279] == "2":
                     del book[key]
-        market = node.hub.market.picture(COPPER, 3)
+        market = node.hub.market.market_snapshot(COPPER, 3)
         sides = (("0", market.bids), ("1", market.asks))
         assert book == {(kind, str(ticks * 10)): str(lots) for kind, levels in sides for ticks, lots, _ in levels}
     assert traded == market.day_volume > 0

@@ -114,10 +114,10 @@ async def test_overload_rejects_new_orders_but_not_cancels_or_a_resent_order_tha
     await alice.order("a")
     await alice.expect("8", (150, 0))
 
-    def only_relief(count: int, *, relief: bool, insists: bool) -> Overloaded | None:
+    def admit_only_priority(count: int, *, relief: bool, insists: bool) -> Overloaded | None:
         return None if relief and insists else Overloaded(9, 1, 40)
 
-    with mock.patch.object(node.replica, "check_admission", only_relief):
+    with mock.patch.object(node.replica, "check_admission", admit_only_priority):
         resent = alice.message("D", *alice.order_fields("a"), header={43: "Y", 122: "20200101-00:00:00"})
         await alice.stream.send_all(resent + alice.message("D", *alice.order_fields("b")))
         assert "retry_after_ms=40" in (await alice.expect("8", (11, "b"), (150, 8)))[58]

@@ -62,7 +62,7 @@ async def test_an_undeclared_route_fails_the_start(node: Node) -> None:
     app = create_app(services_for(node.context))
 
     @app.get("/api/back-door")
-    async def back_door() -> str:
+    async def unguarded_route() -> str:
         return "hello"
 
     with pytest.raises(RuntimeError, match="/api/back-door"):

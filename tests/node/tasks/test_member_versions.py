@@ -40,7 +40,7 @@ async def answering(status: int, body: object) -> AsyncIterator[str]:
         nursery.cancel_scope.cancel()
 
 
-def asking(**urls: str) -> MemberVersions:
+def versions_of(**urls: str) -> MemberVersions:
     members = [Member(name, "127.0.0.1", 1, url, "ab" * 16) for name, url in urls.items()]
     return MemberVersions(lambda: members, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
 
@@ -50,7 +50,7 @@ async def test_every_member_is_queried_and_each_failure_is_reported() -> None:
         with trio.socket.socket() as closed:
             await closed.bind(("127.0.0.1", 0))  # bound but not listening, so connections are refused
             gone = f"http://127.0.0.1:{closed.getsockname()[1]}"
-            said = await asking(old=old, new=new, busy=busy, gone=gone).ask()
+            said = await versions_of(old=old, new=new, busy=busy, gone=gone).ask()
     assert said[:3] == [
         MemberRules("old", "0.1.0", 1),
         MemberRules("new", "9.8.7", 7),
@@ -70,7 +70,7 @@ async def test_every_member_is_queried_and_each_failure_is_reported() -> None:
 async def test_new_cluster_uses_the_highest_level_common_to_responding_members(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(member_versions, "BOOTSTRAP_WAIT_S", 0.3)
     async with answering(200, OF_0_1_0) as old, answering(200, OF_NOW) as new, answering(503, {}) as starting:
-        assert await asking(old=old, new=new).initial_rules_level() == 1
-        assert await asking(new=new).initial_rules_level() == NEWEST.level
-        assert await asking(new=new, starting=starting).initial_rules_level() == NEWEST.level
-        assert await asking().initial_rules_level() == NEWEST.level
+        assert await versions_of(old=old, new=new).initial_rules_level() == 1
+        assert await versions_of(new=new).initial_rules_level() == NEWEST.level
+        assert await versions_of(new=new, starting=starting).initial_rules_level() == NEWEST.level
+        assert await versions_of().initial_rules_level() == NEWEST.level
