@@ -19,9 +19,9 @@ def run(program: Path, directory: Path) -> tuple[int, str, str]:
 
 
 def test_output_matches_the_installed_executable(qaexchange: Path, tmp_path: Path) -> None:
-    said = run(qaexchange, tmp_path)
-    assert said == run(Path(sys.executable).with_name("qaexchange"), tmp_path)
-    assert said[0] == 2 and "nowhere.toml" in said[2]
+    reported = run(qaexchange, tmp_path)
+    assert reported == run(Path(sys.executable).with_name("qaexchange"), tmp_path)
+    assert reported[0] == 2 and "nowhere.toml" in reported[2]
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])

@@ -53,16 +53,16 @@ async def record(directory: Path, size: Size = SMALL, seed: int = 1) -> None:
 async def _watch(cluster: Exchange, history: History) -> None:
     while True:
         for node in cluster.nodes.values():
-            said = node.replica.status()
+            reported = node.replica.status()
             history.write(
                 Seen(
                     history.now(),
                     node.name,
-                    said.role,
-                    said.term,
-                    said.commit_index,
-                    said.applied_index,
-                    said.digest.hex(),
+                    reported.role,
+                    reported.term,
+                    reported.commit_index,
+                    reported.applied_index,
+                    reported.digest.hex(),
                 )
             )
         await trio.sleep(0.02)

@@ -73,13 +73,13 @@ def test_interrupted_run_is_reported_as_invalid(run: Path, tmp_path: Path, monke
         return ended
 
     monkeypatch.setattr(campaign, "run_scenario", perform)
-    said = StringIO()
+    reported = StringIO()
     status = campaign.run(
-        [S01, S02, CATALOGUE["S03"]], 1, tmp_path / "all", RunOptions(), Console(file=said, width=200)
+        [S01, S02, CATALOGUE["S03"]], 1, tmp_path / "all", RunOptions(), Console(file=reported, width=200)
     )
     assert status == 2
-    assert "all runs: 1 passed, 1 invalid" in said.getvalue()
+    assert "all runs: 1 passed, 1 invalid" in reported.getvalue()
     assert (tmp_path / "all" / directory.PAGE).exists()
     assert (tmp_path / "all" / "S01-1" / directory.PRINTED / "n1.log").read_text() == "n1 leads"
     assert not (tmp_path / "all" / "S01-1" / directory.CLUSTER).exists()
-    assert campaign.replay(tmp_path / "all" / "S02-1", Console(file=said)) == 2
+    assert campaign.replay(tmp_path / "all" / "S02-1", Console(file=reported)) == 2

@@ -39,8 +39,10 @@ def disk(tmp_path: Path) -> Iterator[MountedDisk]:
 
 def test_missing_mount_capability_is_detected_up_front() -> None:
     ask = [sys.executable, "-c", "from chaos.disk import mount; print(mount.why_not())"]
-    said = subprocess.run(["setpriv", "--bounding-set=-sys_admin", *ask], capture_output=True, text=True, check=True)
-    assert "cannot mount or unmount" in said.stdout
+    reported = subprocess.run(
+        ["setpriv", "--bounding-set=-sys_admin", *ask], capture_output=True, text=True, check=True
+    )
+    assert "cannot mount or unmount" in reported.stdout
 
 
 def process_of(disk: MountedDisk) -> int:

@@ -91,7 +91,7 @@ def another_refusal(records: list[AnyRecord]) -> None:
 
 
 @pytest.mark.parametrize(
-    ("spoil", "said"),
+    ("spoil", "expected"),
     [
         (unanswered, ["while one user was exhausting every limit, 1 of the other users' 2 requests were answered"]),
         (an_election, ["1 elections"]),
@@ -100,12 +100,12 @@ def another_refusal(records: list[AnyRecord]) -> None:
         (another_refusal, ["orders: refused 2 times with 5000 INTERNAL_ERROR"]),
     ],
 )
-def test_each_defect_is_reported(spoil: Callable[[list[AnyRecord]], None], said: list[str]) -> None:
+def test_each_defect_is_reported(spoil: Callable[[list[AnyRecord]], None], expected: list[str]) -> None:
     records = sound()
     spoil(records)
     found = objections(records)
-    assert len(found) == len(said)
-    assert all(message.startswith(words) for message, words in zip(found, said, strict=True)), found
+    assert len(found) == len(expected)
+    assert all(message.startswith(words) for message, words in zip(found, expected, strict=True)), found
 
 
 @pytest.mark.parametrize(

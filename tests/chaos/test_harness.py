@@ -59,10 +59,10 @@ async def do(harness: Harness, fault: Fault) -> None:
         await fault.verify(harness)
     started = trio.current_time()
     await fault.inject(harness)
-    said = await fault.verify(harness)
+    reported = await fault.verify(harness)
     await fault.heal(harness)
     await harness.ready()
-    print(f"{trio.current_time() - started:.1f} s: {fault.name} of {fault.target}: {said}")
+    print(f"{trio.current_time() - started:.1f} s: {fault.name} of {fault.target}: {reported}")
 
 
 @pytest.mark.timeout(SLOW_MACHINE_S)

@@ -34,10 +34,10 @@ def offered(account_id: str, **changes: object) -> Offered:
 
 
 @pytest.mark.parametrize(
-    ("changes", "said"),
+    ("changes", "expected"),
     [({}, None), ({"done": 3}, None), ({"done": 4}, "were acknowledged"), ({"sent": 4}, "were sent")],
 )
-def test_log_holds_all_acknowledged_and_only_sent_orders(changes: dict[str, object], said: str | None) -> None:
+def test_log_holds_all_acknowledged_and_only_sent_orders(changes: dict[str, object], expected: str | None) -> None:
     driver = Driver(copper())
     account = driver.account()
     for _ in range(PLACED):
@@ -48,7 +48,7 @@ def test_log_holds_all_acknowledged_and_only_sent_orders(changes: dict[str, obje
         results = machine.apply(index, time_ns, [raw])
         judge.step(Step(Entry(index, 1, time_ns, [raw], ["n1"], [], 1), [decode_command(raw)], results, machine, ""))
     judge.finish()
-    assert [(said or "") in violation.message for violation in judge.violations] == ([True] if said else [])
+    assert [(expected or "") in violation.message for violation in judge.violations] == ([True] if expected else [])
 
 
 def test_node_can_parse_the_flood_order() -> None:

@@ -61,8 +61,8 @@ def test_a_leader_with_a_wrong_clock_uses_the_time_of_the_others(
             assert off.pop(leader.name) == pytest.approx(wrong_s * 1000, abs=NEAR_S * 1000)
             assert all(other is not None and abs(other) < NEAR_S * 1000 for other in off.values())
         direction = "ahead of" if wrong_s > 0 else "behind"
-        said = f"the clock of {leader.name} is {abs(wrong_s):,.1f} s {direction} the majority's"
-        assert caplog.text.count(said) == len(simulation.nodes), "each node says it once"
+        reported = f"the clock of {leader.name} is {abs(wrong_s):,.1f} s {direction} the majority's"
+        assert caplog.text.count(reported) == len(simulation.nodes), "each node says it once"
         simulation.ahead_s.clear()
         simulation.run_calmly(4.0)
         assert abs(ahead_s(simulation, leader)) < NEAR_S

@@ -59,8 +59,8 @@ def test_whatever_a_removed_node_claims_it_is_refused_by_all_members(tmp_path: P
             for node in left:
                 current = simulation.nodes[node.name].core.peer_set
                 assert current.membership.removed == (FormerMember(name, f"disk-{name}"),)
-                for claimed, said in claims(card, current.membership).items():
-                    assert isinstance(current.introduce(said), PeerRejection), claimed
+                for claimed, reported in claims(card, current.membership).items():
+                    assert isinstance(current.introduce(reported), PeerRejection), claimed
                     assert name not in current.peers, claimed
             if not restarted:
                 for node in left:
@@ -74,14 +74,14 @@ def test_a_removed_node_ends_no_leadership_and_writes_no_entry(tmp_path: Path) -
         term, length = leader.core.raft.term, leader.journal.last_index
         far = term + 1_000
         append = {"type": "append_entries", "term": far, "commit_index": 1, "prevLogIdx": length, "prevLogTerm": term}
-        said = [
+        reported = [
             {"type": "higher_term", "term": far},
             {"type": "request_vote", "term": far, "last_log_index": 1 << 40, "last_log_term": far},
             {**append, "entries": [(entry.encode(1 << 62, [b"of nobody"]), length + 1, far)]},
         ]
         for node in left:
             met = node.core.peer_set.introduce(replace(card, version=leader.core.peer_set.membership.version + 1))
-            for message in said if isinstance(met, Peer) else []:  # otherwise there is no connection to carry them
+            for message in reported if isinstance(met, Peer) else []:  # otherwise there is no connection to carry them
                 node.core.transport.receive(met, wire.encode(message, far, 1)[wire.LENGTH.size :])
         simulation.run_calmly(0.5)
         assert {node.core.raft.term for node in left} == {term}

@@ -38,11 +38,11 @@ def test_pruned_packages_are_enough_to_run_a_node(tmp_path: Path) -> None:
     assert not list(place.glob("bin/pip*")) and not list(place.rglob("tests"))
     compiled = {"QAEXCHANGE_COMPILED": str(place / "compiled")}
     first_and_second_start(tmp_path, place / "bin", more=compiled)
-    said = subprocess.run(
+    reported = subprocess.run(
         [place / "bin/python", "-c", "from node.native import loader; print(loader.use(), loader.why_not())"],
         cwd=tmp_path, env=os.environ | compiled, check=True, capture_output=True, text=True,
     )  # fmt: skip
-    assert said.stdout.split() == ["True"]
+    assert reported.stdout.split() == ["True"]
 
 
 def podman(*words: str) -> str:

@@ -81,6 +81,6 @@ async def test_clients_use_one_address_with_a_sub_path_through_a_leader_kill(tmp
             environ = {"QAEXCHANGE_URL": url, "QAEXCHANGE_CONFIG": str(cluster.config.path), "QAEXCHANGE_TOKEN": token}
             log = trio.Path(tmp_path / "nginx/access.log")
             assert "/api/auth/me" not in await log.read_text()
-            said = await trio.run_process([qaexchange, "whoami"], env=os.environ | environ, capture_stdout=True)
-            assert b"ada" in said.stdout
+            reported = await trio.run_process([qaexchange, "whoami"], env=os.environ | environ, capture_stdout=True)
+            assert b"ada" in reported.stdout
             assert "GET /exchange/api/auth/me" in await log.read_text()

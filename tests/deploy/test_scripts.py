@@ -46,8 +46,8 @@ def first_and_second_start(tmp_path: Path, *programs: Path, more: Mapping[str, s
     environ["QAEXCHANGE_BUNDLES"] = str(prepared / "bundles")
 
     for start in ("first", "second"):
-        with (tmp_path / start).open("w+") as said:
-            node = subprocess.Popen([DEPLOY / "start"], cwd=place, env=environ, stdout=said, stderr=said)
+        with (tmp_path / start).open("w+") as reported:
+            node = subprocess.Popen([DEPLOY / "start"], cwd=place, env=environ, stdout=reported, stderr=reported)
             try:
                 end = time.monotonic() + PATIENCE_S
                 while not (place / "cluster.toml").exists() or (asked := healthy(place, environ)).returncode:

@@ -97,7 +97,7 @@ async def test_bank_transfers(node: Node) -> None:
             (-500, 0),
         ]
         assert client.mine("accounts", "CNY", "balance") == 10_000_500.5
-        for wrong, said in (
+        for wrong, reported in (
             ({"amount": -(10**9)}, "银期转账失败"),
             ({"amount": 0}, "银期转账失败"),
             ({"amount": 1e300}, "amount"),
@@ -105,7 +105,7 @@ async def test_bank_transfers(node: Node) -> None:
             ({"bank_id": "9"}, "银期转账失败"),
         ):
             await client.send("req_transfer", **({"bank_id": "1", "amount": 1} | wrong))
-            await client.notified(said)
+            await client.notified(reported)
 
 
 async def test_settlement_statement(node: Node) -> None:

@@ -225,8 +225,8 @@ async def test_tqsdk_follows_a_roll(market: Copper, tqsdk_python: Path, tmp_path
     command = python(tqsdk_python, PYTHON_VERSIONS[-1], "roll.py", "alice", PASSWORD, "70800")
     async with trio.open_nursery() as nursery:
         nursery.start_soon(roll)
-        said = await run(*command, market.node.url, tmp_path / "home")
-    assert said == [FEB, [70_100, 70_000, 70_800], [70_100, 70_000, 70_800], [70_100, 70_000, 70_600]]
+        reported = await run(*command, market.node.url, tmp_path / "home")
+    assert reported == [FEB, [70_100, 70_000, 70_800], [70_100, 70_000, 70_800], [70_100, 70_000, 70_600]]
 
 
 @pytest.mark.slow
@@ -239,10 +239,10 @@ async def test_tqsdk_backtests_across_a_roll(market: Copper, tqsdk_python: Path,
         await market.trade((COPPER, 1, price), (FEB, 3, price + 400))
         await market.end_day()
     command = python(tqsdk_python, version, "backtest.py", "alice", PASSWORD, days[0], days[-1])
-    said = await run(*command, market.node.url, tmp_path / "home")
-    assert said["mains"] == [COPPER, FEB]
-    assert said["closes"] == {MAIN: [70_000, 70_500, 70_600], INDEX: [70_000, 70_400, 70_500]}
-    assert (said["position"], said["trading_days"]) == (2, 3)
+    reported = await run(*command, market.node.url, tmp_path / "home")
+    assert reported["mains"] == [COPPER, FEB]
+    assert reported["closes"] == {MAIN: [70_000, 70_500, 70_600], INDEX: [70_000, 70_400, 70_500]}
+    assert (reported["position"], reported["trading_days"]) == (2, 3)
 
 
 def test_the_sample_strategy_blocks_the_vendor() -> None:

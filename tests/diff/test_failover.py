@@ -37,7 +37,7 @@ async def test_every_order_is_executed_once_across_a_failover(
         "python": python(tqsdk_python, PYTHON_VERSIONS[-1], "steady.py", "python", PASSWORD),
         "javascript": javascript(tqsdk_javascript, "steady.js", "javascript", PASSWORD),
     }
-    said: dict[str, Any] = {}
+    reported: dict[str, Any] = {}
     settings = {"public_market_data": True}
     async with (
         LocalCluster.temporary(tmp_path / "cluster", api=settings) as cluster,
@@ -55,7 +55,7 @@ async def test_every_order_is_executed_once_across_a_failover(
             await client.submit(NewOrder(maker, COPPER, "SELL", "OPEN", LOTS, price))
 
         async def trade(name: str) -> None:
-            said[name] = await run(*programs[name], f"http://127.0.0.1:{port}", tmp_path / name)
+            reported[name] = await run(*programs[name], f"http://127.0.0.1:{port}", tmp_path / name)
 
         async with trio.open_nursery() as trading:
             for name in programs:
@@ -70,10 +70,12 @@ async def test_every_order_is_executed_once_across_a_failover(
         relay: Any = SimpleNamespace(ws_url=f"ws://127.0.0.1:{port}/ws")
         for name in programs:
             async with Client.trader(relay, name, "/td") as witness:
-                orders, lots = witness.mine("orders"), said[name]["lots"]
+                orders, lots = witness.mine("orders"), reported[name]["lots"]
                 assert {key: order["volume_orign"] - order["volume_left"] for key, order in orders.items()} == {
                     key: volume for key, volume in lots.items() if key in orders
                 }
                 assert not any(volume for key, volume in lots.items() if key not in orders)
-                assert witness.mine("positions", COPPER, "volume_long") == sum(lots.values()) == said[name]["position"]
+                assert (
+                    witness.mine("positions", COPPER, "volume_long") == sum(lots.values()) == reported[name]["position"]
+                )
         nursery.cancel_scope.cancel()

@@ -71,12 +71,12 @@ async def test_a_rejected_order_finishes_with_the_reason(node: Node) -> None:
     await node.add_trader("alice")
     await node.add_trader("bob")
     async with Client.trader(node, "alice") as client:
-        for number, (changes, said) in enumerate(REFUSED):
+        for number, (changes, reported) in enumerate(REFUSED):
             await client.insert(f"o{number}", **changes)
             order = await client.order(f"o{number}")
             assert (order["exchange_order_id"], order["volume_left"]) == ("", order["volume_orign"]), changes
-            assert said in order["last_msg"], changes
-            notification = await client.notified("下单失败", said)
+            assert reported in order["last_msg"], changes
+            notification = await client.notified("下单失败", reported)
             assert notification["level"] == "WARNING" and notification["code"] > 0
         assert client.mine("accounts", "CNY", "available") == 10_000_000
 
@@ -141,10 +141,10 @@ async def test_reusing_an_id_in_flight_keeps_the_first_order(node: Node) -> None
     """The second order is rejected, and the first stays live and can be cancelled."""
     await node.add_trader("alice")
     async with Client.trader(node, "alice") as client:
-        for changes, said in (({"volume": 2}, "o"), ({"limit_price": 70_001}, "最小变动价位")):
+        for changes, reported in (({"volume": 2}, "o"), ({"limit_price": 70_001}, "最小变动价位")):
             await client.insert("o")
             await client.insert("o", **changes)
-            await client.notified("下单失败", said)
+            await client.notified("下单失败", reported)
             assert client.mine("orders", "o", "status") != "FINISHED"
         await client.insert("p")
         await client.insert("p", limit_price=70_001)

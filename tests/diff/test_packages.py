@@ -51,9 +51,9 @@ async def test_tqsdk_for_python(tqsdk_python: Path, tmp_path: Path, version: str
         node = await cluster.leader()
         await open_market(node)
         command = python(tqsdk_python, version, "strategy.py", "alice", PASSWORD)
-        said = await run(*command, node.url, tmp_path / "home")
-        assert said["version"] == version
-        alone, several = said["alone"], said["several"]
+        reported = await run(*command, node.url, tmp_path / "home")
+        assert reported["version"] == version
+        alone, several = reported["alone"], reported["several"]
         market = alone["market"]
         assert (market["last_price"], market["price_tick"], market["tick"]) == (69_990, 10, 69_990)
         assert (market["bars"], market["beside"]) == ({"5": 69_990, "60": 69_990, "86400": 69_990}, 3_799.8)
@@ -74,10 +74,10 @@ async def test_tqsdk_for_javascript(tqsdk_javascript: Path, tmp_path: Path) -> N
         node = await cluster.leader()
         await open_market(node)
         command = javascript(tqsdk_javascript, "strategy.js", "alice", PASSWORD)
-        said = await run(*command, node.url, tmp_path / "home")
-        assert (said["class"], said["last_price"], said["close"]) == ("FUTURE", 69_990, 69_990)
-        filled, cancelled, refused = said["orders"]
+        reported = await run(*command, node.url, tmp_path / "home")
+        assert (reported["class"], reported["last_price"], reported["close"]) == ("FUTURE", 69_990, 69_990)
+        filled, cancelled, refused = reported["orders"]
         assert filled == {"status": "FINISHED", "accepted": True, "traded": 2, "last_msg": "全部成交"}
         assert cancelled == {"status": "FINISHED", "accepted": True, "traded": 0, "last_msg": "已撤单"}
         assert not refused["accepted"] and "70010 和 70020" in refused["last_msg"]
-        assert (said["trades"], said["position"], said["balance"]) == (1, 2, 9_999_965)
+        assert (reported["trades"], reported["position"], reported["balance"]) == (1, 2, 9_999_965)

@@ -108,8 +108,8 @@ def administrator(monkeypatch: pytest.MonkeyPatch) -> Callable[[str | None], Non
     """Return a function that sets the answer to the CLI's password prompt."""
 
     def answer(password: str | None) -> None:
-        said = [ADMIN_USERNAME, password] * 10
-        monkeypatch.setattr("typer.prompt", lambda *_args, **_options: said.pop(0))
+        credentials = [ADMIN_USERNAME, password] * 10
+        monkeypatch.setattr("typer.prompt", lambda *_args, **_options: credentials.pop(0))
 
     return answer
 
@@ -156,8 +156,8 @@ async def test_backup_under_load_restores_to_a_second_cluster_that_trades(
                 assert path.stat().st_mode & 0o777 == 0o600
             for trader in traders:
                 trader.stopping = True
-        said = capsys.readouterr()
-        assert said.err == ""
+        reported = capsys.readouterr()
+        assert reported.err == ""
 
         leaders, before = backups[overview.leader.node]
         archive = open_archive(leaders)
@@ -180,9 +180,9 @@ async def test_backup_under_load_restores_to_a_second_cluster_that_trades(
         elsewhere = moved(config, tmp_path / "new")
         target = tmp_path / "restored"
         assert await run("restore", str(leaders), "--config", str(elsewhere), "--to", str(target)) == 0
-        said = capsys.readouterr()
-        assert manifest.state_hash in said.out
-        assert f") at entry {manifest.index}, state hash" in said.out
+        reported = capsys.readouterr()
+        assert manifest.state_hash in reported.out
+        assert f") at entry {manifest.index}, state hash" in reported.out
         new = load_config(target / "cluster.toml", environ={})
         assert new.id != config.id
         histories = [history_of(new.node_dir(node.name)) for node in new.nodes]

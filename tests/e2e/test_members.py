@@ -33,9 +33,9 @@ async def run_cli(qaexchange: Path, config: ClusterConfig, token: str, *words: s
         check=False,
         env={**os.environ, "QAEXCHANGE_TOKEN": token},
     )
-    said = done.stdout.decode()
-    assert done.returncode == 0, said
-    return said
+    reported = done.stdout.decode()
+    assert done.returncode == 0, reported
+    return reported
 
 
 def with_another(config: ClusterConfig, name: str) -> ClusterConfig:
@@ -114,10 +114,10 @@ async def test_a_dead_node_is_replaced_and_a_lost_disk_recovered_under_load(tmp_
         leader = overview.leader.node
         dead, lost = (node.name for node in cluster.config.nodes if node.name != leader)
         urls = [node.api_url for node in cluster.config.nodes]
-        said = {"username": ADMIN_USERNAME, "password": cluster.administrator_password}
+        credentials = {"username": ADMIN_USERNAME, "password": cluster.administrator_password}
         url = cluster.config.node(leader).api_url
         async with httpx.AsyncClient(base_url=url, trust_env=False, timeout=100) as http:
-            token = (await http.post("/api/auth/login", json=said)).json()["data"]["token"]
+            token = (await http.post("/api/auth/login", json=credentials)).json()["data"]["token"]
         wider = with_another(cluster.config, "n4")
         async with trader(urls, "members") as (client, account_id, _), trio.open_nursery() as nursery:
             trading = Trader(client, account_id)

@@ -35,8 +35,8 @@ async def test_token_survives_a_failover_but_not_the_removal_of_its_signer(tmp_p
             async with TrioClient(urls, timeout_s=60, attempt_timeout_s=20) as thief:
                 thief.use_token(token)
                 assert (await thief.me()).username == ADMIN_USERNAME
-                said = await run_cli(qaexchange, cluster.config, token, "rotate-keys", "--retire")
-                assert "Each node then signs only with its own key" in said
+                reported = await run_cli(qaexchange, cluster.config, token, "rotate-keys", "--retire")
+                assert "Each node then signs only with its own key" in reported
                 await run_cli(qaexchange, cluster.config, token, "node", "remove", signer)
                 with pytest.raises(Unauthenticated, match="a key that this cluster no longer has"):
                     await thief.me()

@@ -42,8 +42,8 @@ async def test_first_scheduled_backup_can_restore_the_cluster(
         assert await run("backup", "schedule", *place, "--addressing", "virtual", *file) != 0
         assert "needs an S3 endpoint with a host name" in capsys.readouterr().err
         assert await run("backup", "schedule", *place, "--every", "6h", "--keep", "3", *file) == 0
-        said = capsys.readouterr().out
-        assert "A backup is written to s3://backups/exchange every 6 hours; the newest 3 are kept." in said
+        reported = capsys.readouterr().out
+        assert "A backup is written to s3://backups/exchange every 6 hours; the newest 3 are kept." in reported
         stored: list[dict[str, object]] = []
         with trio.fail_after(240):
             while not any(one["verified"] for one in stored):

@@ -33,8 +33,8 @@ async def test_transfer_command_works_for_the_administrator_and_prints_the_leade
         overview = await cluster.wait_until_ready()
         assert overview.leader is not None
         target = next(node.name for node in cluster.config.nodes if node.name != overview.leader.node)
-        said = [ADMIN_USERNAME, cluster.administrator_password]
-        monkeypatch.setattr("typer.prompt", lambda *_args, **_options: said.pop(0))
+        credentials = [ADMIN_USERNAME, cluster.administrator_password]
+        monkeypatch.setattr("typer.prompt", lambda *_args, **_options: credentials.pop(0))
         words = ["transfer", target, "--config", str(cluster.config.path)]
         assert await trio.to_thread.run_sync(main, words) == 0
         assert f"{target} is now the leader" in capsys.readouterr().out

@@ -65,7 +65,7 @@ def test_publishing_is_idempotent_per_author(driver):
 
 
 @pytest.mark.parametrize(
-    ("fields", "said"),
+    ("fields", "expected"),
     [
         ({"title": ""}, "title must be 1 to 200 characters"),
         ({"title": "x" * 201}, "title must be"),
@@ -81,9 +81,9 @@ def test_publishing_is_idempotent_per_author(driver):
         ({"by": "", "request_id": "r"}, "request_id: it belongs to a user"),
     ],
 )
-def test_an_invalid_announcement_is_rejected(driver, fields, said):
+def test_an_invalid_announcement_is_rejected(driver, fields, expected):
     detail = refused(driver, announcement(**fields), rejects.BAD_ANNOUNCEMENT)
-    assert said in detail
+    assert expected in detail
 
 
 def test_a_request_id_that_is_too_long_is_rejected(driver):

@@ -259,7 +259,7 @@ def definition(**changes: Any) -> commands.SetCalendar:
 
 
 @pytest.mark.parametrize(
-    ("changes", "said"),
+    ("changes", "expected"),
     [
         ({"calendar_id": ""}, "calendar_id ''"),
         ({"calendar_id": "night\x1b"}, "calendar_id 'night\\x1b'"),
@@ -285,8 +285,8 @@ def definition(**changes: Any) -> commands.SetCalendar:
         ({"holidays": [20270101] * (HOLIDAYS_MAX + 1)}, "holidays has 1001 days"),
     ],
 )
-def test_an_invalid_calendar_is_rejected_with_field_and_value(changes: dict[str, Any], said: str) -> None:
-    assert said in refused(Driver(), definition(**changes), rejects.BAD_CALENDAR)
+def test_an_invalid_calendar_is_rejected_with_field_and_value(changes: dict[str, Any], expected: str) -> None:
+    assert expected in refused(Driver(), definition(**changes), rejects.BAD_CALENDAR)
 
 
 def test_calendar_boundary_values_are_accepted() -> None:

@@ -80,7 +80,7 @@ def cancels(events: list[Event]) -> list[tuple[int, int]]:
 
 
 @pytest.mark.parametrize(
-    ("changes", "said"),
+    ("changes", "expected"),
     [
         ({"instrument_id": "cu2701"}, "instrument_id 'cu2701' is not EXCHANGE.code"),
         ({"instrument_id": "shfe.cu2701"}, "instrument_id 'shfe.cu2701' is not EXCHANGE.code"),
@@ -114,10 +114,10 @@ def cancels(events: list[Event]) -> list[tuple[int, int]]:
         ({"volume_multiple": 10**6, "tick_units": 10**6, "pre_settlement_ticks": 10**9}, "limit_up_rate 0.1: "),
     ],
 )
-def test_invalid_terms_are_rejected(changes, said):
+def test_invalid_terms_are_rejected(changes, expected):
     driver = Driver()
     detail = refused(driver, copper(**changes), rejects.BAD_INSTRUMENT)
-    assert said in detail
+    assert expected in detail
 
 
 def test_an_instrument_is_listed_once(driver):
@@ -265,7 +265,7 @@ def test_a_closing_order_is_never_cancelled_for_its_fee(driver):
 
 
 @pytest.mark.parametrize(
-    ("changes", "said"),
+    ("changes", "expected"),
     [
         ({"volume_multiple": 10}, "volume_multiple 5 -> 10"),
         ({"tick_units": 5 * YUAN}, "tick_units 100000 -> 50000"),
@@ -273,11 +273,11 @@ def test_a_closing_order_is_never_cancelled_for_its_fee(driver):
         ({"margin_rule": 1}, "margin_rule 0 -> 1"),
     ],
 )
-def test_the_identity_of_a_held_instrument_is_fixed(driver, changes, said):
+def test_the_identity_of_a_held_instrument_is_fixed(driver, changes, expected):
     buyer, seller = driver.account(), driver.account()
     order_id = driver.order_id(driver.place(seller, SELL, 1, 7_000))
     detail = refused(driver, modification(driver, **changes), rejects.INSTRUMENT_HELD)
-    assert detail == f"{said}: {ID} is held by {seller}"
+    assert detail == f"{expected}: {ID} is held by {seller}"
     driver.place(buyer, BUY, 1, 7_000)
     assert f"{ID} is held by {seller}, {buyer}" in refused(
         driver, modification(driver, **changes), rejects.INSTRUMENT_HELD
@@ -287,7 +287,7 @@ def test_the_identity_of_a_held_instrument_is_fixed(driver, changes, said):
     assert order_id
     # Today's statistics refer to the current contract terms.
     detail = refused(driver, modification(driver, **changes), rejects.INSTRUMENT_HELD)
-    assert detail == f"{said}: 2 lots were traded today"
+    assert detail == f"{expected}: 2 lots were traded today"
 
 
 def test_the_identity_is_fixed_while_triggered_orders_are_queued(driver, monkeypatch):

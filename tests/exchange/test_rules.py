@@ -66,13 +66,13 @@ def test_the_rules_start_at_level_1_and_rise_one_level_at_a_time() -> None:
     ],
 )  # fmt: skip
 def test_rejections_use_display_units_from_level_2(command: Any, level_1: str, level_2: str) -> None:
-    for level, said in ((1, level_1), (2, level_2)):
+    for level, reported in ((1, level_1), (2, level_2)):
         exchange = Driver(copper(volume_max=500), level=level)
         account = exchange.account(1_000_000)
         own = msgspec.structs.replace(command, account_id=account) if hasattr(command, "account_id") else command
         (answer,) = exchange.do(own)
         assert isinstance(answer, CommandRejected)
-        assert said in frozen(answer.detail)
+        assert reported in frozen(answer.detail)
 
 
 def hedged(level: int) -> tuple[Driver, str]:

@@ -341,24 +341,24 @@ def test_closeany_needs_level_3_and_a_conditional_order() -> None:
 
 
 @pytest.mark.parametrize(
-    ("lots", "offset", "said"),
+    ("lots", "offset", "expected"),
     [
         ((0, 1), CLOSE, "volume 1, free lots: 0 history, 1 today; CLOSETODAY closes those"),
         ((1, 0), CLOSETODAY, "volume 1, free lots: 1 history, 0 today; CLOSE closes those"),
         ((1, 0), CLOSE, ""),
     ],
 )
-def test_the_predicted_rejection_reflects_the_current_state(lots: tuple[int, int], offset: int, said: str) -> None:
+def test_the_predicted_rejection_reflects_the_current_state(lots: tuple[int, int], offset: int, expected: str) -> None:
     market, account = with_lots(*lots)
     number = placed(market.wait_for(account, BELOW, 6_980, SELL, 1, offset=offset, condition=STOP))
     conditional = market.machine.triggers.conditionals[number]
-    assert frozen(triggers.predicted_rejection(market.machine, conditional)) == said
+    assert frozen(triggers.predicted_rejection(market.machine, conditional)) == expected
     market.do(commands.SetInstrumentStatus(CU, int(InstrumentStatus.SUSPENDED), "news"))
-    assert frozen(triggers.predicted_rejection(market.machine, conditional)) == said
-    if said:
+    assert frozen(triggers.predicted_rejection(market.machine, conditional)) == expected
+    if expected:
         market.do(commands.SetInstrumentStatus(CU, int(InstrumentStatus.ACTIVE), ""))
         (failure,) = [event for event in market.trade(6_980) if isinstance(event, ConditionalEnded)]
-        assert frozen(failure.detail) == said
+        assert frozen(failure.detail) == expected
 
 
 def test_a_rejected_trigger_fails_with_the_reason() -> None:

@@ -64,7 +64,7 @@ def test_a_user_registers_with_a_profile(driver):
 
 
 @pytest.mark.parametrize(
-    ("profile", "said"),
+    ("profile", "expected"),
     [
         ({"phone": "1380000-0000"}, "phone '1380000-0000' must be 5 to 15 digits"),
         ({"phone": "1234"}, "phone '1234'"),
@@ -81,10 +81,10 @@ def test_a_user_registers_with_a_profile(driver):
         ({"real_name": "x" * 65}, "real_name must be"),
     ],
 )
-def test_a_malformed_profile_is_rejected(driver, profile, said):
+def test_a_malformed_profile_is_rejected(driver, profile, expected):
     user_id = register(driver, "zhang")
     detail = refused(driver, RegisterUser("li", "$2b$hash", TRADER, **profile), rejects.BAD_USER_PARAMETERS)
-    assert said in detail
+    assert expected in detail
     given = {"phone": "", "email": "", "real_name": ""} | profile
     refused(driver, SetProfile(user_id, **given), rejects.BAD_USER_PARAMETERS)
 
@@ -163,13 +163,13 @@ def test_freezing_a_user_revokes_tokens_permanently(driver):
 
 
 @pytest.mark.parametrize(
-    ("status", "reason", "said"),
+    ("status", "reason", "expected"),
     [(3, "", "status 3"), (-1, "", "status -1"), (FROZEN, "x" * 201, "reason is longer"), (FROZEN, "a\0", "reason")],
 )
-def test_an_invalid_status_or_reason_is_rejected(driver, status, reason, said):
+def test_an_invalid_status_or_reason_is_rejected(driver, status, reason, expected):
     user_id = register(driver, "zhang")
     detail = refused(driver, SetUserStatus(user_id, status, reason), rejects.BAD_USER_PARAMETERS)
-    assert said in detail
+    assert expected in detail
 
 
 def test_a_frozen_user_cannot_open_an_account(driver):

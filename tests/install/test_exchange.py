@@ -36,16 +36,16 @@ def test_up_starts_a_cluster_in_an_empty_directory_and_trades(installed: Path, t
         text=True,
     ) as up:
         assert up.stdout is not None
-        said = []
+        reported = []
         for line in up.stdout:
-            said.append(line)
+            reported.append(line)
             if re.search(r" [1-9]\d* acknowledged", line):
                 up.send_signal(signal.SIGINT)
                 break
-        said += up.stdout.readlines()
-    assert up.returncode == 0, "".join(said)
-    assert said[0].startswith(f"Created {tmp_path}/cluster.toml")
-    assert re.search(r" [1-9]\d* acknowledged", "".join(said))
+        reported += up.stdout.readlines()
+    assert up.returncode == 0, "".join(reported)
+    assert reported[0].startswith(f"Created {tmp_path}/cluster.toml")
+    assert re.search(r" [1-9]\d* acknowledged", "".join(reported))
     assert (tmp_path / "cluster.toml").read_text() == (ROOT / "cluster.toml").read_text()
 
 
@@ -67,8 +67,8 @@ def test_alert_rules_and_dashboards_are_included(installed: Path, tmp_path: Path
 
 
 def test_chaos_runs_in_an_empty_directory(installed: Path, tmp_path: Path) -> None:
-    said = run(installed / "qaexchange", "chaos", "run", "S02", "--smoke", cwd=tmp_path)
-    assert "1 passed" in said
+    reported = run(installed / "qaexchange", "chaos", "run", "S02", "--smoke", cwd=tmp_path)
+    assert "1 passed" in reported
 
 
 def test_the_rules_are_the_same_on_both_pythons(installed: Path) -> None:
@@ -77,5 +77,7 @@ def test_the_rules_are_the_same_on_both_pythons(installed: Path) -> None:
     assert len(here.split()) == 6
     assert here == there
     options = ("-q", "-p", "no:cacheprovider", "-o", "addopts=")
-    said = run(installed / "python", "-m", "pytest", *options, "tests/golden", "tests/exchange/test_users.py", cwd=ROOT)
-    assert re.search(r"^\d{3,} passed", said, re.M)
+    reported = run(
+        installed / "python", "-m", "pytest", *options, "tests/golden", "tests/exchange/test_users.py", cwd=ROOT
+    )
+    assert re.search(r"^\d{3,} passed", reported, re.M)

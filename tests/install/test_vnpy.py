@@ -31,8 +31,8 @@ def run_with(packages: tuple[str, ...], tmp_path: Path, file: str, *variables: s
     # Use a separate process: vn.py changes the working directory and logging, and writes to the home directory.
     surroundings = (f"PYTHONPATH={os.pathsep.join(map(str, (folder, ROOT)))}", f"HOME={tmp_path}", *variables)
     options = ("-q", "-n0", "-p", "no:cacheprovider")
-    said = run("env", *surroundings, sys.executable, "-m", "pytest", *options, file, cwd=ROOT)
-    assert "skipped" not in said
+    reported = run("env", *surroundings, sys.executable, "-m", "pytest", *options, file, cwd=ROOT)
+    assert "skipped" not in reported
 
 
 def test_the_gateway_trades_in_the_vnpy_engine(tmp_path: Path) -> None:

@@ -139,7 +139,7 @@ class Scenario:
 
 def run_promtool(stories: Sequence[Scenario], directory: Path) -> str:
     """Run the scenarios through `promtool` and return its failures, or an empty string."""
-    path, said = directory / "tests.yml", ""  # JSON is valid YAML
+    path, reported = directory / "tests.yml", ""  # JSON is valid YAML
     for step_s, chosen in (
         (120, [story for story in stories if story.lasts_s < 3_600]),
         (600, [story for story in stories if story.lasts_s >= 3_600]),
@@ -151,5 +151,5 @@ def run_promtool(stories: Sequence[Scenario], directory: Path) -> str:
         }
         path.write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": f"{step_s}s", "tests": [test]}))
         ran = subprocess.run([promtool(), "test", "rules", str(path)], capture_output=True, text=True)
-        said += "" if ran.returncode == 0 else ran.stdout + ran.stderr
-    return said
+        reported += "" if ran.returncode == 0 else ran.stdout + ran.stderr
+    return reported

@@ -124,9 +124,9 @@ def content(directory: Path) -> dict[Path, bytes]:
     return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
 
 
-@pytest.mark.parametrize(("name", "damage", "said"), BAD.values(), ids=BAD)
+@pytest.mark.parametrize(("name", "damage", "expected"), BAD.values(), ids=BAD)
 def test_unusable_directory_exits_with_70_and_is_unchanged(
-    lived: Path, tmp_path: Path, name: str, damage: Callable[[Path], object], said: str, qaexchange: Path
+    lived: Path, tmp_path: Path, name: str, damage: Callable[[Path], object], expected: str, qaexchange: Path
 ) -> None:
     cluster = tmp_path / "cluster"
     shutil.copytree(lived, cluster)
@@ -136,6 +136,6 @@ def test_unusable_directory_exits_with_70_and_is_unchanged(
     command = [qaexchange, "serve", "--node", name, "--config", str(cluster / "cluster.toml")]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert ended.returncode == EXIT_FATAL, ended.stderr
-    assert re.search(said, ended.stderr)
+    assert re.search(expected, ended.stderr)
     assert "Traceback" not in ended.stderr
     assert content(data) == before

@@ -20,7 +20,7 @@ RAISED = [encode_command(RaiseRules(rules.level, rules.release)) for rules in LE
 
 
 @pytest.mark.parametrize(
-    ("command", "said"),
+    ("command", "expected"),
     [
         (
             encode_command(RaiseRules(NEXT, "9.8.7")),
@@ -31,7 +31,7 @@ RAISED = [encode_command(RaiseRules(rules.level, rules.release)) for rules in LE
     ids=["level", "command"],
 )
 def test_node_stops_at_an_entry_from_a_later_release(
-    tmp_path: Path, command: bytes, said: str, qaexchange: Path
+    tmp_path: Path, command: bytes, expected: str, qaexchange: Path
 ) -> None:
     cluster = LocalCluster.temporary(tmp_path, 1, instruments=[])
     raft = cluster.config.data_dir / "n1" / "raft"
@@ -45,7 +45,7 @@ def test_node_stops_at_an_entry_from_a_later_release(
     for _ in range(2):  # a restart gives the same error, so the entry was not partly applied
         ended = subprocess.run(serve, capture_output=True, text=True, timeout=100, check=False)
         assert ended.returncode == EXIT_FATAL, ended.stderr
-        assert said in ended.stderr
+        assert expected in ended.stderr
         assert "nothing is lost" in ended.stderr and "Traceback" not in ended.stderr
     again = Journal(raft, "local/n1")
     assert entry.decode(again[4][0])[1] == (command,)

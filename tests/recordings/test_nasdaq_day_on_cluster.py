@@ -76,10 +76,10 @@ def test_command_replays_on_a_temporary_cluster_and_prints_json(
     status = main(
         ["replay", "lobster", str(goog_day), "--limit", "300", "--start-cluster", "--accounts", "10", "--json"]
     )
-    said = json.loads(capsys.readouterr().out)
-    assert (status, said["zero_differences"], said["accounts"]) == (0, True, 10)
-    assert said["books"] == said["books_equal"] > 250
-    assert said["acknowledgement_p50_ms"] > 0
+    reported = json.loads(capsys.readouterr().out)
+    assert (status, reported["zero_differences"], reported["accounts"]) == (0, True, 10)
+    assert reported["books"] == reported["books_equal"] > 250
+    assert reported["acknowledgement_p50_ms"] > 0
 
 
 async def test_missing_instrument_error_includes_the_toml_to_add(
@@ -91,6 +91,6 @@ async def test_missing_instrument_error_includes_the_toml_to_add(
         arguments = ["replay", "lobster", str(goog_day), "--limit", "10", "--config", str(cluster.config.path)]
         status = await trio.to_thread.run_sync(main, arguments)
     assert status == 1
-    said = capfd.readouterr().err
-    assert "SIM.GOOG is not listed on this cluster" in said
-    assert "[[instruments]]" in said
+    reported = capfd.readouterr().err
+    assert "SIM.GOOG is not listed on this cluster" in reported
+    assert "[[instruments]]" in reported

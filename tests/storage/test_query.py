@@ -313,7 +313,7 @@ def test_sql_other_than_a_history_select_is_rejected(text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("request_", "said"),
+    ("request_", "expected"),
     [
         ({}, "query_type"),
         ({"query_type": {}}, "query_type: nothing was given; it must be one of Sql, Structured, TimeSeries"),
@@ -346,14 +346,14 @@ def test_sql_other_than_a_history_select_is_rejected(text: str) -> None:
             {"agg_type": "Sum", "column": "volume"}]}, "aggregations[0].column: there is no column 'volume'"),
     ],
 )  # fmt: skip
-def test_a_malformed_query_error_names_the_field(request_: dict[str, Any], said: str) -> None:
+def test_a_malformed_query_error_names_the_field(request_: dict[str, Any], expected: str) -> None:
     with pytest.raises(BadQuery) as refused:
         ask(TWO, request_)
-    assert said in str(refused.value)
+    assert expected in str(refused.value)
 
 
 @pytest.mark.parametrize(
-    ("condition", "said"),
+    ("condition", "expected"),
     [
         ({"column": "nope", "op": "Eq", "value": {"Int": 1}}, "filters[0].column: there is no column 'nope'"),
         ({"column": "price", "op": "Eq", "value": {"String": "x"}}, "filters[0].value: 'price' is a number"),
@@ -366,10 +366,10 @@ def test_a_malformed_query_error_names_the_field(request_: dict[str, Any], said:
         ({"column": "price", "op": "Eq", "value": {"Int": 2**64}}, "filters[0].value.Int"),
     ],
 )
-def test_a_malformed_filter_error_names_the_filter_and_the_reason(condition: dict[str, Any], said: str) -> None:
+def test_a_malformed_filter_error_names_the_filter_and_the_reason(condition: dict[str, Any], expected: str) -> None:
     with pytest.raises(BadQuery) as refused:
         ask(TWO, {"query_type": {"Structured": {"from": "trades"}}, "filters": [condition]})
-    assert said in str(refused.value)
+    assert expected in str(refused.value)
 
 
 def test_null_passes_no_comparison() -> None:

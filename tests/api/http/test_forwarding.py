@@ -157,8 +157,8 @@ async def test_a_socket_keeps_its_address_and_is_given_no_inner_address(tmp_path
 
             async def receive(kind):
                 while True:
-                    said = json.loads(await socket.get_message())
-                    for message in said if isinstance(said, list) else [said]:
+                    reported = json.loads(await socket.get_message())
+                    for message in reported if isinstance(reported, list) else [reported]:
                         if message["type"] == kind:
                             return message
 

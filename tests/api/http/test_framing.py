@@ -104,7 +104,7 @@ async def test_an_http2_head_has_the_same_limit(node: Node) -> None:
 
 
 async def test_parse_errors_use_the_json_envelope(node: Node) -> None:
-    for status, sent, said in (
+    for status, sent, reported in (
         (400, SUBMIT + b"Content-Length: 5\r\nContent-Length: 6\r\n\r\n", "conflicting Content-Length"),
         (400, SUBMIT + b"Content-Length : 5\r\n\r\n", "illegal header line: 'Content-Length : 5'"),
         (400, b"GET /livez HTTP/1.1\r\n\r\n", "Host"),
@@ -114,7 +114,7 @@ async def test_parse_errors_use_the_json_envelope(node: Node) -> None:
         statuses, bodies, last = await answers(node, sent + GET, 1)
         assert (statuses, last) == ([status], True)
         error = bodies[0]["error"]
-        assert isinstance(error, dict) and said in error["message"] and error["outcome"] == "not_executed"
+        assert isinstance(error, dict) and reported in error["message"] and error["outcome"] == "not_executed"
 
 
 @pytest.mark.parametrize(("length", "status"), [(2, b"100"), (9_000_000, b"413")])

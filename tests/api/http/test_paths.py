@@ -23,9 +23,11 @@ async def test_every_accepted_id_works_in_a_path(node: Node) -> None:
             number = made.json()["data"]["order_id"]
             target = f"/api/order/by-client-id/{account}/{quote(name, safe='')}"
             for more in ("", BYPASS_FAST_PATH):
-                _, _, said = await trio.to_thread.run_sync(Raw(node.port).ask, "GET", target, b"", authorization + more)
-                assert said["success"], (name, said)
-                assert (said["data"]["order_id"], said["data"]["client_order_id"]) == (number, name)
+                _, _, reported = await trio.to_thread.run_sync(
+                    Raw(node.port).ask, "GET", target, b"", authorization + more
+                )
+                assert reported["success"], (name, reported)
+                assert (reported["data"]["order_id"], reported["data"]["client_order_id"]) == (number, name)
 
 
 @pytest.mark.parametrize("more", ["", BYPASS_FAST_PATH])

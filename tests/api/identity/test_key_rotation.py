@@ -32,8 +32,8 @@ async def test_no_request_fails_during_a_rolling_key_rotation(tmp_path: Path) ->
             for node in nodes:
                 node.context.keys.take(*step)
                 async with client(node) as http:
-                    said = (await http.get("/api/cluster")).json()["data"]
-                assert (said["signing_key"], set(said["signing_keys"])) == (step[0], set(step[1]))
+                    reported = (await http.get("/api/cluster")).json()["data"]
+                assert (reported["signing_key"], set(reported["signing_keys"])) == (step[0], set(step[1]))
                 tokens.append(node.token(alice))
                 for asked in nodes:
                     for token in tokens:

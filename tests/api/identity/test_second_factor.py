@@ -154,13 +154,13 @@ async def test_a_locked_out_administrator_recovers_with_node_secrets(node: Node)
     now_s = node.clock.wall_ns() / 1e9
     token = node_tokens.issue(node.context.keys, cluster="test", node=node.name, now_s=now_s)
     body = {"username": "root", "new_password": "a calm horse 7"}
-    for lost, said in ((False, "SECOND_FACTOR_NEEDED"), (True, None)):
+    for lost, reported in ((False, "SECOND_FACTOR_NEEDED"), (True, None)):
         async with client(node) as http:
             more = {"end_second_factor": True} if lost else {}
             headers = {"Authorization": f"Bearer {token}"}
             assert (await http.post("/admin/password-recovery", json=body | more, headers=headers)).status_code == 200
         answer = await log_in(node, "root", "a calm horse 7")
-        assert answer.status_code == 200 if said is None else error_of(answer) == said
+        assert answer.status_code == 200 if reported is None else error_of(answer) == reported
 
 
 async def test_api_keys_need_no_code_and_the_error_suggests_them(node: Node) -> None:

@@ -55,8 +55,8 @@ async def test_a_dry_run_reports_the_required_funds_and_logs_nothing(tmp_path: P
         path = "/api/order/submit?dry_run=true"
         async with client(node, alice) as http:
             before = node.machine.digest()
-            said = (await http.post(path, json=order(hers, volume=2))).json()
-            assert said["data"]["dry_run"] and said["receipt"] is None
+            reported = (await http.post(path, json=order(hers, volume=2))).json()
+            assert reported["data"]["dry_run"] and reported["receipt"] is None
             poor = await http.post(path, json=order(hers, volume=200))
             assert (poor.status_code, poor.json()["error"]["name"]) == (422, "INSUFFICIENT_FUNDS")
             off = await http.post(path, json=order(hers, price=70_001))
@@ -64,8 +64,8 @@ async def test_a_dry_run_reports_the_required_funds_and_logs_nothing(tmp_path: P
             assert node.machine.digest() == before and not node.machine.orders
             await http.post("/api/order/submit", json=order(hers, volume=2))
             funds = (await http.get(f"/api/account/{hers}")).json()["data"]
-            assert funds["frozen_margin"] == said["data"]["margin"]
-            assert funds["frozen_commission"] == said["data"]["commission"]
+            assert funds["frozen_margin"] == reported["data"]["margin"]
+            assert funds["frozen_commission"] == reported["data"]["commission"]
 
 
 async def test_fees_are_shown_with_their_rates(tmp_path: Path) -> None:

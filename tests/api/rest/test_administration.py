@@ -320,8 +320,8 @@ async def test_a_calendar_is_defined_and_a_session_forced(node: Node, admin: str
             added = await data(await office.post("/admin/holidays", json=more))
             assert added == {"calendars": ["SHFE.test"], "changed": changed}
         assert list(node.machine.calendars["SHFE.test"].holidays) == [20270101, 20270208]
-        said = await data(await office.post("/admin/holidays", json={"holidays": ["2027-02-30"]}), 400)
-        assert "20270230 is not a valid date" in said["message"]
+        reported = await data(await office.post("/admin/holidays", json={"holidays": ["2027-02-30"]}), 400)
+        assert "20270230 is not a valid date" in reported["message"]
         assert (await http.post("/admin/holidays", json=more)).status_code == 403
         wrong = calendar | {"day": [{"start": 10, "end": 5, "phase": "continuous"}]}
         assert (await data(await office.post("/admin/calendar", json=wrong), 422))["name"] == "BAD_CALENDAR"

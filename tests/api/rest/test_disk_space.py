@@ -27,8 +27,8 @@ async def test_a_full_disk_rejects_only_orders(node: Node) -> None:
             "n1 is not accepting orders: only 200 MiB of disk space is free, and 256 MiB"
         )
         assert error["details"]["retry_after_ms"] == 5_000
-        said = await trader.ask(type="submit_order", **order(account))
-        assert (said["error"]["name"], said["error"]["message"]) == ("DISK_FULL", error["message"])
+        reported = await trader.ask(type="submit_order", **order(account))
+        assert (reported["error"]["name"], reported["error"]["message"]) == ("DISK_FULL", error["message"])
         await diff.insert("mine")
         assert "200 MiB" in (await diff.order("mine"))["last_msg"]
         assert len(node.machine.orders) == 1
@@ -73,9 +73,9 @@ async def test_a_filling_disk_gives_a_warning_before_orders_stop(node: Node, cap
             await trio.sleep(0.3)  # /metrics is cached briefly
             metrics = (await http.get("/metrics")).text
             assert f"qaexchange_disk_low {low:.1f}\n" in metrics and f"qaexchange_disk_full {full:.1f}\n" in metrics
-    said = [record.getMessage() for record in caplog.records if record.name == "node.tasks.disk_space"]
-    assert "orders are rejected below 256 MiB" in said[0] and "too little to accept orders" in said[1]
-    assert "disk space has recovered" in said[-1]
+    reported = [record.getMessage() for record in caplog.records if record.name == "node.tasks.disk_space"]
+    assert "orders are rejected below 256 MiB" in reported[0] and "too little to accept orders" in reported[1]
+    assert "disk space has recovered" in reported[-1]
 
 
 async def test_a_leader_with_a_full_disk_hands_over_to_a_member_with_space(tmp_path: Path) -> None:
@@ -94,9 +94,9 @@ async def test_a_leader_with_a_full_disk_hands_over_to_a_member_with_space(tmp_p
                 with trio.fail_after(60):
                     while True:
                         reply = (await http.post("/api/order/submit", json=order(account))).json()
-                        said = "" if reply["success"] else reply["error"]["name"]
-                        if said not in ("NO_QUORUM", "NOT_LEADER"):
-                            return said
+                        reported = "" if reply["success"] else reply["error"]["name"]
+                        if reported not in ("NO_QUORUM", "NOT_LEADER"):
+                            return reported
                         await trio.sleep(0.05)
 
         assert await submitted() == ""

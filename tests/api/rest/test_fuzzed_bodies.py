@@ -96,9 +96,9 @@ async def test_no_body_breaks_a_route(node: Node, request: pytest.FixtureRequest
         )
         with trio.fail_after(100):
             await stream.send_all(head.encode() + body)
-            said = await answer(stream)
-        status = int(said.split(b" ")[1])
+            reported = await answer(stream)
+        status = int(reported.split(b" ")[1])
         statuses[status] = statuses.get(status, 0) + 1
-        assert status < 500 or b"SETTLEMENT_IN_PROGRESS" in said, (head, body, said)
+        assert status < 500 or b"SETTLEMENT_IN_PROGRESS" in reported, (head, body, reported)
     await stream.aclose()
     assert statuses[400] > 100 and statuses[200] > 20, statuses

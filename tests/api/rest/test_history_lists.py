@@ -65,9 +65,9 @@ async def test_a_response_reports_gaps_in_the_history(node: Node) -> None:
     asked = [f"/api/{kind}/account/{account}?past=true" for kind in ("order", "trades")]
     asked += ["/api/data/statistics/trades", f"/api/data/statistics/pnl?account_id={account}"]
     async with client(node, alice) as http:
-        for missing, said in (([], None), ([(3, 5)], "[[3,5]]")):
+        for missing, reported in (([], None), ([(3, 5)], "[[3,5]]")):
             object.__setattr__(node.context, "history_gaps", missing.copy)
-            assert [(await http.get(path)).headers.get("X-Gaps") for path in asked] == [said] * len(asked)
+            assert [(await http.get(path)).headers.get("X-Gaps") for path in asked] == [reported] * len(asked)
 
 
 async def test_endless_queries_do_not_block_lists_or_the_audit_trail(node: Node) -> None:

@@ -183,8 +183,8 @@ async def test_a_limit_without_a_start_gives_the_newest_rows_and_with_one_the_fi
 
             async def ticks(**asked: int) -> tuple[list[int], bool]:
                 answer = await http.get(path, params={"instrument_id": COPPER, **asked})
-                said = answer.json()["data"]
-                return [row[said["columns"].index("log_index")] for row in said["data"]], said["truncated"]
+                reported = answer.json()["data"]
+                return [row[reported["columns"].index("log_index")] for row in reported["data"]], reported["truncated"]
 
             every, more = await ticks()
             assert len(every) >= 4
@@ -244,7 +244,7 @@ async def test_user_text_cannot_become_a_spreadsheet_formula(node: Node) -> None
 
 
 @pytest.mark.parametrize(
-    ("body", "said"),
+    ("body", "expected"),
     [
         (b"{", "truncated"),
         (b"[]", "object"),
@@ -253,14 +253,14 @@ async def test_user_text_cannot_become_a_spreadsheet_formula(node: Node) -> None
         (b'{"query_type": {"Structured": {"from": "audit"}}}', "your roles do not allow table 'audit'"),
     ],
 )
-async def test_an_invalid_query_gets_a_specific_error(tmp_path: Path, body: bytes, said: str) -> None:
+async def test_an_invalid_query_gets_a_specific_error(tmp_path: Path, body: bytes, expected: str) -> None:
     async with exchange(tmp_path) as cluster:
         node = await cluster.leader()
         trader, _ = await node.add_trader("trader")
         async with client(node, trader) as http:
             answer = await http.post("/api/data/query", content=body)
         assert answer.status_code in (400, 403)
-        assert said in answer.json()["error"]["message"]
+        assert expected in answer.json()["error"]["message"]
 
 
 async def test_a_query_too_long_for_a_url_can_be_exported_by_post(node: Node) -> None:

@@ -40,9 +40,9 @@ INSTALL = Install(900, "n1", "n2", 5_000, 70_000)
 
 def test_a_follower_receiving_a_snapshot_is_unhealthy_and_reports_progress() -> None:
     being = replace(FOLLOWER, installs=(INSTALL,))
-    said = "is being sent the snapshot of entry 900 by n1: 5000 of 70000 bytes"
-    assert health.readiness(being) == ["follower of n1", said]
-    assert health.faults(being) == [said]
+    reported = "is being sent the snapshot of entry 900 by n1: 5000 of 70000 bytes"
+    assert health.readiness(being) == ["follower of n1", reported]
+    assert health.faults(being) == [reported]
     assert health.faults(FOLLOWER) == []
 
 

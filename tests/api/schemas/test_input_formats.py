@@ -45,13 +45,13 @@ async def test_a_short_instrument_code_works_in_any_letter_case(trading: Any) ->
         waiting = await http.post("/api/order/conditional", json=conditional(account, instrument_id=name))
         assert waiting.status_code == 200, waiting.text
     async with Trader.connect(node, alice) as socket:
-        said = await socket.ask(type="subscribe", channels=["tick"], instruments=["CU2701"])
-        assert said["data"]["instruments"] == [COPPER]
+        reported = await socket.ask(type="subscribe", channels=["tick"], instruments=["CU2701"])
+        assert reported["data"]["instruments"] == [COPPER]
 
 
-@pytest.mark.parametrize(("name", "said"), [("zz9999", "is not listed"), ("ZN2702", "SHFE.zn2702 or INE.zn2702")])
+@pytest.mark.parametrize(("name", "expected"), [("zz9999", "is not listed"), ("ZN2702", "SHFE.zn2702 or INE.zn2702")])
 async def test_an_unknown_or_ambiguous_instrument_is_an_error_not_an_empty_result(
-    trading: Any, name: str, said: str
+    trading: Any, name: str, expected: str
 ) -> None:
     _, _, account, http = trading
     for path in (
@@ -61,7 +61,7 @@ async def test_an_unknown_or_ambiguous_instrument_is_an_error_not_an_empty_resul
     ):  # fmt: skip
         answer = await http.get(path)
         assert answer.status_code == 404, path
-        assert said in answer.json()["error"]["message"]
+        assert expected in answer.json()["error"]["message"]
 
 
 async def test_a_short_code_ignores_expired_instruments(trading: Any) -> None:
@@ -69,8 +69,8 @@ async def test_a_short_code_ignores_expired_instruments(trading: Any) -> None:
     for ended, found in (("INE.zn2702", "SHFE.zn2702"), ("SHFE.zn2702", None)):
         await node.apply(DelistInstrument(ended))
         for name in ("zn2702", "ZN2702"):
-            said = (await http.get(f"/api/market/instrument/{name}")).json()
-            assert (said["data"] or {}).get("instrument_id") == found, name
+            reported = (await http.get(f"/api/market/instrument/{name}")).json()
+            assert (reported["data"] or {}).get("instrument_id") == found, name
 
 
 async def test_an_order_is_found_by_its_number_in_the_history(trading: Any) -> None:
@@ -80,8 +80,8 @@ async def test_an_order_is_found_by_its_number_in_the_history(trading: Any) -> N
         assert (await http.get(f"/api/order/{name}")).json()["data"]["order_id"] == "O0000000001"
     async with Trader.connect(node, alice) as socket:
         for name in (1, "1", "O0000000001"):
-            said = await socket.ask(type="query_order", account_id=account, order_id=name)
-            assert said["data"]["order_id"] == "O0000000001"
+            reported = await socket.ask(type="query_order", account_id=account, order_id=name)
+            assert reported["data"]["order_id"] == "O0000000001"
     changed = await http.put("/api/order/modify/O0000000001", json={"account_id": account, "order_id": 1, "volume": 2})
     assert changed.status_code == 200, changed.text
     cancelled = await http.post("/api/order/cancel", json={"account_id": account, "order_id": 1})
@@ -127,17 +127,17 @@ async def test_sql_coerces_enums_and_times_and_reports_unknown_names(trading: An
     await http.post("/api/order/submit", json=order(account))
     quoted = condition.replace("offset", '"offset"')
     text = f"SELECT order_id FROM orders WHERE {quoted}"
-    said = (await http.post("/api/data/query", json={"query_type": {"Sql": {"query": text}}})).json()["data"]
-    assert said["notes"] == ([note] if note else [])
-    assert said["data"] == ([[1]] if not note or "cu2701" in condition else [])
+    reported = (await http.post("/api/data/query", json={"query_type": {"Sql": {"query": text}}})).json()["data"]
+    assert reported["notes"] == ([note] if note else [])
+    assert reported["data"] == ([[1]] if not note or "cu2701" in condition else [])
 
 
 async def test_a_column_defined_by_the_query_is_compared_literally(trading: Any) -> None:
     _, _, account, http = trading
     await http.post("/api/order/submit", json=order(account))
     text = "SELECT side FROM (SELECT LOWER(direction) AS state, 1 AS side FROM orders) AS made WHERE state = 'buy'"
-    said = (await http.post("/api/data/query", json={"query_type": {"Sql": {"query": text}}})).json()["data"]
-    assert (said["data"], said["notes"]) == ([[1]], [])
+    reported = (await http.post("/api/data/query", json={"query_type": {"Sql": {"query": text}}})).json()["data"]
+    assert (reported["data"], reported["notes"]) == ([[1]], [])
 
 
 async def test_filters_coerce_enums_and_times_and_report_unknown_names(trading: Any) -> None:
@@ -152,8 +152,8 @@ async def test_filters_coerce_enums_and_times_and_report_unknown_names(trading: 
             "query_type": {"Structured": {"from": "Orders", "select": ["order_id"]}},
             "filters": [{"column": column, "op": op, "value": value}],
         }
-        said = (await http.post("/api/data/query", json=asked)).json()["data"]
-        assert (said["data"], len(said["notes"])) == (rows, notes), column
+        reported = (await http.post("/api/data/query", json=asked)).json()["data"]
+        assert (reported["data"], len(reported["notes"])) == (rows, notes), column
     asked["filters"][0]["op"] = "like"
     refused = (await http.post("/api/data/query", json=asked)).json()["error"]["message"]
     assert "op 'like' is not one of Eq, Ne, Gt, Gte, Lt, Lte, In, NotIn" in refused
@@ -171,8 +171,8 @@ async def test_filters_coerce_enums_and_times_and_report_unknown_names(trading: 
 async def test_tables_and_columns_are_read_in_any_letter_case(trading: Any, text: str) -> None:
     _, _, account, http = trading
     await http.post("/api/order/submit", json=order(account))
-    said = (await http.post("/api/data/query", json={"query_type": {"Sql": {"query": text}}})).json()
-    assert (said["data"]["columns"], said["data"]["data"]) == (["order_id"], [[1]]), said
+    reported = (await http.post("/api/data/query", json={"query_type": {"Sql": {"query": text}}})).json()
+    assert (reported["data"]["columns"], reported["data"]["data"]) == (["order_id"], [[1]]), reported
 
 
 async def test_common_time_formats_are_accepted(trading: Any) -> None:
@@ -190,8 +190,8 @@ async def test_common_time_formats_are_accepted(trading: Any) -> None:
         assert "`$.start_ns`" in message, message
         assert f"{wrong!r} is not a time; use nanoseconds, or a form like 2026-12-21 09:30:00" in message, message
     async with Trader.connect(node, alice) as socket:
-        said = await socket.ask(type="query_trades", account_id=account, start_ns="2026-12-21 09:30")
-        assert said["data"]["trades"] == []
+        reported = await socket.ask(type="query_trades", account_id=account, start_ns="2026-12-21 09:30")
+        assert reported["data"]["trades"] == []
 
 
 async def test_the_message_type_is_case_insensitive(trading: Any) -> None:
@@ -269,7 +269,7 @@ def test_enums_are_case_insensitive_and_numbers_stay_exact() -> None:
 
 
 @pytest.mark.parametrize(
-    ("body", "said"),
+    ("body", "expected"),
     [
         ({"direction": "up"}, r"\$\.direction.*'up' is not one of BUY, SELL"),
         ({"period": "1M"}, r"\$\.period.*not one of 3s, 1m, 5m, 15m, 30m, 60m, 1d"),  # 1M means a month elsewhere
@@ -277,6 +277,6 @@ def test_enums_are_case_insensitive_and_numbers_stay_exact() -> None:
         ({"direction": 1}, r"\$\.direction"),
     ],
 )
-def test_an_unknown_enum_value_is_rejected_with_the_allowed_ones(body: dict[str, Any], said: str) -> None:
-    with pytest.raises(Exception, match=said):
+def test_an_unknown_enum_value_is_rejected_with_the_allowed_ones(body: dict[str, Any], expected: str) -> None:
+    with pytest.raises(Exception, match=expected):
         BodyReader(Asked)(msgspec.json.encode(body))

@@ -86,10 +86,10 @@ async def test_every_route_documents_its_input_and_permissions(node: Node) -> No
 
 async def test_the_root_identifies_the_service_and_links_its_documentation(node: Node) -> None:
     async with client(node) as http:
-        said = (await http.get("/")).json()["data"]
-        assert "futures exchange" in said["what"]
+        reported = (await http.get("/")).json()["data"]
+        assert "futures exchange" in reported["what"]
         for key in ("docs", "openapi", "socket_docs", "cluster"):
-            assert (await http.get(said[key])).status_code == 200
+            assert (await http.get(reported[key])).status_code == 200
 
 
 async def test_the_docs_page_needs_no_other_host(node: Node) -> None:

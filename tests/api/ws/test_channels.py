@@ -134,9 +134,9 @@ async def test_a_subscriber_gets_every_change_of_its_conditional_orders(node: No
         Trader.connect(node, alice) as other,
         client(node, alice) as http,
     ):
-        said = await watcher.ask(type="subscribe", channels=["conditional"])
-        assert said["data"]["instruments"] == []
-        before = said["data"]["event_seq"]
+        reported = await watcher.ask(type="subscribe", channels=["conditional"])
+        assert reported["data"]["instruments"] == []
+        before = reported["data"]["event_seq"]
         placed = (await http.post("/api/order/conditional", json=conditional(hers))).json()
         told = await watcher.hear("conditional_order")
         assert told.pop("type") == "conditional_order"

@@ -82,11 +82,11 @@ def test_nothing_is_restored_from_a_truncated_or_newer_backup(
     packed(path, FORMAT + 1)
     later = path.read_bytes()
     cut = [whole[: len(whole) * part // 10] for part in range(1, 9)]
-    for said, data in [("a later release is needed", later), *(("the backup is incomplete", one) for one in cut)]:
+    for reported, data in [("a later release is needed", later), *(("the backup is incomplete", one) for one in cut)]:
         path.write_bytes(data)
         command = ["restore", str(path), "--to", str(made), "--config", str(tmp_path / "cluster.toml")]
         assert main(command) == 1
-        assert said in capsys.readouterr().err
+        assert reported in capsys.readouterr().err
         assert not made.exists() and not (tmp_path / "data").exists()
 
 

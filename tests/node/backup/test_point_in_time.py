@@ -154,18 +154,18 @@ async def test_a_gap_is_reported_everywhere_until_another_node_fills_it(config, 
     await node.look(40)
     await node.look(40)
     assert node.failures == 1
-    status, said = await command("restore", "--to", tmp_path / "a", "--until", 35)
-    assert status == 1 and "lacks entries 21 to 30" in said
-    status, said = await command("restore", "--to", tmp_path / "a")
-    assert status == 0 and ") at entry 20" in said and "WARNING: the shipped log lacks entries 21 to 30" in said
+    status, reported = await command("restore", "--to", tmp_path / "a", "--until", 35)
+    assert status == 1 and "lacks entries 21 to 30" in reported
+    status, reported = await command("restore", "--to", tmp_path / "a")
+    assert status == 0 and ") at entry 20" in reported and "WARNING: the shipped log lacks entries 21 to 30" in reported
     assert "WARNING: the shipped log lacks entries 21 to 30" in (await command("backup", "drill"))[1]
     back_up(config, 35)
     drill = json.loads((await command("backup", "drill", "--json"))[1])
     assert [(one["first_index"], one["last_index"]) for one in drill["windows"]] == [(10, 20), (35, 40)]
     await Node("n2", config).look(45)
     assert (21, 30, "n2") in shipped(config)
-    said = (await command("backup", "drill"))[1]
-    assert "2027-01-05 09:10:00+08:00 to 2027-01-05 09:40:00+08:00 (entries 10 to 40)" in said
+    reported = (await command("backup", "drill"))[1]
+    assert "2027-01-05 09:10:00+08:00 to 2027-01-05 09:40:00+08:00 (entries 10 to 40)" in reported
 
 
 async def test_until_takes_an_index_or_a_time(config, command, tmp_path, monkeypatch):
@@ -183,9 +183,9 @@ async def test_until_takes_an_index_or_a_time(config, command, tmp_path, monkeyp
             ([file], 10),
         ]
     ):
-        status, said = await command("restore", *words, "--to", tmp_path / f"new{number}")
-        assert status == 0 and f") at entry {index}, state hash {DIGESTS[index].hex()}" in said
-        assert shown(START_NS + index * MINUTE_NS) in said
+        status, reported = await command("restore", *words, "--to", tmp_path / f"new{number}")
+        assert status == 0 and f") at entry {index}, state hash {DIGESTS[index].hex()}" in reported
+        assert shown(START_NS + index * MINUTE_NS) in reported
     before = sorted(tmp_path.iterdir())
     segment = sorted((tmp_path / "backups" / "log").iterdir())[1]
     for words, problem in [
@@ -196,12 +196,12 @@ async def test_until_takes_an_index_or_a_time(config, command, tmp_path, monkeyp
         (["--secrets", tmp_path / "nowhere"], "not a directory"),
         ([segment], "a log segment, not a backup"),
     ]:
-        status, said = await command("restore", *words, "--to", tmp_path / "refused")
-        assert status == 1 and problem in said
+        status, reported = await command("restore", *words, "--to", tmp_path / "refused")
+        assert status == 1 and problem in reported
     segment.write_bytes(segment.read_bytes().replace(b"user", b"usex"))
     for words in (["restore", "--to", tmp_path / "refused"], ["backup", "drill"]):
-        status, said = await command(*words)
-        assert status == 1 and f"{segment.name} is damaged" in said
+        status, reported = await command(*words)
+        assert status == 1 and f"{segment.name} is damaged" in reported
     assert sorted(tmp_path.iterdir()) == before
 
 

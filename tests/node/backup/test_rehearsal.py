@@ -76,9 +76,9 @@ def test_an_account_with_a_different_fee_is_listed_with_both_amounts(
     assert account["figures"]["commission"] == [paid, pytest.approx(paid - before + after)]
     assert (found["level"], found["newest"], found["requests_differ"]) == (1, NEWEST.level, 1)
     assert main(["upgrade", "--rehearse", str(tmp_path)]) == 1
-    said = capsys.readouterr().out
-    assert "1 requests, 0 orders and 1 accounts differ" in said and f"{buyer}: " in said
-    assert max(map(len, said.splitlines())) <= 200
+    reported = capsys.readouterr().out
+    assert "1 requests, 0 orders and 1 accounts differ" in reported and f"{buyer}: " in reported
+    assert max(map(len, reported.splitlines())) <= 200
 
 
 def test_nothing_differs_if_no_corrected_rule_applies(

@@ -30,8 +30,8 @@ def text(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
 def test_check_passes_after_init(text: str, capsys: pytest.CaptureFixture[str]) -> None:
     Path("cluster.toml").write_text(text, "utf-8")
     assert main(["check"]) == 2
-    said = capsys.readouterr().out
-    assert "SHFE.cu" in said and "run `qaexchange init` once" in said
+    reported = capsys.readouterr().out
+    assert "SHFE.cu" in reported and "run `qaexchange init` once" in reported
     assert [path.name for path in Path().iterdir()] == ["cluster.toml"], "nothing is made"
     assert main(["init"]) == 0
     capsys.readouterr()
@@ -50,12 +50,12 @@ def test_all_errors_are_reported_starting_with_the_one_serve_raises(
     wrong = wrong.replace('level = "INFO"', 'level = "LOUD"').replace('raft = "127.0.0.1:', 'raft = "', 1)
     Path("cluster.toml").write_text(wrong, "utf-8")
     assert main(["check"]) == 2
-    said = capsys.readouterr().out
+    reported = capsys.readouterr().out
     with pytest.raises(ConfigError) as refused:
         load_config()
-    assert said.splitlines()[0] == f"error: {refused.value}"
+    assert reported.splitlines()[0] == f"error: {refused.value}"
     for part in ("nodes[0].raft = ", "heartbeat_ms = 1: must be >= 5", "did you mean traders?", "one of DEBUG, ERROR"):
-        assert part in said
+        assert part in reported
 
 
 def test_errors_in_several_tables_are_reported_together(text: str) -> None:
@@ -125,6 +125,6 @@ def test_tracing_endpoint_is_validated_and_needs_its_packages(
 def test_invalid_shared_memory_path_is_rejected(text: str, capsys: pytest.CaptureFixture[str], value: str) -> None:
     Path("cluster.toml").write_text(text.replace('shared_memory = ""', f"shared_memory = {value}"))
     assert main(["check"]) == 2
-    said = capsys.readouterr().out
-    assert "api.shared_memory = " in said
-    assert any(allowed in said for allowed in ("must be the full path of a directory", "a string", "length <= 200"))
+    reported = capsys.readouterr().out
+    assert "api.shared_memory = " in reported
+    assert any(allowed in reported for allowed in ("must be the full path of a directory", "a string", "length <= 200"))

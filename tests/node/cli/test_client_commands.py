@@ -82,8 +82,8 @@ async def test_deposit_succeeds_even_if_the_balance_cannot_be_read(
         raise Forbidden("not yours", asked="account")
 
     monkeypatch.setattr(SyncClient, "account", refuse)
-    said = await typed("account deposit 7 --account ACC_00000001", says="7 deposited into ACC_00000001")
-    assert "balance" not in said
+    reported = await typed("account deposit 7 --account ACC_00000001", says="7 deposited into ACC_00000001")
+    assert "balance" not in reported
 
 
 async def test_register_trade_and_log_out(typed: Type, node: Node, tmp_path: Path) -> None:  # noqa: F811
@@ -211,8 +211,8 @@ async def test_removing_a_node_prints_key_rotation_commands(
     root, _ = await node.add_trader("root", role=Role.ADMIN, cash=0)
     monkeypatch.setenv("QAEXCHANGE_TOKEN", node.token(root))
     await node.replica.change_members(AddMember(Member("n4", "127.0.0.1", 9, "http://127.0.0.1:9", "ab" * 16)))
-    said = await typed("node remove n4", says="The old disk of n4 still holds keys of this cluster")
-    assert "jwt.json can sign tokens for any user:\n    qaexchange rotate-keys --force\n" in said
+    reported = await typed("node remove n4", says="The old disk of n4 still holds keys of this cluster")
+    assert "jwt.json can sign tokens for any user:\n    qaexchange rotate-keys --force\n" in reported
 
 
 async def test_keywords_and_instruments_are_case_insensitive(typed: Type, node: Node) -> None:  # noqa: F811

@@ -64,8 +64,8 @@ def contents(directory: Path) -> dict[str, tuple[int, int]]:
 def test_healthy_machine_prints_one_line_and_changes_nothing(cluster: Path, capsys: pytest.CaptureFixture[str]) -> None:
     before = contents(cluster)
     assert main(["doctor"]) == 0
-    said = [line for line in capsys.readouterr().out.splitlines() if not line.startswith("warning: ")]
-    assert said == ["No problems found; no node responds."]
+    reported = [line for line in capsys.readouterr().out.splitlines() if not line.startswith("warning: ")]
+    assert reported == ["No problems found; no node responds."]
     assert main(["doctor", "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["healthy"] is True
     assert contents(cluster) == before
@@ -233,18 +233,22 @@ def test_access_error_names_the_owner(cluster: Path, capsys: pytest.CaptureFixtu
     config = load_config()
     os.seteuid(65_534)
     try:
-        said = disks.access_problem(config, "n1")
+        reported = disks.access_problem(config, "n1")
     finally:
         os.seteuid(0)
-    assert said.startswith(f"{config.data_dir}") and "not accessible to nobody" in said and "sudo -u root" in said
+    assert (
+        reported.startswith(f"{config.data_dir}")
+        and "not accessible to nobody" in reported
+        and "sudo -u root" in reported
+    )
     assert disks.access_problem(config, "n1") == ""
 
 
 def test_missing_or_same_disk_backup_directory_is_a_warning(cluster: Path, capsys: pytest.CaptureFixture[str]) -> None:
     text = Path("cluster.toml").read_text("utf-8")
     Path("cluster.toml").write_text(with_table(text, "backup", {"to": "there"}), "utf-8")
-    for said in ("does not exist; create or mount it", "would be lost with it"):
+    for reported in ("does not exist; create or mount it", "would be lost with it"):
         assert main(["doctor"]) == 0
-        (line,) = [line for line in capsys.readouterr().out.splitlines() if said in line]
+        (line,) = [line for line in capsys.readouterr().out.splitlines() if reported in line]
         assert line.startswith("warning: ")
         Path("there").mkdir(exist_ok=True)

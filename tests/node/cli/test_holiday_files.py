@@ -35,7 +35,7 @@ def test_all_formats_give_the_same_days(tmp_path, name, data):
 
 
 @pytest.mark.parametrize(
-    ("name", "data", "said"),
+    ("name", "data", "expected"),
     [
         ("a.csv", b"date\n2027-02-30\n", "line 2, date '2027-02-30': expected a date like 2027-01-01"),
         ("a.csv", b"2027-02-08,2027-02-12\n", "line 1 '2027-02-08 2027-02-12': expected one date"),
@@ -47,18 +47,18 @@ def test_all_formats_give_the_same_days(tmp_path, name, data):
         ("none.csv", None, "cannot be read: No such file"),
     ],
 )
-def test_invalid_file_is_rejected_with_the_cause(tmp_path, name, data, said):
+def test_invalid_file_is_rejected_with_the_cause(tmp_path, name, data, expected):
     if data is not None:
         (tmp_path / name).write_bytes(data)
     with pytest.raises(ValueError, match=name) as caught:
         read(tmp_path / name)
-    assert said in str(caught.value)
+    assert expected in str(caught.value)
 
 
 def test_skipped_lines_and_columns_are_reported(tmp_path, capsys):
     (tmp_path / "a.csv").write_text("Closures\ndate,what,city\n2026-12-31,no night session\n2027-01-01,New Year,Dalian")
     assert read(tmp_path / "a.csv") == [NEW_YEAR]
-    said = capsys.readouterr().err
-    assert "unknown columns are ignored: 'city'" in said
-    assert "line 1 'Closures': skipped as a title" in said
-    assert "line 3, remark 'no night session': 2026-12-31 stays a trading day" in said
+    reported = capsys.readouterr().err
+    assert "unknown columns are ignored: 'city'" in reported
+    assert "line 1 'Closures': skipped as a title" in reported
+    assert "line 3, remark 'no night session': 2026-12-31 stays a trading day" in reported

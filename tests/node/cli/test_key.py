@@ -26,7 +26,7 @@ async def test_creating_a_key_needs_the_password_and_changing_it_can_revoke_keys
     await typed("key create desk", piped=f"{PASSWORD}\n", says="qxk_")
     await typed("user password", piped=f"{PASSWORD}\nsecond horse\n", says="remain valid: desk")
     await typed("login ada", piped="second horse\n")
-    said = await typed(
+    reported = await typed(
         "user password --revoke-keys", piped="second horse\nthird horse\n", says="and API keys were revoked"
     )
-    assert "desk" not in said and not node.machine.usernames["ada"].keys
+    assert "desk" not in reported and not node.machine.usernames["ada"].keys

@@ -82,8 +82,8 @@ def test_each_step_waits_for_all_nodes_and_live_tokens(config: ClusterConfig, ro
 def test_force_removes_the_old_key_immediately(config: ClusterConfig, rotate: Callable[..., str]) -> None:
     stolen = secrets.load_signing_keys(config).active
     for _ in range(3):
-        said = rotate(None, None, None, options=("--force",))
-    assert f"removed key {stolen}" in said
+        reported = rotate(None, None, None, options=("--force",))
+    assert f"removed key {stolen}" in reported
 
 
 def test_retiring_shared_keys_needs_node_keys_or_force(config: ClusterConfig, rotate: Callable[..., str]) -> None:

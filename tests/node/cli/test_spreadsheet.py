@@ -80,8 +80,8 @@ def test_every_invalid_value_is_reported(tmp_path: Path) -> None:
     )
     with pytest.raises(TableError) as refused:
         read_users(path)
-    said = str(refused.value).splitlines()
-    assert "9 values are invalid; nothing was imported" in said[0]
+    reported = str(refused.value).splitlines()
+    assert "9 values are invalid; nothing was imported" in reported[0]
     for start, part in (
         ("line 2, roles 'Tradr': ", "Admin, RiskManager, Settlement, Trader"),
         ("line 3, money '1000,50': ", "1000.5 or 100050"),
@@ -93,7 +93,7 @@ def test_every_invalid_value_is_reported(tmp_path: Path) -> None:
         ("line 8, account 'main': ", "account on line 6"),
         ("line 9, username '合计': ", "a totals row"),
     ):
-        assert [line for line in said if line.startswith(start) and part in line], (start, said)
+        assert [line for line in reported if line.startswith(start) and part in line], (start, reported)
 
 
 def imported(tmp_path, text):

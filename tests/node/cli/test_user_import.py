@@ -50,8 +50,8 @@ def money(node: Node) -> dict[str, int]:  # noqa: F811
 
 async def test_import_is_idempotent(typed: Type, node: Node, table: Path) -> None:  # noqa: F811
     before = node.machine.digest()
-    said = json.loads(await typed(f"user import {table} --dry-run --json"))["items"]
-    assert [row["new"] for row in said] == [["user", "account", "money"], ["account", "money"], ["user"]]
+    reported = json.loads(await typed(f"user import {table} --dry-run --json"))["items"]
+    assert [row["new"] for row in reported] == [["user", "account", "money"], ["account", "money"], ["user"]]
     assert node.machine.digest() == before and sorted(path.name for path in table.parent.glob("people*")) == [
         table.name
     ]
@@ -72,8 +72,8 @@ async def test_import_is_idempotent(typed: Type, node: Node, table: Path) -> Non
     await trio.to_thread.run_sync(log_in)
 
     write(table.parent, TABLE + "eve,,,,7\n")
-    said = json.loads(await typed(f"user import {table} --json"))["items"]
-    assert [row["new"] for row in said] == [[], [], [], ["user", "account", "money"]]
+    reported = json.loads(await typed(f"user import {table} --json"))["items"]
+    assert [row["new"] for row in reported] == [[], [], [], ["user", "account", "money"]]
     assert money(node) == {"张三/main": 1_000_000, "张三/套利": 500, "eve/main": 7}
     assert "张三" not in table.with_name("people.passwords-2.csv").read_text("utf-8-sig")
 
@@ -156,8 +156,8 @@ async def test_existing_user_is_funded_only_with_the_existing_option(
     assert money(node) == {"张三/张三's account": 0, "张三/main": 1_000_000, "张三/套利": 500}
     monkeypatch.setenv("XDG_STATE_HOME", str(table.parent / "another machine"))
     before = node.machine.digest()
-    said = json.loads(await typed(f"user import {table} --json"))["items"]
-    assert [row["new"] for row in said] == [[], [], []] and node.machine.digest() == before
+    reported = json.loads(await typed(f"user import {table} --json"))["items"]
+    assert [row["new"] for row in reported] == [[], [], []] and node.machine.digest() == before
 
 
 async def test_shared_phone_number_is_accepted_under_the_newest_rules(typed: Type, node: Node, table: Path) -> None:  # noqa: F811

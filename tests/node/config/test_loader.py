@@ -186,8 +186,8 @@ def test_replaced_initial_member_may_be_omitted(write):
 
 @pytest.mark.parametrize(("encoding", "name"), [("utf-16", "UTF-16"), ("utf-32", "UTF-32"), ("gbk", "GBK")])
 def test_other_encodings_are_named_in_the_error(refusal, encoding: str, name: str) -> None:
-    said = refusal('[cluster]\nid = "t"  # 交易所\n'.encode(encoding))
-    assert name in said and "save it as UTF-8" in said
+    reported = refusal('[cluster]\nid = "t"  # 交易所\n'.encode(encoding))
+    assert name in reported and "save it as UTF-8" in reported
 
 
 def test_oversized_file_is_rejected(refusal):
@@ -198,7 +198,7 @@ def test_oversized_file_is_rejected(refusal):
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         (CLUSTER + NODE + "[raft]\nheartbeat = 40\n", "raft.heartbeat = 40: unknown key; did you mean heartbeat_ms?"),
         (CLUSTER + NODE + "[rafft]\n", "rafft = {…}: unknown key; did you mean raft?"),
@@ -234,20 +234,20 @@ def test_oversized_file_is_rejected(refusal):
         (CLUSTER + NODE.replace("n1", "../n1"), "nodes[0].name = '../n1': must be 1 to 32 letters, digits, - or _"),
     ],
 )  # fmt: skip
-def test_invalid_key_or_type_is_reported_with_its_dotted_name(refusal, text, said):
-    assert said in refusal(text)
+def test_invalid_key_or_type_is_reported_with_its_dotted_name(refusal, text, expected):
+    assert expected in refusal(text)
 
 
 def test_a_long_value_is_shortened_in_the_message(refusal):
-    said = refusal('[cluster]\nid = "' + "x" * 10_000 + '"\n' + NODE)
-    assert len(said) < 200
+    reported = refusal('[cluster]\nid = "' + "x" * 10_000 + '"\n' + NODE)
+    assert len(reported) < 200
 
 
 # --- addresses ------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
-    ("address", "said"),
+    ("address", "expected"),
     [
         ("127.0.0.1", "must be host:port"),
         (":7101", "must be host:port"),
@@ -265,10 +265,10 @@ def test_a_long_value_is_shortened_in_the_message(refusal):
         ("0.0.0.0:7101", "other machines cannot connect to 0.0.0.0"),
     ],
 )
-def test_invalid_address_is_rejected(refusal, address, said):
+def test_invalid_address_is_rejected(refusal, address, expected):
     text = CLUSTER + NODE.replace("127.0.0.1:8101", address)
     assert refusal(text).startswith(f"nodes[0].api = {address!r}: ")
-    assert said in refusal(text)
+    assert expected in refusal(text)
 
 
 def test_address_is_a_string_with_host_and_port():
@@ -287,17 +287,17 @@ def test_address_is_a_string_with_host_and_port():
 def test_non_loopback_raft_address_needs_mutual_tls(refusal, write, host):
     text = CLUSTER + NODE.replace("127.0.0.1:7101", f"{host}:7101")
     assert load_config(write(text), {}).nodes[0].raft.port == 7101
-    said = refusal(text + '[tls]\nlinks = "plain"\n')
-    assert said.startswith(f"nodes[0].raft = '{host}:7101': with [tls] links = \"plain\" anyone who can reach")
-    assert 'links = "mutual" and `qaexchange init`' in said
+    reported = refusal(text + '[tls]\nlinks = "plain"\n')
+    assert reported.startswith(f"nodes[0].raft = '{host}:7101': with [tls] links = \"plain\" anyone who can reach")
+    assert 'links = "mutual" and `qaexchange init`' in reported
 
 
 @pytest.mark.parametrize("host", ["localhost", "n1.example.com"])
 def test_raft_host_name_needs_mutual_tls(write, refusal, host):
     text = CLUSTER + NODE.replace("127.0.0.1:7101", f"{host}:7101")
     assert load_config(write(text), {}).members("n1")[0].host == host
-    said = refusal(text + '[tls]\nlinks = "plain"\n')
-    assert said.startswith(f"nodes[0].raft = '{host}:7101': with [tls] links = \"plain\" anyone who can reach")
+    reported = refusal(text + '[tls]\nlinks = "plain"\n')
+    assert reported.startswith(f"nodes[0].raft = '{host}:7101': with [tls] links = \"plain\" anyone who can reach")
 
 
 def test_bind_and_advertised_addresses_may_differ(write, refusal):
@@ -312,8 +312,8 @@ def test_bind_and_advertised_addresses_may_differ(write, refusal):
     assert "nodes[0].api_listen = '0.0.0.0:7101': Raft and the API cannot listen on the same port" in refusal(
         text.replace("[::]:80", "0.0.0.0:7101")
     )
-    said = refusal(text + '[tls]\nlinks = "plain"\n')
-    assert said.startswith("nodes[0].raft_listen = '0.0.0.0:7101': with [tls] links = \"plain\"")
+    reported = refusal(text + '[tls]\nlinks = "plain"\n')
+    assert reported.startswith("nodes[0].raft_listen = '0.0.0.0:7101': with [tls] links = \"plain\"")
     assert "other machines cannot connect to" in refusal(CLUSTER + NODE.replace("127.0.0.1:7101", "0.0.0.0:7101"))
 
 
@@ -326,7 +326,7 @@ def test_peer_connections_default_to_mutual_tls(write, refusal):
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "expected"),
     [
         (
             ('"127.0.0.1:7102"', '"127.0.0.1:7101"'),
@@ -341,8 +341,8 @@ def test_peer_connections_default_to_mutual_tls(write, refusal):
         (('"n2"', '"secrets"'), "nodes[1].name = 'secrets': is reserved for the secrets directory"),
     ],
 )
-def test_duplicate_or_reserved_name_or_address_is_rejected(refusal, change, said):
-    assert said in refusal(CLUSTER + nodes(3).replace(*change))
+def test_duplicate_or_reserved_name_or_address_is_rejected(refusal, change, expected):
+    assert expected in refusal(CLUSTER + nodes(3).replace(*change))
 
 
 def test_same_port_on_different_hosts_is_allowed(write):
@@ -354,7 +354,7 @@ def test_same_port_on_different_hosts_is_allowed(write):
 
 
 @pytest.mark.parametrize(
-    ("count", "said"),
+    ("count", "expected"),
     [
         (2, "nodes = 2 tables: 2 nodes need 2 for a majority, so the cluster stops when either fails; use 1 or 3"),
         (
@@ -366,8 +366,8 @@ def test_same_port_on_different_hosts_is_allowed(write):
         (9, "every commit would wait for 5 of them; use 3, 5 or 7"),
     ],
 )
-def test_even_or_too_large_cluster_is_rejected(refusal, count, said):
-    assert said in refusal(CLUSTER + nodes(count))
+def test_even_or_too_large_cluster_is_rejected(refusal, count, expected):
+    assert expected in refusal(CLUSTER + nodes(count))
 
 
 @pytest.mark.parametrize("count", [1, 3, 5, 7])
@@ -376,7 +376,7 @@ def test_an_odd_cluster_is_accepted(write, count):
 
 
 @pytest.mark.parametrize(
-    ("raft", "said"),
+    ("raft", "expected"),
     [
         ("heartbeat_ms = 100", "raft.election_min_ms = 300: with heartbeat_ms = 100"),
         ("election_max_ms = 310", "raft.election_max_ms = 310: with election_min_ms = 300"),
@@ -385,20 +385,20 @@ def test_an_odd_cluster_is_accepted(write, count):
         ("waiting_commands_max = 100", "raft.waiting_commands_max = 100: cannot fill one entry"),
     ],
 )
-def test_inconsistent_raft_settings_are_rejected(refusal, raft, said):
-    assert said in refusal(CLUSTER + NODE + f"[raft]\n{raft}\n")
+def test_inconsistent_raft_settings_are_rejected(refusal, raft, expected):
+    assert expected in refusal(CLUSTER + NODE + f"[raft]\n{raft}\n")
 
 
 @pytest.mark.parametrize(
     "origin", ["*", "trade.example.com", "https://a.example/", "ftp://a", "https://u@a", "https://a:99999", "https://"]
 )
 def test_invalid_origin_is_rejected(refusal, origin):
-    said = refusal(CLUSTER + NODE + f'[api]\nallowed_origins = ["https://ok.example", "{origin}"]\n')
-    assert said.startswith(f"api.allowed_origins[1] = {origin!r}: ")
+    reported = refusal(CLUSTER + NODE + f'[api]\nallowed_origins = ["https://ok.example", "{origin}"]\n')
+    assert reported.startswith(f"api.allowed_origins[1] = {origin!r}: ")
 
 
 @pytest.mark.parametrize(
-    ("tls", "said"),
+    ("tls", "expected"),
     [
         ('certificate = "a.pem"', "tls.certificate = 'a.pem': has no effect on plain HTTP; add clients = \"tls\""),
         (
@@ -408,8 +408,8 @@ def test_invalid_origin_is_rejected(refusal, origin):
         ('clients = "tls"\nauthority = "a.pem"', "tls.authority = 'a.pem': certificate is missing"),
     ],
 )
-def test_incomplete_tls_settings_are_rejected(refusal, tls, said):
-    assert said in refusal(CLUSTER + NODE + f"[tls]\n{tls}\n")
+def test_incomplete_tls_settings_are_rejected(refusal, tls, expected):
+    assert expected in refusal(CLUSTER + NODE + f"[tls]\n{tls}\n")
 
 
 def test_an_origin_may_have_a_port(write):
@@ -418,8 +418,8 @@ def test_an_origin_may_have_a_port(write):
 
 
 def test_invalid_log_level_variable_is_named(refusal):
-    said = refusal(CLUSTER + NODE, {"QAEXCHANGE_LOG_LEVEL": "loud"})
-    assert said == "QAEXCHANGE_LOG_LEVEL = 'loud': must be one of DEBUG, INFO, WARNING, ERROR"
+    reported = refusal(CLUSTER + NODE, {"QAEXCHANGE_LOG_LEVEL": "loud"})
+    assert reported == "QAEXCHANGE_LOG_LEVEL = 'loud': must be one of DEBUG, INFO, WARNING, ERROR"
 
 
 # --- instruments ----------------------------------------------------------------------------------------------------
@@ -453,7 +453,7 @@ HERE = "instruments[0] (SHFE.cu2701)."
 
 
 @pytest.mark.parametrize(
-    ("terms", "said"),
+    ("terms", "expected"),
     [
         ({"pre_settlement": "70001"}, f"{HERE}pre_settlement = 70001: not a multiple of price_tick = 10"),
         ({"pre_settlement": "70001"}, "the nearest valid prices are 70000 and 70010"),
@@ -495,13 +495,13 @@ HERE = "instruments[0] (SHFE.cu2701)."
         ({"tick": "10"}, "instruments[0].tick = 10: unknown key; did you mean price_tick?"),
     ],
 )  # fmt: skip
-def test_invalid_instrument_terms_are_rejected(refusal, terms, said):
-    assert said in refusal(CLUSTER + NODE + instrument(**terms))
+def test_invalid_instrument_terms_are_rejected(refusal, terms, expected):
+    assert expected in refusal(CLUSTER + NODE + instrument(**terms))
 
 
 def test_duplicate_instrument_is_rejected(refusal):
-    said = refusal(CLUSTER + NODE + instrument() + instrument())
-    assert said == "instruments[1].instrument_id = 'SHFE.cu2701': duplicates instruments[0]"
+    reported = refusal(CLUSTER + NODE + instrument() + instrument())
+    assert reported == "instruments[1].instrument_id = 'SHFE.cu2701': duplicates instruments[0]"
 
 
 def test_lot_above_the_maximum_order_value_is_rejected(refusal):
@@ -576,7 +576,7 @@ def contracts(**terms: str) -> str:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         (contracts(exchange='"shfe"'), "contracts[0].exchange = 'shfe': must be 2 to 8 capital letters, like SHFE"),
         (contracts(pre_settlement="70005"), "contracts[0] (SHFE.cu).pre_settlement = 70005: not a multiple of price"),
@@ -596,8 +596,8 @@ def contracts(**terms: str) -> str:
         (contracts() + contracts(), "contracts[1].product = 'cu': duplicates contracts[0]"),
     ],
 )
-def test_invalid_contracts_are_rejected(refusal, text, said):
-    assert said in refusal(CLUSTER + NODE + text)
+def test_invalid_contracts_are_rejected(refusal, text, expected):
+    assert expected in refusal(CLUSTER + NODE + text)
 
 
 def test_listing_and_expiry_days_are_dates(listed):
@@ -615,7 +615,7 @@ def test_instrument_rules_are_set_by_name(listed):
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         ("[market]\nholidays = [20270101]\n", "market.holidays[0] = 20270101: "),
         ('[market]\nholidays = ["new year"]\n', "market.holidays[0] = 'new year': "),
@@ -635,8 +635,8 @@ def test_instrument_rules_are_set_by_name(listed):
         (instrument(auction_rule='"best"'), "instruments[0].auction_rule = 'best': "),
     ],
 )  # fmt: skip
-def test_terms_that_the_exchange_would_reject_fail_at_load_time(refusal, text, said):
-    assert said in refusal(CLUSTER + NODE + text)
+def test_terms_that_the_exchange_would_reject_fail_at_load_time(refusal, text, expected):
+    assert expected in refusal(CLUSTER + NODE + text)
 
 
 def test_low_disk_threshold_must_not_be_below_the_full_one(write, refusal) -> None:
@@ -645,5 +645,5 @@ def test_low_disk_threshold_must_not_be_below_the_full_one(write, refusal) -> No
         return found.low_megabytes, found.full_megabytes
 
     assert disk("") == (2_048, 256) and disk("low_megabytes = 0\nfull_megabytes = 0") == (0, 0)
-    said = refusal(f"{CLUSTER}{NODE}[disk]\nlow_megabytes = 100")
-    assert said.startswith("disk.low_megabytes = 100: gives no warning before orders are rejected; use more than")
+    reported = refusal(f"{CLUSTER}{NODE}[disk]\nlow_megabytes = 100")
+    assert reported.startswith("disk.low_megabytes = 100: gives no warning before orders are rejected; use more than")

@@ -60,9 +60,9 @@ def test_control_characters_are_escaped() -> None:
 
 @pytest.mark.parametrize("encoding", ["ascii", "latin-1", "gbk", "utf-8"])
 def test_json_and_text_print_in_any_encoding(encoding: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    said = {"name": "沪铜 é 😀 \x9b2J", "dash": "–"}
-    text = json_text(json.dumps(said, ensure_ascii=False).encode(), encoding)
-    assert json.loads(text.encode(encoding).decode(encoding)) == said and "\x9b" not in text
+    reported = {"name": "沪铜 é 😀 \x9b2J", "dash": "–"}
+    text = json_text(json.dumps(reported, ensure_ascii=False).encode(), encoding)
+    assert json.loads(text.encode(encoding).decode(encoding)) == reported and "\x9b" not in text
     data = io.BytesIO()
     monkeypatch.setattr("sys.stdout", io.TextIOWrapper(data, encoding=encoding, write_through=True))
     make_streams_tolerant()

@@ -55,8 +55,8 @@ def test_generated_configuration_is_safe_for_a_network(workdir: Path) -> None:
     assert [node.name for node in config.nodes] == ["n1", "n2", "n3"]
     assert config.nodes[0].raft_bind.host == "0.0.0.0"
     assert config.nodes[0].api_url.startswith("https://localhost:")
-    said = list(preflight.config_warnings(config))
-    assert not any("unencrypted" in line or "create money" in line for line in said), said
+    reported = list(preflight.config_warnings(config))
+    assert not any("unencrypted" in line or "create money" in line for line in reported), reported
 
 
 def test_join_is_idempotent_and_keeps_the_disk_identity(workdir: Path, tmp_path: Path, capsys) -> None:
@@ -100,10 +100,10 @@ def test_all_problems_are_reported_before_anything_is_written(
     monkeypatch.setattr(socket, "getaddrinfo", unknown)
     with socket.create_server(("127.0.0.1", node.api.port)):
         assert main(["join", "bundles/n1.tar.gz", "--to", str(there)]) == 1
-    said = capsys.readouterr().err
-    assert "127.0.0.2, the host of n3, does not resolve on this machine; add it to DNS or /etc/hosts" in said
-    assert f"api_listen = '0.0.0.0:{node.api.port}': Address already in use" in said
-    assert said.endswith("Nothing was changed\n")
+    reported = capsys.readouterr().err
+    assert "127.0.0.2, the host of n3, does not resolve on this machine; add it to DNS or /etc/hosts" in reported
+    assert f"api_listen = '0.0.0.0:{node.api.port}': Address already in use" in reported
+    assert reported.endswith("Nothing was changed\n")
     assert not there.exists()
 
 

@@ -83,8 +83,8 @@ def test_root_or_unknown_user_is_rejected(
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root to install for another user")
 def test_files_that_the_user_cannot_access_are_reported(cluster: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert install(cluster) == 0
-    said = capsys.readouterr().out
-    assert "The service cannot start yet: " in said and "chown -R nobody '" in said
+    reported = capsys.readouterr().out
+    assert "The service cannot start yet: " in reported and "chown -R nobody '" in reported
     assert systemd_unit.obstacles(load_config(), "n1", "root") == []
     for path in (cluster / "our 100% $HOME" / "data").rglob("*"):
         os.chown(path, pwd.getpwnam(ME).pw_uid, -1)

@@ -69,9 +69,9 @@ def test_node_certificate_serves_the_api_and_names_its_host(tmp_path):
 
 def test_certificate_for_a_previous_address_is_rejected(tmp_path):
     certificates.initialise(configure(tmp_path))
-    said = refusal(configure(tmp_path, host="127.0.0.2"))
-    assert said.startswith("/data/secrets/tls/n1.pem: clients of 127.0.0.2 would reject it: IP address mismatch, ")
-    assert "Run `qaexchange init --node n1` where ca.key is" in said
+    reported = refusal(configure(tmp_path, host="127.0.0.2"))
+    assert reported.startswith("/data/secrets/tls/n1.pem: clients of 127.0.0.2 would reject it: IP address mismatch, ")
+    assert "Run `qaexchange init --node n1` where ca.key is" in reported
 
 
 def test_custom_certificate_is_presented_and_its_ca_trusted(own):
@@ -93,16 +93,18 @@ def test_certificate_is_reloaded_only_when_its_files_change(own, tmp_path):
 
 
 def test_certificate_that_clients_would_reject_fails_at_startup(own, tmp_path):
-    assert "IP address mismatch" in (said := refusal(configure(tmp_path, OWN + 'authority = "ca.pem"')))
-    assert "Get a certificate for 127.0.0.1, or set the api address of n1 to a name in this certificate" in said
-    said = refusal(configure(tmp_path, OWN, host="shop.example"))
-    assert "unable to get local issuer certificate" in said and "set [tls] authority to its certificate" in said
+    assert "IP address mismatch" in (reported := refusal(configure(tmp_path, OWN + 'authority = "ca.pem"')))
+    assert "Get a certificate for 127.0.0.1, or set the api address of n1 to a name in this certificate" in reported
+    reported = refusal(configure(tmp_path, OWN, host="shop.example"))
+    assert "unable to get local issuer certificate" in reported and "set [tls] authority to its certificate" in reported
     elsewhere = configure(tmp_path / "old", host="shop.example")
     certificates.initialise(elsewhere, YearsAgo())
     for name, source in (("shop.pem", "n1.pem"), ("shop.key", "n1.key"), ("ca.pem", "ca.pem")):
         (tmp_path / name).write_bytes((elsewhere.tls_dir / source).read_bytes())
-    said = refusal(own)
-    assert said.startswith("/shop.pem: clients of shop.example would reject it: certificate has expired. Check this")
+    reported = refusal(own)
+    assert reported.startswith(
+        "/shop.pem: clients of shop.example would reject it: certificate has expired. Check this"
+    )
 
 
 def test_error_names_the_unusable_file(own, tmp_path):

@@ -56,9 +56,9 @@ def refusal(config):
     def refusal(file: str, days: float = 1) -> str:
         with pytest.raises(SecretsError) as caught:
             certificates.load(config, "n1", FixedClock(days))
-        said = str(caught.value)
-        assert said.startswith(f"{config.tls_dir / file}: ")
-        return said.removeprefix(f"{config.tls_dir / file}: ")
+        reported = str(caught.value)
+        assert reported.startswith(f"{config.tls_dir / file}: ")
+        return reported.removeprefix(f"{config.tls_dir / file}: ")
 
     return refusal
 
@@ -217,14 +217,14 @@ def test_certificate_from_another_ca_is_rejected(config, refusal, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("days", "said"),
+    ("days", "expected"),
     [
         (731, "expired on 2026-10-04 00:00Z. Run `qaexchange init --node n1`"),
         (-2, "is not valid before 2024-10-03 00:00Z, but this machine's time is 2024-10-02 00:00Z; set its clock"),
     ],
 )
-def test_expired_or_not_yet_valid_certificate_is_rejected_with_the_date(refusal, days, said):
-    assert refusal("n1.pem" if days > 0 else "ca.pem", days).startswith(said)
+def test_expired_or_not_yet_valid_certificate_is_rejected_with_the_date(refusal, days, expected):
+    assert refusal("n1.pem" if days > 0 else "ca.pem", days).startswith(expected)
 
 
 @pytest.mark.parametrize("mode", [0o640, 0o604])
@@ -236,16 +236,16 @@ def test_key_readable_by_others_is_rejected(config, refusal, mode):
 
 
 @pytest.mark.parametrize(
-    ("file", "said"),
+    ("file", "expected"),
     [
         ("n1.pem", "contains no PEM certificate"),
         ("ca.pem", "contains no PEM certificate"),
         ("n1.key", "contains no usable private key (broken)"),
     ],
 )
-def test_file_with_other_content_is_rejected(config, refusal, file, said):
+def test_file_with_other_content_is_rejected(config, refusal, file, expected):
     (config.tls_dir / file).write_text("something else\n")
-    assert refusal(file).startswith(said)
+    assert refusal(file).startswith(expected)
 
 
 def test_encrypted_key_is_rejected_without_a_prompt(config, refusal):
@@ -276,9 +276,9 @@ def test_init_adds_only_the_missing_files_to_an_older_data_directory(tmp_path, c
     before = {path: path.read_bytes() for path in config.secrets_dir.iterdir()}
     assert main(["init", "--config", str(config.path)]) == 0
     assert {path: path.read_bytes() for path in before} == before
-    said = capsys.readouterr().out
-    assert "ca.key is only needed to issue certificates: keep it off the nodes" in said
-    assert "password" not in said
+    reported = capsys.readouterr().out
+    assert "ca.key is only needed to issue certificates: keep it off the nodes" in reported
+    assert "password" not in reported
     assert certificates.load(config, "n3")
     assert main(["init", "--config", str(config.path)]) == 2
 

@@ -65,8 +65,8 @@ def test_directory_without_an_identity_is_rejected_with_a_remedy(
 ) -> None:
     shutil.rmtree(config.node_dir("n2"))
     assert main(["serve", "--node", "n2", "--config", str(config.path)]) == 2
-    said = capsys.readouterr().err
-    assert "identity.json: missing" in said and "`qaexchange node recover n2`" in said
+    reported = capsys.readouterr().err
+    assert "identity.json: missing" in reported and "`qaexchange node recover n2`" in reported
 
 
 def test_directory_of_another_node_or_cluster_is_rejected(config: ClusterConfig) -> None:
@@ -93,7 +93,7 @@ def test_damaged_identity_is_rejected(config: ClusterConfig, change: dict[str, o
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "expected"),
     [
         ({"format": 2}, "format 2, where format 1 is known; a later release of qaexchange is needed"),
         ({"zone": "east"}, "unknown key zone; a later release of qaexchange is needed"),
@@ -102,13 +102,13 @@ def test_damaged_identity_is_rejected(config: ClusterConfig, change: dict[str, o
     ids=["another format", "another key", "with what it needs"],
 )
 def test_identity_from_a_later_release_is_rejected_and_unchanged(
-    config: ClusterConfig, capsys: pytest.CaptureFixture[str], change: dict[str, object], said: str
+    config: ClusterConfig, capsys: pytest.CaptureFixture[str], change: dict[str, object], expected: str
 ) -> None:
     path = disk_identity.path_of(config, "n1")
     path.write_text(json.dumps(json.loads(path.read_text()) | change))
     before = {one: one.read_bytes() for one in config.data_dir.rglob("*") if one.is_file()}
     assert main(["serve", "--node", "n1", "--config", str(config.path)]) == 2
-    assert f"{path}: {said}, this is " in capsys.readouterr().err
+    assert f"{path}: {expected}, this is " in capsys.readouterr().err
     assert {one: one.read_bytes() for one in config.data_dir.rglob("*") if one.is_file()} == before
 
 

@@ -84,7 +84,7 @@ def test_secret_accessible_to_others_is_rejected(config, mode):
 
 
 @pytest.mark.parametrize(
-    ("content", "said"),
+    ("content", "expected"),
     [
         ("{", "truncated"),
         ({"active": "a"}, "missing required field `keys`"),
@@ -102,29 +102,29 @@ def test_secret_accessible_to_others_is_rejected(config, mode):
         (" " * 70_000, "larger than 65536 bytes"),
     ],
 )
-def test_invalid_keys_are_rejected_without_being_printed(config, content, said):
+def test_invalid_keys_are_rejected_without_being_printed(config, content, expected):
     secrets.initialise(config)
     rewrite(config.secrets_dir / "jwt.json", content)
     with pytest.raises(SecretsError) as caught:
         secrets.load_signing_keys(config)
-    assert said in str(caught.value)
+    assert expected in str(caught.value)
     assert "AAAA" not in str(caught.value)
 
 
 @pytest.mark.parametrize(
-    ("content", "said"),
+    ("content", "expected"),
     [
         ({"username": "", "password_hash": "x"}, "username is empty"),
         ({"username": "admin", "password_hash": "plain"}, "password_hash is not a bcrypt hash"),
         ({"username": "admin"}, "missing required field `password_hash`"),
     ],
 )
-def test_invalid_administrator_file_is_rejected(config, content, said):
+def test_invalid_administrator_file_is_rejected(config, content, expected):
     secrets.initialise(config)
     rewrite(config.secrets_dir / "admin.json", content)
     with pytest.raises(SecretsError) as caught:
         secrets.load_administrator(config)
-    assert said in str(caught.value)
+    assert expected in str(caught.value)
 
 
 def test_two_keys_are_loaded_and_the_active_one_signs(config):

@@ -50,16 +50,16 @@ async def test_every_member_is_queried_and_each_failure_is_reported() -> None:
         with trio.socket.socket() as closed:
             await closed.bind(("127.0.0.1", 0))  # bound but not listening, so connections are refused
             gone = f"http://127.0.0.1:{closed.getsockname()[1]}"
-            said = await versions_of(old=old, new=new, busy=busy, gone=gone).ask()
-    assert said[:3] == [
+            reported = await versions_of(old=old, new=new, busy=busy, gone=gone).ask()
+    assert reported[:3] == [
         MemberRules("old", "0.1.0", 1),
         MemberRules("new", "9.8.7", 7),
         MemberRules("busy", problem="responds with HTTP status 503"),
     ]
-    assert (said[3].known, said[3].problem) == (0, "does not answer (ConnectError)")
-    check(LEVELS[1], said[1:2])
+    assert (reported[3].known, reported[3].problem) == (0, "does not answer (ConnectError)")
+    check(LEVELS[1], reported[1:2])
     with pytest.raises(ApiError) as refused:
-        check(LEVELS[1], said)
+        check(LEVELS[1], reported)
     text = str(refused.value)
     assert (
         "old runs 0.1.0, which supports up to level 1; busy responds with HTTP status 503; gone does not answer" in text

@@ -144,7 +144,7 @@ def test_the_wheel_ships_the_table():
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         (PATTERN + CALENDAR + CALENDAR + PRODUCT, "calendar A.day is defined twice"),
         (PATTERN + CALENDAR + PRODUCT + PRODUCT, "product AB.x is defined twice"),
@@ -162,8 +162,8 @@ def test_the_wheel_ships_the_table():
         ),
     ],
 )
-def test_a_table_that_contradicts_itself_is_rejected(text, said):
-    with pytest.raises(ValueError, match=re.escape(said)):
+def test_a_table_that_contradicts_itself_is_rejected(text, expected):
+    with pytest.raises(ValueError, match=re.escape(expected)):
         parse(text)
 
 
@@ -229,7 +229,7 @@ def test_sessions_selects_the_calendar(sessions, calendar):
 
 
 @pytest.mark.parametrize(
-    ("instrument_id", "product", "sessions", "said"),
+    ("instrument_id", "product", "sessions", "expected"),
     [
         (
             "SHFE.au2706",
@@ -240,9 +240,9 @@ def test_sessions_selects_the_calendar(sessions, calendar):
         ("SIM.X", "X", "product", "sessions = 'product': the product table has no X of SIM"),
     ],
 )
-def test_unknown_sessions_are_rejected_with_the_valid_choices(instrument_id, product, sessions, said):
+def test_unknown_sessions_are_rejected_with_the_valid_choices(instrument_id, product, sessions, expected):
     given = {"volume_multiple": 1, "price_tick": 1, "name": "x", "margin_long_rate": 0, "margin_short_rate": 0}
     entry = config(instrument_id=instrument_id, product=product, pre_settlement=500, sessions=sessions, **given)
     with pytest.raises(TermError) as caught:
         entry.command()
-    assert str(caught.value).startswith(said)
+    assert str(caught.value).startswith(expected)
