@@ -52,7 +52,7 @@ INIT_CASH: Final = 10_000_000_000
 OURS: Final = "cluster"
 RATE: Final = "requests/s"
 LEAST: Final = "one synced append and one round trip"
-AIM: Final = 1.2  # target, as a multiple of that minimum
+AIM: Final = 1.2  # target latency, as a multiple of the time for one synced append and one round trip
 ELECTION_MS: Final = 2_000
 QUIET: Final = masked(msgspec.json.encode({"type": "unsubscribe", "id": 0, "channels": ["account"]}))
 

@@ -58,7 +58,7 @@ class Row:
     label: str
     benchmark: str
     figure: str
-    beside: str = ""  # beside etcd: the name of etcd's figure; beside qaexchange-rs: its claim
+    beside: str = ""  # for comparisons: the name of etcd's measurement, or the value that qaexchange-rs claims
 
 
 BESIDE_ETCD: Final = (

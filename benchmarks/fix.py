@@ -37,7 +37,7 @@ from node.runtime import entropy
 CONNECTIONS: Final = 4
 WINDOW: Final = 100  # unacknowledged orders per connection
 BURST: Final = 2_000  # orders per connection; one side can get this far ahead of the other
-SINGLES: Final = 200  # per round, one at a time
+SINGLES: Final = 200  # orders per round that are sent one at a time
 PRICE: Final = 577
 FIX, WS, QUIET_WS = "FIX", "/ws", "/ws without private events"
 ANSWER_S: Final = 30.0

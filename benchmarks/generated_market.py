@@ -32,10 +32,10 @@ from node.local.cluster import LocalCluster
 from node.recordings.options import ReadOptions
 from node.recordings.reader import open_recording
 
-RUBBER_MINUTES: Final = 345  # of trading per day
+RUBBER_MINUTES: Final = 345  # trading minutes per day of the rubber contract
 FULL_BARS: Final = {"1m": 500, "1d": 60}  # a chart loads 500 bars at a time
 PATIENCE_S: Final = 120.0
-SETTLE_S: Final = 5.0  # left out of the CPU figure: the traders log in, and the history is flushed
+SETTLE_S: Final = 5.0  # excluded from the CPU measurement: the traders log in, and the history is flushed
 
 
 def statistics_figures(files: list[Path], days: int = 9) -> list[Figure]:

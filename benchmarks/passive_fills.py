@@ -47,14 +47,14 @@ TOUCH: Final = "the last price touches it"
 class Probe(NamedTuple):
     """An order for one share that joins the best price just after a snapshot."""
 
-    place: int  # of the snapshot
+    place: int  # index of the snapshot
     direction: int
     price: int
 
 
 class Outcome(NamedTuple):
     orders: int
-    invented: int  # filled, but not in reality
+    invented: int  # orders filled in the simulation but not in the real market
     missed: int
 
     @property
@@ -162,7 +162,7 @@ def _played(probes: Sequence[Probe], snapshots: Sequence[Snapshot]) -> list[bool
 
     terms = replace(instrument(0), volume_multiple=1, tick_units=100, pre_settlement_ticks=snapshots[0].bids[0][0])
     apply(*(RaiseRules(rules.level) for rules in LEVELS[1:]), terms, AdvanceClock())
-    for number in (1, 2):  # buyer and seller are two users, so that self-trade prevention stays out of it
+    for number in (1, 2):  # buyer and seller are different users, so that self-trade prevention does not apply
         apply(RegisterUser(f"user{number}", "hash"), OpenAccount(f"U{number:08d}", "probes", 0))
         apply(Deposit(f"ACC_{number:08d}", 10**14))
     waiting, orders, cancelled = list(reversed(probes)), [], 0

@@ -54,7 +54,7 @@ RECORDINGS: Final = (
     ("trades_MA05_*", ReadOptions(instrument="CZCE.MA805")),
 )
 SPEED_DAY: Final = 20181010
-SPEED_DAY_S: Final = 345 * 60  # of trading in rubber
+SPEED_DAY_S: Final = 345 * 60  # trading time per day of the rubber contract
 
 
 class Reproduced(NamedTuple):

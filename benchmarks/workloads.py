@@ -25,7 +25,7 @@ from node.replay.accounts import AccountAllocator
 from node.replay.direct import CommandBuilder, account_id, setup_commands
 from node.replay.instrument import INSTRUMENT_ID
 
-REDUCE: Final = 3  # follows the operation codes of `benchmarks.synthetic`
+REDUCE: Final = 3  # the next operation code after those of `benchmarks.synthetic`
 SYNTH_COMMANDS: Final = synthetic.COMMANDS
 GOOG_DAY: Final = "lobster_GOOG_2012-06-21"
 

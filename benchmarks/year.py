@@ -187,7 +187,7 @@ def restart(days: int, accounts: int, daily_orders: int) -> list[Figure]:
             if day in (days // 10, days):
                 paths.append(Path(folder, str(day)))
                 paths[-1].write_bytes(b"".join(snapshot.take(exchange.machine)))
-        # The two take turns, so that a drift in the machine's speed affects both alike.
+        # Alternate between the two, so that a drift in the machine's speed affects both equally.
         rounds = [[_restore_s(path) for path in paths] for _ in range(RESTARTS)]
         small_mb, large_mb = (path.stat().st_size / 1e6 for path in paths)
     small_s, large_s = map(min, zip(*rounds, strict=True))

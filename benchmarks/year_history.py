@@ -30,8 +30,8 @@ TRADED = 20  # instruments that trade all year
 ROLLED = 4  # instruments that are listed, and as many delisted, every day: about a thousand a year
 INSTRUMENT = instrument(0).instrument_id
 KEEP_DAYS = 5  # the newest days stay in the engine, as with the default settings
-MINUTES = 240  # of trading each day
-DEPOSITS = 60  # each day, for the audit trail
+MINUTES = 240  # trading minutes per day
+DEPOSITS = 60  # deposits per day, for the audit trail
 TABLES = (ORDERS, FILLS, TRADES, KLINES, AUDIT)
 DAY_NS = 86_400 * 10**9
 

@@ -84,11 +84,13 @@ class Evidence:
         self._last = 0  # highest index in any record
         self._known_by_clients = 0  # highest index in acknowledgements and pushes, which come from the leader
         self._reading: dict[int, int] = {}  # open non-stale read → highest index known when it began
-        # read, first operation after it, minimum index it must reflect
+        # Reads whose log index has no upper bound yet: (the read's operation number, the first operation that began
+        # after it, the minimum index that it must reflect).
         self._unbounded: list[tuple[int, int, int]] = []
-        self._after = array("Q")  # per operation: an entry that followed a read without an index
+        self._after = array("Q")  # by operation, for a read without an index: a log index known to follow it
         self._before = 0  # index of the initial state
-        self.unfounded: list[tuple[int, int]] = []  # after `steps`: index and line of claims beyond every log
+        # Set by `steps`: (log index, history line) of records that name an index that no log reached.
+        self.unfounded: list[tuple[int, int]] = []
 
     def records(self) -> Iterator[tuple[int, AnyRecord]]:
         """Yield every history record with its line number. Raises HistoryError."""

@@ -50,14 +50,13 @@ MET: Final = {
 
 ACCOUNT_CASH: Final = 1_000_000_000
 OPENING: Final = 8  # concurrent requests for accounts, sockets and conditional orders
-CONCURRENT_QUERIES: Final = (
-    2  # concurrent lists and queries: one more query than a user may have on a node that runs two
-)
+# Concurrent list requests and queries; one above a user's query limit on a node that runs two queries at a time.
+CONCURRENT_QUERIES: Final = 2
 ORDERS_A_FRAME: Final = 100
 DIALS_MAX: Final = 1_000
 ANSWER_S: Final = 30.0  # far above any normal response time
 PAUSE_S: Final = 0.2  # after a rejection without a retry delay
-TRADERS_FIRST_S: Final = 1.0  # head start for the trading sockets, before the listeners take the rest
+TRADERS_FIRST_S: Final = 1.0  # head start for the trading sockets, before subscribers use up the socket quota
 MESSAGE_BYTES_MAX: Final = 16 * 2**20
 ABNORMAL: Final = 1006  # close code for a connection that ended without a close frame
 _STATUS: Final = {known.code: known.status for known in CATALOGUE}

@@ -80,7 +80,7 @@ class Harness:
         names = [f"n{number}" for number in range(1, nodes + 1)]
         async with AsyncExitStack() as surroundings:
             network = None
-            fix = "releases" not in needs  # earlier releases do not know the key
+            fix = "releases" not in needs  # earlier releases do not know the `fix` setting
             tables = loopback_nodes(nodes, fix=fix)
             if "namespaces" in needs:
                 network = surroundings.enter_context(Network(names))
@@ -93,7 +93,7 @@ class Harness:
             earlier: dict[str, Path] = {}
             if "releases" in needs:
                 earlier = await trio.to_thread.run_sync(_unpacked, directory / "releases")
-                # every later release must be able to read it
+                # Use an earlier release's configuration file, which every later release must be able to read.
                 overrides["base"] = next(iter(earlier.values())) / released.CONFIG
             harness = cls(LocalCluster.temporary(directory, tables, **overrides), network, earlier=earlier)
             if "proxy" in needs:

@@ -132,7 +132,7 @@ class Offered(Record, frozen=True, gc=False, tag="offered"):
     refusal_ms: tuple[float, float]
     silence_ms: float  # the longest time in which nothing was acknowledged
     elections: int
-    blows: int  # leader faults, each of which causes an election
+    blows: int  # number of faults injected into the leader, each of which causes an election
 
 
 class Greed(Record, frozen=True, gc=False, tag="greed"):

@@ -68,7 +68,7 @@ class Books:
         self.candles = candles
         self.quotes = quotes
         self.contracts = Contracts(machine)
-        self._versions: dict[str, int] = {}  # instrument -> entries that touched its book
+        self._versions: dict[str, int] = {}  # instrument -> number of log entries that touched its book
         self._listeners: dict[str, dict[BookListener, Levels]] = {}  # by instrument
         self._phases: dict[str, int] = {}  # the session phase of each instrument with listeners
         self.readers: dict[AnnouncementListener, None] = {}  # announcement listeners

@@ -110,7 +110,7 @@ def _conditionals(machine: Machine, events: Iterable[Event]) -> Found:
     for event in events:
         if type(event) in CONDITIONAL_EVENTS:
             conditional = machine.triggers.conditionals.get(event.conditional_id)  # type: ignore[attr-defined]
-            if conditional is not None:  # None: the same entry evicted it (before rules level 4)
+            if conditional is not None:  # None: the same entry evicted it (only below rules level 4)
                 of_user = found.setdefault(conditional.account.user.user_id, {})
                 of_user[conditional.conditional_id] = conditional
     return found
@@ -129,7 +129,7 @@ def _orders(machine: Machine, events: Iterable[Event]) -> Found:
         of_instrument = found.setdefault(event.instrument_id, {})  # type: ignore[attr-defined]
         for number in numbers:
             order = machine.orders.get(number)
-            if order is not None:  # None: the same entry evicted it (before rules level 4)
+            if order is not None:  # None: the same entry evicted it (only below rules level 4)
                 of_instrument[number] = order
     return found
 
@@ -175,7 +175,7 @@ def _logins(machine: Machine, events: Iterable[Event]) -> Found:
     for event in events:
         if type(event) is NewPlaceSeen:
             login = machine.users[event.user_id].logins.get(event.login_id)
-            if login is not None:  # None: the same entry ended it
+            if login is not None:  # None: the same log entry ended the login session
                 found.setdefault(event.user_id, {})[event.login_id] = login
     return found
 

@@ -103,13 +103,13 @@ class Executions:
         self._by_user = by_user
         self._copies = copies
         self.orders: dict[Any, LiveOrder] = {}
-        self.claimant: Any = None  # the session of the last `AdvanceFixSession`
+        self.claimant: Any = None  # the session named by the last `AdvanceFixSession` command
         self._claimant_user_id = self._claimant_name = ""
-        self.claims: list[str] = []  # the ClOrdID of each of its commands that is still to come, last first
+        self.claims: list[str] = []  # the ClOrdIDs of that session's remaining commands, in reverse order
         # The entry being processed:
         self.touched: dict[Stream, None] = {}  # sessions with new reports
-        self.added = 0  # reports
-        self._recipient: Any = None  # of the last report, with its queue
+        self.added = 0  # number of reports queued
+        self._recipient: Any = None  # the session that got the last report; `_queue` is its queue
         self._queue: list[Any] = []
         self._index: Any = 0
         self._time_ns: Any = 0
@@ -277,7 +277,8 @@ class Executions:
         live.filled += lots
         live.cost_units += price_units * lots
         volume: int = live.terms.volume
-        if volume != live.filled + left:  # adopted, and modified later in this entry
+        # The order was first tracked from a state that includes a later modification in this entry.
+        if volume != live.filled + left:
             live.terms = replace(live.terms, volume=live.filled + left)
         report = _execution(
             _TRADE, live.terms, PARTIALLY_FILLED if left else FILLED, live.filled, live.cost_units, self._time_ns,

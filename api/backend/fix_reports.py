@@ -44,7 +44,7 @@ class Execution(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
     cost_units: int  # sum of price * lots over the fills
     time_ns: int
     log_index: int
-    position: int  # of the event within its log entry
+    position: int  # index of the event within its log entry
     previous_id: str = ""  # the client order id before a cancel or replace request
     cancel_reason: int = 0
     trade_id: int = 0  # this and the rest describe a trade, or the trade that was busted

@@ -40,17 +40,17 @@ UNLOGGED_MAX: Final = 10_000  # sequence numbers that the leader may use after t
 REPORTS_KEPT_MAX: Final = 200_000  # across all sessions; the sessions with the most lose their oldest
 SESSIONS_MAX: Final = 10_000
 USER_SESSIONS_MAX: Final = 20
-CROWDED_USER_SESSIONS_MAX: Final = 2  # once half of all sessions are taken
-IDLE_DAYS: Final = 7  # an unused session is then deleted
+CROWDED_USER_SESSIONS_MAX: Final = 2  # per-user limit once half of all session slots are in use
+IDLE_DAYS: Final = 7  # a session that is unused for this long is deleted
 HOUR_NS: Final = 3_600 * 10**9
 BLOCK_ROWS: Final = 1_000  # per block of a snapshot
-AUTOMATIC_NS: Final = 5 * 10**9  # how long one command turns on automatic numbering
+AUTOMATIC_NS: Final = 5 * 10**9  # how long automatic numbering stays on after a command enables it
 
 
 class Scope(IntEnum):
     """Which orders a FIX session receives execution reports for: its own, its user's, or all."""
 
-    OWN = 0  # those that it placed, and what the exchange does to its user's positions
+    OWN = 0  # the session's own orders, and changes that the exchange makes to its user's positions
     USER = 1  # a drop copy of all its user's orders
     EXCHANGE = 2  # a drop copy of all orders
 
@@ -74,14 +74,14 @@ class Stream(msgspec.Struct, array_like=True, eq=False, tag=4):
     user_id: str
     name: str
     scope: int
-    began_ns: int = 0  # when the sequence numbers were last 1
+    began_ns: int = 0  # when the sequence numbers were last reset to 1
     used_ns: int = 0
     is_open: bool = False  # a leader may have used numbers from `next_out` on
-    next_in: int = 1  # every earlier message of the client has had its effect
+    next_in: int = 1  # all client messages with lower numbers have been processed
     next_out: int = 1
     evicted_to: int = 0  # the highest sequence number of an evicted report
     evicted_waiting: int = 0  # reports evicted before they had a number
-    automatic_until_ns: int = 0  # entries before this time number their reports at once
+    automatic_until_ns: int = 0  # until this time, reports get sequence numbers as soon as they are created
     numbers: list[int] = []  # the sequence number of each report in `numbered`, ascending
     numbered: list[Report] = []
     waiting: list[Report] = []
@@ -141,14 +141,14 @@ class FixStreams:
         self._by_user: dict[str, dict[str, Stream]] = {}
         self._copies: dict[str, list[Stream]] = {}  # drop copies by user, and under "" those of the whole exchange
         self._executions = Executions(machine, self._by_user, self._copies)
-        self._index = 0  # of the last entry
+        self._index = 0  # log index of the last entry
         self._restoring: Stream | None = None
-        self._hour = 0  # of the last check for idle sessions
-        self.count = 0  # sessions
-        self.kept = 0  # reports
+        self._hour = 0  # the hour of the last check for idle sessions
+        self.count = 0  # number of sessions
+        self.kept = 0  # number of stored reports
         self.counts: Counter[str] = Counter()  # this node's messages by kind, for the metrics
         self.listeners: dict[Stream, StreamListener] = {}
-        self._numbering: dict[Stream, None] = {}  # sessions that the current entry has advanced
+        self._numbering: dict[Stream, None] = {}  # sessions with an `AdvanceFixSession` in the current entry
 
     # Reading
 
@@ -297,7 +297,7 @@ class FixStreams:
                 del self._copies[key]
         if stream is self._executions.claimant:
             self._executions.claim(None, [])
-        if not self.count:  # entries are skipped from now on
+        if not self.count:  # with no sessions left, later log entries are skipped
             self._executions.orders.clear()
 
     def _advance(self, command: AdvanceFixSession, time_ns: int) -> None:

@@ -71,7 +71,8 @@ class LocalBackend:
         self._submissions = Submissions(context, leadership, answers, rates)
         self._rows = rates.rows
         self._private = hub.private
-        self._principal = lru_cache(PRINCIPALS_MAX)(self._made_principal)  # building one costs as much as a command
+        # Building a principal costs as much as a command.
+        self._principal = lru_cache(PRINCIPALS_MAX)(self._made_principal)
         self._candles = hub.market.candles
         self._closed_bars_of: dict[int, list[Bar]] = {}  # bars not yet fetched, by process
         self._query_handlers: dict[type, Callable[[Any], Any]] = {

@@ -84,7 +84,8 @@ class AccountNotices:
             if type(event) not in DESCRIBERS or _is_routine(event):
                 continue
             account = machine.accounts.get(event.account_id)  # type: ignore[attr-defined]
-            if account is not None and not account.retired:  # closing a past round's account is no alarm
+            # Closing an account of a past contest round needs no notice.
+            if account is not None and not account.retired:
                 occurrence = Occurrence(index, position, machine.time_ns, self._day, event)
                 found.setdefault(account.user.user_id, []).append(occurrence)
         for user_id, occurrences in found.items():
@@ -118,7 +119,7 @@ def _is_routine(event: Event) -> bool:
     if type(event) is LiquidationEnded:
         return event.state == LiquidationState.CALLED_OFF
     if type(event) is BracketTriggered:
-        return not event.order_id  # it found an empty book, and will try again
+        return not event.order_id  # the bracket found an empty book, and will try again
     if type(event) is CancelledByAdministrator:
         return not event.order_ids and not event.conditional_ids
     return type(event) is ConditionalEnded and event.state != ConditionalState.FAILED

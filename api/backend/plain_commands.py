@@ -124,6 +124,7 @@ def cancel_row(user: User, row: Any) -> Any:
     if len(digits) != ID_DIGITS or not text.startswith("O") or digits.strip("0123456789"):
         return None
     number: Any = int(digits)
-    if number not in account.live and number not in account.orders:  # the first is smaller, and usually has it
+    # `live` is checked first because it is smaller and usually has the order.
+    if number not in account.live and number not in account.orders:
         return None
     return _cancel_order(account.account_id, number, "", row.request_id)

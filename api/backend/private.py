@@ -57,7 +57,8 @@ ACCOUNT_EVENTS: Final = frozenset(
 )
 NO_LOTS: Final = Lots(0, 0, 0, 0, 0, 0, 0, 0, 0)
 EVENTS_KEPT_MAX: Final = 131_072  # across all users; the oldest are evicted first
-SPARED_PARTS: Final = 256  # each user is spared 1/256 of the events, and all users together at most half
+# A user's events are protected from eviction up to 1/256 of the buffer; all users together, up to half.
+SPARED_PARTS: Final = 256
 
 _ACCEPTED: Final[Any] = OrderAccepted
 _CANCELLED: Final[Any] = OrderCancelled
@@ -97,7 +98,7 @@ class UserStream:
         self.seq = 0
         self.kept: deque[PrivateEvent | SavedOrder] = deque()
         self.listeners: list[Listener] = []
-        self.spared = 0  # how many of `kept` are spared from eviction
+        self.spared = 0  # how many of `kept` are protected from eviction
 
     def since(self, seq: int, count: int) -> list[PrivateEvent] | None:
         """Return up to `count` of the user's events after sequence number `seq`, or None if `seq` is too old or in the
@@ -131,9 +132,10 @@ class PrivateStreams:
         self._orders: dict[Any, TouchedAccount] = {}
         self._new: dict[UserStream, list[Any]] = {}
         self._streams: dict[str, UserStream] = {}
-        self._ages: deque[EventRun] = deque()  # the kept events that are not spared, oldest first
-        self._spared: deque[UserStream] = deque()  # the stream of each spared event; these are older
-        self._kept = 0  # of both kinds
+        self._ages: deque[EventRun] = deque()  # the unprotected events in the buffer, oldest first
+        # The stream of each protected event; these events are older than those in `_ages`.
+        self._spared: deque[UserStream] = deque()
+        self._kept = 0  # number of buffered events, protected or not
         self._kept_max = kept_max
         self._share = kept_max // SPARED_PARTS
         self._count_before = 0  # below this log index, events are counted but not built
@@ -187,7 +189,7 @@ class PrivateStreams:
         """
         self._accounts, self._entry_contracts, self._held, self._orders, self._new = {}, {}, {}, {}, {}
         builds = index >= self._count_before
-        boxed_index: object = index  # as objects, which all events of the entry share
+        boxed_index: object = index  # boxed once, so that all events of the entry share the same int objects
         boxed_ns: object = time_ns
         for event in events:
             kind: Any = type(event)
@@ -201,7 +203,7 @@ class PrivateStreams:
         orders: dict[Any, Order] = self._machine.orders
         for number, touched in self._orders.items():
             order = orders.get(number)
-            if order is not None:  # None: the same entry evicted it (before rules level 4)
+            if order is not None:  # None: the same entry evicted it (only below rules level 4)
                 touched.events.append(SavedOrder(order, index))
         for touched in self._accounts.values():
             touched.events.append(self._account_change(touched, boxed_index) if builds else None)

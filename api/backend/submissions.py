@@ -47,7 +47,7 @@ _ORDER_ROW: Final[Any] = OrderRow
 _CANCEL_ROW: Final[Any] = CancelRow
 _response: Final[Any] = OrderResponse
 _outcome: Final[Any] = OrderOutcome
-AS_ROW: Final[Any] = object()  # in place of a message id: the request was a row
+AS_ROW: Final[Any] = object()  # replaces the message id of a request that came as a row of a packed frame
 _ROW: Final[Any] = (AS_ROW, None)  # a pending row; its command is decoded again only if the reply needs it
 
 

@@ -108,7 +108,7 @@ class Details(msgspec.Struct, frozen=True, gc=False):
     opening_ns: int  # start of trading on the open day; 0 if it trades around the clock
     day: list[tuple[int, int]] | None  # continuous trading, in seconds from midnight; None: around the clock
     night: list[tuple[int, int]]
-    simulated: bool = False  # the market generator has made its prices
+    simulated: bool = False  # its prices come from the market generator
 
 
 class Catalogue(msgspec.Struct, frozen=True, gc=False):
@@ -266,7 +266,8 @@ class Portfolio(msgspec.Struct, frozen=True):
     time_ns: int  # log time
     trading_day: int  # 0 if no day is open
     orders: dict[int, OwnOrder | None]
-    alive: list[int] | None  # if set, any order not listed has finished; if None, `orders` has all that finished
+    # Ids of the live orders; any other order has finished. If None, `orders` includes every order that finished.
+    alive: list[int] | None
     fills: list[OwnFill]  # oldest first, like the other lists
     flows: list[Flow]
     holdings: list[Holding]

@@ -152,7 +152,7 @@ class ClusterStatus(msgspec.Struct):
     compiled: bool = False  # this node runs the compiled build of the exchange
     interpreted_because: str | None = None
     node_key: str | None = None  # id of this node's own token signing key; null if it uses `signing_key`
-    # (log index, state hash), newest first: nodes that are a few entries apart have one of these in common
+    # (log index, state hash), newest first. Nodes that are a few entries apart have one of these in common.
     recent_hashes: list[HashAt] = []
     now_ns: int = 0  # the node's clock
     order_count: int = 0  # orders accepted since the start of the log

@@ -124,7 +124,7 @@ class RosterRow(msgspec.Struct):
     name: str
     student_number: str
     username: str
-    status: str = "new"  # new; existing: a user has this name; entered: that user is already in the contest
+    status: str = "new"  # "new", "existing" (a user has this name) or "entered" (that user is already in the contest)
     existing_name: str = ""  # the real name of that user
 
 

@@ -58,5 +58,5 @@ class LiquidationCalledOff(Correction, kw_only=True):
 
     account_id: str
     liquidation_id: str | None = None
-    closed_volume: int | None = None  # lots that it had already closed; these trades stand
+    closed_volume: int | None = None  # lots that it had already closed; these trades remain valid
     order_ids: list[str] = []  # its resting orders, which are cancelled

@@ -26,8 +26,8 @@ class GeneratorScenario(msgspec.Struct):
     """
 
     kind: str  # trend, volatility, limit_up or limit_down
-    change: Decimal | None  # of a trend, as a fraction of the price
-    factor: Decimal | None  # by which volatility is multiplied
+    change: Decimal | None  # a trend's price change, as a fraction of the price
+    factor: Decimal | None  # the volatility multiplier
     start_ns: int
     end_ns: int | None  # null: at the next settlement
 

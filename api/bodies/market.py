@@ -60,8 +60,8 @@ class Instrument(DayStatistics, kw_only=True):
     limit_up_rate: Decimal = Decimal(0)  # the price limits as fractions of `pre_settlement`; 0: no limit
     limit_down_rate: Decimal = Decimal(0)
     pre_settlement_source: str | None = None  # the rule that produced `pre_settlement`; null if it was not recorded
-    trade_price: str = "resting"  # or "median": of the bid, the ask and the last price
-    simulated: bool = False  # the market generator has made its prices
+    trade_price: str = "resting"  # or "median": the median of the bid, the ask and the last price
+    simulated: bool = False  # its prices come from the market generator
 
 
 class Tick(msgspec.Struct, gc=False):

@@ -91,7 +91,8 @@ class CapitalReport(msgspec.Struct):
     total_position_profit: Decimal
     total_margin_used: Decimal
     net_deposits_ever: Decimal
-    market_deposit: Decimal = Decimal(0)  # of the market account, which the other figures leave out
+    # Deposit of the account that owns the simulated market's orders; the other totals exclude that account.
+    market_deposit: Decimal = Decimal(0)
     market_balance: Decimal = Decimal(0)
 
 

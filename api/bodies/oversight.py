@@ -31,7 +31,7 @@ class WholeTrade(msgspec.Struct, omit_defaults=True):
     sell_account_id: str
     sell_user_id: str | None
     sell_order_id: str
-    busted: bool = False  # an administrator has cancelled the trade since
+    busted: bool = False  # an administrator cancelled the trade afterwards
 
 
 class WholeTradePage(PastPage, kw_only=True):

@@ -20,9 +20,9 @@ class Playback(msgspec.Struct, kw_only=True):
     time_ns: int | None  # everything up to this time has been played
     start_ns: int | None
     end_ns: int | None
-    trading_day: str | None  # of the exchange
+    trading_day: str | None  # the exchange's current trading day
     speed: Decimal  # a multiple of the recorded pace; 0: as fast as possible
-    reached_speed: Decimal | None  # over the last few seconds
+    reached_speed: Decimal | None  # the actual speed over the last few seconds
     problem: str  # why the playback cannot continue; empty if it can
 
 

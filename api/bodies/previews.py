@@ -65,7 +65,7 @@ class ChangePreview(msgspec.Struct):
     """A preview of how accounts would be affected by a change of an instrument's terms or of the risk parameters."""
 
     changes: list[ValueChange]
-    accounts: list[AccountEffect]  # accounts whose risk level would change, highest new level first; cut at `limit`
+    accounts: list[AccountEffect]  # accounts whose risk level would change, highest new level first; at most `limit`
     accounts_total: int
     liquidations_total: int  # accounts that would reach the liquidation level
     orders_outside_limits: int  # resting orders that the new price limits would cancel

@@ -27,7 +27,7 @@ class Trade(msgspec.Struct, gc=False, omit_defaults=True):
     is_taker: bool
     trade_time_ns: int
     log_index: int
-    busted: bool = False  # only in lists: an administrator has cancelled the trade since
+    busted: bool = False  # only in lists: an administrator cancelled the trade afterwards
 
 
 class TradePage(PastPage):
@@ -45,7 +45,7 @@ class PublicTrade(msgspec.Struct, gc=False, omit_defaults=True):
     direction: Literal["BUY", "SELL"]
     trade_time_ns: int
     log_index: int
-    busted: bool = False  # only in lists: an administrator has cancelled the trade since
+    busted: bool = False  # only in lists: an administrator cancelled the trade afterwards
 
 
 class EntryTrades(msgspec.Struct, gc=False):

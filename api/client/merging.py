@@ -24,7 +24,7 @@ class FrameMerger:
         self._link = link
         self._form = form
         self._rows_bytes_max = min(frame_bytes_max, FRAME_BYTES_MAX) - HEAD_BYTES_MAX
-        self._tickets: list[Ticket] = []  # of the next frame
+        self._tickets: list[Ticket] = []  # the tickets to merge into the next frame
         self._rows: list[Any] = []
         self._rows_bytes = 0
         self.in_flight: dict[int, list[Ticket]] = {}  # the tickets of each merged frame, by its first message id

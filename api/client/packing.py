@@ -19,7 +19,7 @@ from api.client.codec import Form
 from api.client.models import Cancel, Modify, NewOrder, OrderResult
 
 FIELD_NAMES_BYTES: Final = 200  # an ordinary message is longer than its row by at most this much
-HEAD_BYTES_MAX: Final = 80  # the part of a packed frame that is not its rows
+HEAD_BYTES_MAX: Final = 80  # size of a packed frame without its rows
 ID_DIGITS: Final = 10  # order and trade numbers are padded to this length
 DECIMALS_CACHED: Final = 4_096
 _EXACT: Final = Context(prec=40)  # independent of the precision that the program has set
@@ -109,7 +109,7 @@ def pack(requests: Iterable[Any], number: int, new_id: Callable[[], str], form: 
             rows.append(("M", request.account_id, request.order_id, price, volume, request.request_id or ""))
         else:
             return None
-    # Draw the keys last: those drawn for a frame that cannot be packed would advance the sequence unused.
+    # Generate the idempotency keys last, so that a frame that cannot be packed leaves no gap in their sequence.
     for row in unnamed:
         row[-1] = new_id()
     return PackedRequests(requests, rows, number, form)

@@ -66,8 +66,8 @@ class PendingRequests:
         self._ids = SequencedIds(session.new_id)
         self._tickets: dict[int, Ticket] = {}  # all unfinished tickets, in `begin` order
         self._sent: dict[int, Ticket] = {}  # sent on the current connection, by first message id
-        # The last frame was sent while others were in flight. The next one then probably has company too, so it waits
-        # for the writer task, and the node reads and commits them all together.
+        # True if the last frame was sent while others were in flight. More frames will then probably follow the next
+        # one, so it waits for the writer task, and the node reads and commits them all together.
         self._pipelines = False
         self._window = SendWindow()
         self._held: list[int] = []  # heap of the numbers of tickets waiting for the send window
@@ -98,7 +98,7 @@ class PendingRequests:
         now = trio.current_time()
         deadline = now + (self._session.timeout_s if timeout_s is None else timeout_s)
         ticket = Ticket(requests, messages, number, is_array=is_array, asked_at=now, deadline=deadline, form=self._form)
-        # A single cancel gets no id: it cannot happen twice, and every id counts against the user's quota.
+        # A single cancel gets no request id: it cannot take effect twice, and every id counts against the user's quota.
         for index, request in () if _NEED_IDS.isdisjoint(map(type, requests)) else enumerate(requests):
             if type(request) in _NEED_IDS and not request.request_id:
                 request_id = new_id()
@@ -416,7 +416,7 @@ class PendingRequests:
             and type(messages) is packing.PackedRequests
             and len(ticket.results) == 1
             and not (ticket.traceparent or ticket.request_ids)
-            and not ticket.unknown  # if it made the node drop the last connection, it must not take others with it
+            and not ticket.unknown  # send it alone: it may have made the node drop the last connection
         ):
             self._merger.add(ticket, messages)
         else:

@@ -17,7 +17,7 @@ from api.client.models import Receipt
 
 T = TypeVar("T")
 
-QUESTION: Final = 1.0  # `share` for history queries: a slow query cannot be told from a stalled node
+QUESTION: Final = 1.0  # `share` for history queries: a slow query looks the same as a stalled node
 PASSWORD: Final = 0.5  # `share` for calls that hash a password: an early retry would only add load
 
 STATUSES_OF_GATEWAYS: Final = (502, 503, 504)  # returned by a proxy in front of a node

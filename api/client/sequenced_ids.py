@@ -23,7 +23,7 @@ class SequencedIds:
     def __init__(self, new_id: Callable[[], str]) -> None:
         self._sequenced = new_id is random_id
         self._next = new_id
-        self._first = 0  # the message id with which the current sequence began; each message takes at most one key
+        self._first = 0  # the message id at which the current key sequence began; each message uses at most one key
         self.restart(0)
 
     def restart(self, number: int) -> None:

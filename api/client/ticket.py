@@ -70,7 +70,7 @@ class Ticket:
         self.requests = requests
         self.paced = isinstance(requests[0], (NewOrder, Modify))  # True if subject to the send window
         self.traceparent = ""  # the trace that the requests belong to
-        self.request_ids: dict[int, str] = {}  # generated ones, by index; only sent to nodes that accept them
+        self.request_ids: dict[int, str] = {}  # generated ids, by index; sent only to nodes that accept them
         self.messages = messages  # one per request, unchanged across attempts
         self.number = number  # the id of messages[0]; the others are consecutive
         self.is_array = is_array

@@ -20,7 +20,7 @@ from node.exchange.machine import Machine
 
 C = TypeVar("C", bound=Command)
 
-RETRY_CANDIDATES_MAX: Final = 36  # the newest contracts of a product that a retry is compared with
+RETRY_CANDIDATES_MAX: Final = 36  # a retried order is compared with this many of a product's newest contracts
 
 
 def command_for(

@@ -210,7 +210,7 @@ class ResultBuilder:
         self, command: commands.CancelOrder | commands.ModifyOrder, first: RequestRepeated
     ) -> RepeatedResult:
         order = self._context.machine.orders.get(first.order_id)
-        if order is None:  # evicted since; only the idempotency record is left
+        if order is None:  # the order was evicted; only the idempotency record is left
             return RepeatedResult(
                 render.order_id(first.order_id),
                 command.account_id,

@@ -22,7 +22,8 @@ from node.market.candles import DAY, PERIODS, SECOND_NS, Bar
 HELD_MAX: Final = 10_000  # maximum number of bars in one chart
 TRADES: Final = 0  # base period of bars that are built from trades, such as 5 s bars
 SHANGHAI_NS: Final = SHANGHAI_SECONDS * SECOND_NS
-MONDAY_NS: Final = SHANGHAI_NS + 3 * DAY * SECOND_NS  # from Monday midnight in Shanghai to the epoch, a Thursday
+# Time from Monday 00:00 in Shanghai to the Unix epoch, which is a Thursday.
+MONDAY_NS: Final = SHANGHAI_NS + 3 * DAY * SECOND_NS
 
 
 def base_of(seconds: int) -> int:
@@ -106,7 +107,7 @@ class Bars(Series):
     def __init__(self, windows: BarWindows) -> None:
         super().__init__(0)
         self.windows = windows
-        self.newest_part = -1  # sort key of the last part added
+        self.newest_part = -1  # sort key of the last part (a shorter bar or a trade) that was added
         self._tail: Bar | None = None  # bar built from the most recent closed parts
         self._interest = 0  # open interest before the tail
         self._live: tuple[tuple[int, msgspec.Raw], ...] = ()  # start time and JSON of each unfinished bar

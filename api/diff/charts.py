@@ -26,7 +26,7 @@ from node.market.candles import DAY, SECOND_NS
 
 LOADED_MIN: Final = 500  # minimum number of bars that a feed loads, so that later charts can reuse it
 INSTRUMENTS_MAX: Final = 10  # per chart
-BARS_PER_ROW: Final = 5  # request cost (`api.limits.request_cost`) of sending bars that are already encoded
+BARS_PER_ROW: Final = 5  # sending this many encoded bars counts as one row of request cost (`api.limits.request_cost`)
 NO_BAR: Final = msgspec.Raw(
     b'{"datetime":0,"open":"-","high":"-","low":"-","close":"-","volume":0,"open_oi":0,"close_oi":0}'
 )  # placeholder for an empty series, because TqSdk would wait forever for the first bar

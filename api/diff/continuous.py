@@ -53,7 +53,7 @@ class Continuous(NamedTuple):
         return f"{self.name} {len(product.rolls)}"
 
 
-Source = str | Continuous  # what a series is made of; a string is an instrument id
+Source = str | Continuous  # the data source of a series; a string is an instrument id
 
 
 def resolve(backend: Backend, names: Iterable[str]) -> dict[str, Continuous]:
@@ -89,7 +89,7 @@ def rows_of(source: Source, table: str, condition: str = "") -> str:
     also = f" AND {condition}" if condition else ""
     if isinstance(source, str):
         return f"{table} WHERE instrument_id = {text(source)}{also}"
-    # The CASE is a column, so that the condition on the table stays simple enough to skip files by.
+    # The CASE is selected as a column, so that the table's filter stays simple enough for the query to skip files.
     mains = one_of(name for _, name in source.product.rolls)
     return (
         f"(SELECT *, {main_of_day(source)} AS main FROM {table} WHERE {mains}{also}) AS spliced "  # noqa: S608

@@ -24,8 +24,9 @@ TOKENS_MAX: Final = 20_000  # per query
 CELLS_MAX: Final = 500_000  # instruments times fields in one result; a result this large takes seconds
 UNKNOWN_NAMED_MAX: Final = 10  # unknown instruments named in an error
 CACHED_RESULTS_MAX: Final = 64  # size of the result cache
-BYTES_PER_ROW: Final = 20  # request cost of running a query, whose thread competes with the node for the GIL
-KEPT_BYTES_PER_ROW: Final = 2_000  # request cost of sending a cached result
+# Bytes per row of request cost when a query runs; its thread competes with the node for the GIL.
+BYTES_PER_ROW: Final = 20
+KEPT_BYTES_PER_ROW: Final = 2_000  # bytes per row of request cost when a cached result is sent
 
 _VOLUMES: Final = " ".join(
     f"{prefix}{bound}_{kind}_order_volume: Int"

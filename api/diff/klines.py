@@ -79,7 +79,7 @@ class BarsFeed(BarSeriesFeed, KlineFeed):
         self.begin(contract, scheduler, count)
         self.begin_bars(windows)
         # Just after a roll, bars of the previous day may still be published. They are not the main contract's.
-        self._open_part()  # brings the bars up to date, and with them the start of the day
+        self._open_part()  # updates the bars, and with them the start time of the day
         self._today_ns = midnight(backend.ask(TradingDay())) if windows.of_days else backend.ask(DayBegan())
 
     def touched(self, news: BookUpdate) -> None:

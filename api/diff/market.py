@@ -30,7 +30,7 @@ from api.sockets.market import Market as Feeds
 QUOTES_MAX: Final = 10_000  # per client; equal to the number of instruments that an exchange can list
 CHARTS_MAX: Final = 200  # per client
 QUESTIONS_MAX: Final = 100  # pending contract queries per client
-# The prefix of TqSdk's queries for a quote's contract. It raises an error to the strategy at once, whereas after an
+# The prefix of TqSdk's queries for a quote's contract. TqSdk passes an error on to the strategy at once, but after an
 # empty result it waits until it times out.
 TQSDK_QUOTE_QUERY: Final = "PYSDK_quote"
 QUOTE: Final[FeedKey] = ("diff.quote", 0)

@@ -18,7 +18,7 @@ from consensus.ticks import next_tick
 
 log = logging.getLogger(__name__)
 
-PACE_S: Final = 0.01  # minimum interval between rounds
+PACE_S: Final = 0.01  # minimum interval between rounds of pushes
 SHARE: Final = 1.25  # limits market data pushes and peek handling to 1 / 1.25 = 80% of a core
 BATCH_SIZE: Final = 100  # clients served before yielding to the event loop
 REVALUE_S: Final = 0.5  # interval between revaluations of positions

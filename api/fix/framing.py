@@ -16,10 +16,10 @@ _match_head: Final[Any] = re.compile(rb"8=(FIX[^\x01]{0,8})\x019=([0-9]{1,9})\x0
 _HEAD_BYTES_MAX: Final = 29
 _USUAL_HEAD: Final = b"8=FIX.4.4\x019="
 _CHECKSUMS: Final = [b"10=%03d\x01" % checksum for checksum in range(256)]
-_TRAILERS: Final = [b"\x01" + field for field in _CHECKSUMS]  # from the end of the last field
+_TRAILERS: Final = [b"\x01" + field for field in _CHECKSUMS]  # each with the separator before it
 _ANY_TRAILER: Final = frozenset(_TRAILERS)
 _TRAILER_BYTES: Final = 7
-_ADLER_BYTES_MAX: Final = 65_520 // 127  # of ASCII
+_ADLER_BYTES_MAX: Final = 65_520 // 127  # the longest ASCII input whose byte sum fits in Adler-32
 _adler32: Final[Any] = adler32
 _is_ascii: Final[Any] = bytes.isascii
 _sum: Final[Any] = sum
@@ -39,7 +39,7 @@ class Framer:
     def __init__(self, body_bytes_max: int) -> None:
         self._body_bytes_max = body_bytes_max
         self._buffer = b""
-        self.garbled = 0  # times that input was skipped
+        self.garbled = 0  # number of times that garbled input was skipped
         self.failure: UnreadableStream | None = None  # the input after the returned messages cannot be used
 
     @property

@@ -15,7 +15,7 @@ SCOPES: Final = {  # by TargetCompID
 }
 COMP_ID_MAX: Final = 32
 HEARTBEAT_S_MAX: Final = 300
-CLOCK_SKEW_S_MAX: Final = 120  # of SendingTime
+CLOCK_SKEW_S_MAX: Final = 120  # allowed difference between SendingTime and our clock
 NEW_DAY_ATTEMPTS: Final = 100
 DAY_S: Final = 86_400
 SEQUENCE_MAX: Final = 2**53

@@ -78,7 +78,7 @@ REQUIRED: Final[Mapping[str, tuple[str, ...]]] = {
 }
 # The length field that precedes each field whose value may contain any byte.
 DATA_AFTER: Final = {"90": "91", "93": "89", "95": "96", "212": "213", "348": "349", "350": "351", "354": "355"}
-# The first and all members of each repeating group, including those of nested groups.
+# The first tag and all member tags of each repeating group, including those of nested groups.
 GROUPS: Final[Mapping[str, tuple[str, frozenset[str]]]] = {
     count: (members.split()[0], _tags(members))
     for count, members in {
@@ -95,7 +95,7 @@ GROUPS: Final[Mapping[str, tuple[str, frozenset[str]]]] = {
 }
 _LAST_STANDARD_TAG: Final = 956
 _FIRST_USER_TAG: Final = 5_000
-_LATER_TAGS: Final = _tags("1090 2964")  # of later FIX versions, and used here
+_LATER_TAGS: Final = _tags("1090 2964")  # tags from later FIX versions that we use
 _TAG: Final = re.compile(r"[1-9][0-9]{0,8}").fullmatch
 _DECIMAL: Final = re.compile(r"(-?)([0-9]{0,20})(?:\.([0-9]{0,20}))?").fullmatch
 _TIMESTAMP: Final = re.compile(r"[0-9]{8}-[0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.(?:[0-9]{3}){1,4})?").fullmatch

@@ -68,11 +68,11 @@ class OrderEntry:
         self._build_plain = gateway.plain_builder(caller)
         self._batch = Batch()
         self._proposed: deque[Batch] = deque()
-        self._in_flight = 0  # commands
+        self._in_flight = 0  # number of uncommitted commands
         self._shed = False  # an order of this read was rejected to reduce the load
         self._ignores_overload = False  # an order of the previous read was rejected to reduce the load
         self._id_prefix = f"R{services.context.random_bytes(6).hex()}-"
-        self.unlogged = False  # a request was handled, and may not be covered by a logged sequence number
+        self.unlogged = False  # a request was handled, but its sequence number may not be in the Raft log yet
 
     @property
     def is_full(self) -> bool:
@@ -128,7 +128,7 @@ class OrderEntry:
         bucket, check = self._rates.orders.of(self._caller.user_id), self._context.replica.check_admission
         if check(0, insists=self._ignores_overload) or (bucket.rate and count > bucket.size) or bucket.take(count):
             return False
-        check(count, insists=self._ignores_overload)  # counts them; the first call has shown that there is room
+        check(count, insists=self._ignores_overload)  # counts the orders; the check above found capacity
         return True
 
     def _refuse(self, message: Message, error: ApiError) -> None:

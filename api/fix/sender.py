@@ -33,9 +33,9 @@ from node.exchange.commands import AdvanceFixSession, Command
 
 log = logging.getLogger(__name__)
 
-BURST_MESSAGES: Final = 500  # written before other tasks get a turn
+BURST_MESSAGES: Final = 500  # messages written before yielding to other tasks
 REPLIES_PER_COMMAND: Final = 100  # a command takes no further batch of replies once it has this many
-AUTOMATIC_AFTER: Final = 4  # commands without an unlogged message between them
+AUTOMATIC_AFTER: Final = 4  # automatic numbering starts after this many commands with no unlogged message between them
 RENEW_S: Final = 3_600  # an idle session is logged this often, so that it does not expire
 
 
@@ -63,18 +63,18 @@ class Sender:
         self._header = header
         self._abort = abort
         self._next_out = stream.next_out
-        self._next_in = stream.next_in  # as last proposed
+        self._next_in = stream.next_in  # the value in the last proposed command
         self._handled: deque[tuple[int, list[str]]] = deque()  # next_in, with the replies that must be logged with it
-        self._replies = 0  # in `_handled`
+        self._replies = 0  # number of replies in `_handled`
         self._deferred: deque[str] = deque()
         self._deferred_bytes = 0
-        self._unreserved = 0  # deferred messages for which no command has left a number free
+        self._unreserved = 0  # deferred messages for which no command has reserved a sequence number
         self._in_flight = 0  # proposed commands
         self._resending = False
         self._streak = 0  # commands proposed since the last unlogged message
-        self._automatic = False  # as last proposed
-        self._holding = False  # reports get no numbers for now
-        self.has_subscriptions = False  # to market data
+        self._automatic = False  # whether the last proposed command enabled automatic numbering
+        self._holding = False  # while True, reports get no sequence numbers
+        self.has_subscriptions = False  # the client subscribes to market data
         self._closed = False
         self._work = trio.Event()
         self._progress: trio.Event | None = None
@@ -136,7 +136,7 @@ class Sender:
         """Return the next encoded FIX messages to write: at most `BURST_MESSAGES`, or fewer if the send queue fills."""
         stream, deferred, numbers = self._stream, self._deferred, self._stream.numbers
         header = f"{self._header}52={timestamp(self._clock.wall_ns())}\x01"
-        end = stream.next_out  # of the numbers that are final
+        end = stream.next_out  # sequence numbers below this are final
         if deferred and not (self._in_flight or self._streams.is_automatic(stream)):
             end += UNLOGGED_MAX
         place, room = bisect_left(numbers, self._next_out), CONGESTED_BYTES - self._outbox.queued_bytes
@@ -203,7 +203,7 @@ class Sender:
         if lost_to:
             self.send(reports.reports_lost(f"the reports numbered {first} to {lost_to}"))
 
-    # The log
+    # Raft log commands
 
     @property
     def _needs_command(self) -> bool:

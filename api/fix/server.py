@@ -50,8 +50,8 @@ class FixServer:
         self.gateway = FixGateway(services)
         self.feeds = Feeds(services.backend, self.gateway)
         self.connected: set[tuple[str, str]] = set()  # user id and session name
-        # QuickFIX counts the Logout that refuses a Logon. The next Logon reply skips as many numbers, or it would be
-        # too low for the client.
+        # QuickFIX counts the Logout that rejects a Logon as a received message. The next Logon reply skips one sequence
+        # number per rejection, or its number would be too low for the client.
         self.refusals: OrderedDict[tuple[str, ...], int] = OrderedDict()
 
     async def serve(self, accepted: trio.SocketStream) -> None:
@@ -146,14 +146,17 @@ class Connection:
             logon = read_logon(message, self._context.clock.wall_ns())
             caller = await self._server.gateway.log_in(logon.username, logon.password, self._address)
             key = caller.user_id, logon.name
-            if key in self._server.connected:  # the specification forbids a reply, which would disturb the first
+            # The FIX specification forbids a reply, which would disturb the existing connection.
+            if key in self._server.connected:
                 log.info("FIX session %s of %s is already logged on", logon.name, caller.user_id)
                 return
             self._server.connected.add(key)
             try:
                 term = self._services.leadership.term
                 session = await self._admit(logon, caller)
-                with session.claimed():  # before arming, or cancel on disconnect could see the client as gone
+                # Claim the session before enabling cancel on disconnect, which could otherwise treat the client as
+                # disconnected.
+                with session.claimed():
                     await self._arm(logon, caller, term)
                     await session.run(bodies[1:], self._receive, self._server.refusals.pop(_client(message), 0))
             finally:

@@ -28,11 +28,11 @@ from node.exchange import rejects
 
 log = logging.getLogger(__name__)
 
-LOGOUT_S: Final = 2.0  # time to send what precedes a Logout
-RESEND_PATIENCE_S: Final = 5.0  # before an unanswered ResendRequest is repeated
+LOGOUT_S: Final = 2.0  # time to send the messages queued before a Logout
+RESEND_PATIENCE_S: Final = 5.0  # wait before repeating an unanswered ResendRequest
 TEST_REQUEST_AFTER: Final = 1.2  # heartbeat intervals of silence
 DISCONNECT_AFTER: Final = 2.4
-QUERY_BYTES: Final = 32_768  # of a long answer, sent before waiting for the client to read
+QUERY_BYTES: Final = 32_768  # bytes of a long response to send before waiting for the client to read
 # Every MsgType of FIX 4.4. An unsupported one gets a business reject, and any other a session reject.
 MESSAGE_TYPES: Final = frozenset(
     (
@@ -53,7 +53,7 @@ class LogOut(Exception):
 class Session:
     """One connection's FIX session, from the reply to its Logon until it ends."""
 
-    sockets: Final = 0  # it is not a WebSocket
+    sockets: Final = 0  # a FIX session does not count as a WebSocket
 
     def __init__(
         self,

@@ -296,7 +296,8 @@ def _admit(services: Services, route: Route, request: HttpRequest) -> tuple[Prin
         headers = {} if route.access is Access.NODE else rates.address_requests.take(request.address).headers()
         return None, headers
     if route.allow.market_data and request.authorization is None and services.context.settings.public_market_data:
-        # A bucket of its own, so that visitors' charts cannot use up the logins of a shared address.
+        # Use a separate bucket, so that visitors who load charts cannot exhaust the login rate limit of a shared
+        # address.
         return None, rates.address_requests.take(f"visitor {request.address}").headers()
     try:
         caller = _identify(services, route, request.authorization, request.address)
@@ -365,7 +366,8 @@ async def _check_level(services: Services, route: Route, query: ReadQuery | Writ
         staleness_text = "unknown" if staleness is None else f"{staleness:.0f}"
         return {"X-Staleness-Ms": staleness_text, "X-Read-Level": "stale"}
     services.leadership.require()
-    # A partitioned leader does not know that it is. The lease makes the check free, so `leader` is linearizable too.
+    # A partitioned leader does not know that it is cut off. The lease makes the check free, so the `leader` read level
+    # is linearizable too.
     return {"X-Read-Level": await services.context.replica.read_now()}
 
 

@@ -34,7 +34,7 @@ _TARGET: Final = re.compile(r"(/[A-Za-z0-9._~/-]*)(?:\?([A-Za-z0-9._~=&:,-]*))?"
 _NAME: Final = re.compile(r"[A-Za-z0-9-]+")
 _FORWARDED: Final = forwarded.HEADER.lower()
 _LENGTH: Final = re.compile(r"[0-9]{1,9}")
-# Stands for a path parameter in the router's keys.
+# Placeholder for a path parameter in the router's keys.
 ANY: Final = "<>"
 # Headers that change how a request is read, or what happens to the connection.
 _UNUSUAL: Final = frozenset(

@@ -24,7 +24,7 @@ from api.leader import Leadership
 from api.limits.defaults import KEEP_ALIVE_S, SEND_TIMEOUT_S
 
 IDLE_CONNECTIONS_MAX: Final = 64
-# Half of the time after which the other node closes an idle connection, so that no request meets that close.
+# Expire idle connections after half of the other node's idle timeout, so that no request races with its close.
 _ONE_CONNECTION: Final = httpx.Limits(max_connections=1, keepalive_expiry=KEEP_ALIVE_S / 2)
 _MARGIN_S: Final = 30.0
 _QUERY_S_MAX: Final = 600.0  # the largest `[history] query_seconds`

@@ -36,7 +36,7 @@ from api.limits.defaults import HEAD_BYTES_MAX
 from api.services import Services
 
 REASON_MAX: Final = 200
-HALF_CLOSED_S: Final = 10.0  # TCP does not say whether such a client still reads or has left
+HALF_CLOSED_S: Final = 10.0  # TCP cannot tell whether a half-closed client is still reading or has gone
 # Limits headers after an upgrade to HTTP/2, where Hypercorn's own setting has no effect.
 H2Connection.DEFAULT_MAX_HEADER_LIST_SIZE = HEAD_BYTES_MAX
 _SHOWN_BYTES: Final = re.compile(r"bytearray\(b(.*)\)")
@@ -46,7 +46,7 @@ class Kind(Enum):
     """The kind of an incoming request: plain HTTP or a WebSocket."""
 
     HTTP = auto()
-    WEBSOCKET = auto()  # by Quart
+    WEBSOCKET = auto()  # a WebSocket that Quart serves
     HAND_OVER = auto()  # a WebSocket handshake that `api.sockets.handshake` serves
 
 

@@ -61,7 +61,8 @@ def handler(services: Services, protocol: AnySocketProtocol) -> Callable[[], Awa
         try:
             await _run_session(services, protocol, admission)
         except* trio.Cancelled:
-            pass  # Quart-Trio would report the group as a failure; the checkpoint below raises it again, alone
+            # Quart-Trio would report the exception group as a failure; the checkpoint below raises a plain Cancelled.
+            pass
         except* Exception:
             log.exception("a WebSocket connection failed with an unexpected error")
             await websocket.close(closing.INTERNAL.code, closing.INTERNAL.reason)
@@ -75,7 +76,8 @@ def _admit(services: Services, protocol: AnySocketProtocol) -> Admission:
     """Check that a WebSocket handshake may be accepted. Raises ApiError if it must be rejected."""
     if not services.leadership.leads:
         services.leadership.require_member()
-        if protocol.proxied:  # the server tunnels such sockets to the leader, so this node led a moment ago
+        # A follower would have tunnelled this socket to the leader, so this node has only just lost leadership.
+        if protocol.proxied:
             raise service_unavailable("this node is no longer the leader")
     headers = Headers((name.decode("latin-1"), value.decode("latin-1")) for name, value in websocket.scope["headers"])
     admission = admit(services, protocol, websocket.remote_addr or "", headers)

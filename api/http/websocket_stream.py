@@ -51,7 +51,7 @@ class WebSocketStream(WSStream):
         self._delivering = trio.CancelScope()
         self._answered = trio.Event()  # the handshake was accepted, or the application has ended
         self._app_ended = False
-        self._message_bytes = self._fragments = 0  # of the message that is arriving
+        self._message_bytes = self._fragments = 0  # totals of the message being received
 
     def ping(self) -> None:
         self._write(events.Ping())

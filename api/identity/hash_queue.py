@@ -20,7 +20,8 @@ from node.exchange.types import Role
 from node.exchange.users import User
 
 CONSECUTIVE_MAX: Final = 3  # jobs of one class in a row before a waiting lower class gets one
-# slots in a full queue; users above it are evicted first, so that many users behind one address still fit
+# Queue slots per user. When the queue is full, users above this quota are evicted first, so that many users behind one
+# address still fit.
 USER_QUOTA: Final = 16
 
 

@@ -187,7 +187,8 @@ class _Attempt:
                     "two-factor authentication was turned on during the login; send a code", SECOND_FACTOR_NEEDED
                 )
             if user.generation == generation or not login_id or login_id in user.logins:
-                return  # otherwise a logout unlisted the session; record it again so that it can be seen and revoked
+                return
+            # A logout removed the session from the user's list. Record it again, so that it can be seen and revoked.
 
     async def _check_code(self, user: User, code: str, client: str) -> None:
         """Raise Unauthenticated if the two-factor code is missing or wrong. Only a wrong code counts as a failed

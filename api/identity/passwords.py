@@ -90,8 +90,8 @@ class Passwords:
         spellings = [data for data in password_spellings(password) if len(data) <= PASSWORD_BYTES_MAX and 0 not in data]
         if password_hash is not None and any(self._knows(password_hash, data) for data in spellings):
             return True
-        # A client that disconnects before its hash is not counted as a failure. Drop the cache entry, so that the lack
-        # of an instant reply gives away at most one free guess.
+        # A client that disconnects before its password is hashed is not counted as a failed login. Drop the cache
+        # entry, so that an attacker who watches for an instant reply gets at most one free guess.
         self._known.pop(password_hash or "", None)
         if not spellings:
             spellings, password_hash = [b"\xff"], None

@@ -16,7 +16,7 @@ from node.exchange.machine import Machine
 from node.exchange.orders import Order
 from node.exchange.users import User
 
-ACCOUNTS_LISTED_MAX: Final = 20  # in the error for a user id that stands for several accounts
+ACCOUNTS_LISTED_MAX: Final = 20  # accounts listed in the error for a user id that has several accounts
 
 
 @dataclass(frozen=True, slots=True)

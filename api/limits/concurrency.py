@@ -10,7 +10,7 @@ from typing import Final
 from api.errors import OVERLOADED, Unavailable
 from api.limits.defaults import RETRY_MS
 
-LIGHT_USER_SLOTS: Final = 4  # a holder with fewer slots than this may use the spare ones
+LIGHT_USER_SLOTS: Final = 4  # a user or address with fewer slots than this may use the spare ones
 
 
 def spare(limit: int) -> int:
@@ -37,7 +37,7 @@ class ConcurrencyLimiter:
         self.limit = limit
         self.count = 0
         self._what = what
-        self._holder_limit = holder_limit or 2 * limit  # never reached
+        self._holder_limit = holder_limit or 2 * limit  # 0 means no limit: twice the total is never reached
         self._of: Counter[Hashable] = Counter()
 
     @contextmanager

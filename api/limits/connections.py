@@ -43,7 +43,7 @@ class Connections:
     def __init__(self, limit: int, address_limit: int) -> None:
         """Allow `limit` connections in total and `address_limit` per IP address (0 for no per-address limit)."""
         self.limit = limit
-        self.address_limit = address_limit or 2 * limit  # never reached
+        self.address_limit = address_limit or 2 * limit  # 0 means no limit: twice the total is never reached
         self._share = max(1, limit // HOLDERS_AT_LEAST)  # connections guaranteed to each user or address
         self.count = 0
         self._of: Counter[str] = Counter()

@@ -25,5 +25,6 @@ SEND_TIMEOUT_S: Final = 5.0  # per write to a REST client
 RETRY_MS: Final = 100
 BURST_S: Final = 2.0  # a bucket holds this many seconds' worth of tokens
 CANCELS_PER_ORDER: Final = 2  # every order can be modified and cancelled, even at the full order rate
-ROWS_PER_REQUEST: Final = 40  # see `api.limits.request_cost`; a tenth of the thread at 500 requests per second
+# See `api.limits.request_cost`; at 500 requests per second, this many rows per request use 10% of the node's thread.
+ROWS_PER_REQUEST: Final = 40
 BUCKETS_MAX: Final = 100_000  # users or addresses tracked; the least recently used is evicted

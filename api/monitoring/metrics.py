@@ -155,7 +155,7 @@ METRICS: Final = (
                metric="snapshot_entries"),
     MetricSpec("age of the last entry in the newest snapshot", NodeSample.snapshot_age_s,
                metric="snapshot_age_seconds"),
-    # All nodes that have reached the mark hash the same entry, so different hashes mean diverged states.
+    # Nodes with the same `state_mark_index` hash the same entry, so different hashes mean diverged states.
     MetricSpec("index of the first entry in the latest minute of the log",
                lambda seen: seen.stats.mark.index if seen.stats.mark else None, metric="state_mark_index"),
     MetricSpec("first 48 bits of the state hash after the entry at state_mark_index",

@@ -35,7 +35,7 @@ class AccountScanner:
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
         self._looking, self._counting = trio.Lock(), trio.Lock()
-        self._begun = 0  # censuses started; one whose client disconnected never finishes
+        self._begun = 0  # scans of all accounts started; a scan whose client disconnected never finishes
         self._newest, self._census = 0, Census(AT_RISK_LISTED_MAX)  # the number and result of the last finished census
 
     def accounts(self) -> Iterator[list[Account]]:

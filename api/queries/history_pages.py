@@ -27,8 +27,9 @@ from api.schemas.trading import PastQuery
 Row = dict[str, Any]
 Match = dict[str, Any]  # `storage.pages.Match`
 
-caller: Final[ContextVar[Principal | None]] = ContextVar("caller", default=None)  # of the request that this task serves
-# that request's results with pruned or withheld rows
+# The caller of the request that this task serves.
+caller: Final[ContextVar[Principal | None]] = ContextVar("caller", default=None)
+# The query results of that request from which rows were pruned or withheld.
 _incomplete: Final[ContextVar[list[QueryOutput] | None]] = ContextVar("incomplete", default=None)
 _CODES: Final[dict[Refusal, Any]] = {
     "bad": BAD_REQUEST,

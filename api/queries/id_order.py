@@ -27,7 +27,7 @@ def batch_after(by_id: dict[str, T], prefix: str, after: int, size: int) -> tupl
     if not by_id or number_of(next(reversed(by_id))) <= after:
         return [], after
     ids = [text for number in range(after + 1, after + 1 + size) if (text := f"{prefix}{number:08d}") in by_id]
-    if not ids:  # only a gap costs a copy of the keys
+    if not ids:  # copy all keys only if there is a gap in the ids
         every = list(by_id)
         start = bisect_right(every, after, key=number_of)
         ids = every[start : start + size]

@@ -45,7 +45,8 @@ class _InstrumentIndex:
     """
 
     def __init__(self) -> None:
-        # the last instrument's terms; the instrument itself would keep a replaced exchange alive
+        # The terms of the newest instrument, used to detect changes. A reference to the instrument itself would keep a
+        # replaced exchange state in memory.
         self._newest: object = None
         self._day = 0
         self.names: dict[str, list[str]] = {}

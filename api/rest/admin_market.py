@@ -93,7 +93,7 @@ def _queue(instrument: Instrument, direction: int) -> Any:
 
 def _queued(order: Order) -> dict[str, Any]:
     return {
-        "order_id": render.order_id(order.order_id) if order.order_id > 0 else "",  # the market account's have no ids
+        "order_id": render.order_id(order.order_id) if order.order_id > 0 else "",  # simulated orders have no ids
         "account_id": order.account.account_id,
         "user_id": order.account.user.user_id,
         "price": render.price(order.instrument, order.price_ticks),

@@ -28,7 +28,7 @@ log = logging.getLogger(__name__)
 READY_RETRY_MS: Final = 1_000
 DISK_SHOWN: Final = 8  # hex digits of a disk id
 BACKUP_RETRY_MS: Final = 5_000
-HASH_STEPS: Final = (4, 64)  # `recent_hashes` are at multiples of these, so that nodes name the same entries
+HASH_STEPS: Final = (4, 64)  # `recent_hashes` are at multiples of these, so that nodes report the same entries
 
 
 async def livez(call: Call) -> Result:

@@ -166,7 +166,7 @@ async def _ask(call: Call, request: bytes, form: Form = "rows", *, routine: bool
     scope: Scope = {"klines": None} if principal is None else scope_of(call.context.machine, principal)
     whose = call.origin if principal is None else ""
     answer = await history_pages.run_query(call.context, request, scope, form, routine=routine, whose=whose)
-    # otherwise the bytes are passed on without decoding
+    # Charge for decoding the rows. In all other cases the bytes are passed on without decoding.
     if form in ("rows", "json") and call.query.big_integers == "text":
         request_cost.count(request_cost.OF_HISTORY * answer.row_count)
     return answer

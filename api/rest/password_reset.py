@@ -39,7 +39,8 @@ async def ask(call: Call) -> Result:
         await call.submit(RecordAccess("password forgotten"))
     else:
         await call.submit(reset_mail.command)
-        # otherwise the address changed just before the code was stored, which does not invalidate the code
+        # Skip the email if the address changed just before the code was stored: such a change does not invalidate the
+        # code.
         if user.email == reset_mail.address:
             call.context.post.send(reset_mail.address, password_reset.SUBJECT, reset_mail.text)
     return Result(MailSent("if this user has an email address, a reset link is on its way; it is valid for 30 minutes"))

@@ -33,7 +33,7 @@ FORM: Final = "application/x-www-form-urlencoded"
 FIELDS_MAX: Final = 20
 ACTIVE: Final = int(UserStatus.ACTIVE)
 SATURDAY: Final = 6
-BEGINNING: Final = "20000103"  # a product's first main contract also stands for all earlier days
+BEGINNING: Final = "20000103"  # a product's first main contract is also used for all earlier days
 
 
 class TokenRequest(msgspec.Struct, frozen=True, kw_only=True):

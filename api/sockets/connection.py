@@ -22,7 +22,8 @@ RECEIVE_BYTES: Final = 16_384  # each read allocates this much, and from 128 KiB
 BACKLOG_BYTES: Final = 4 * RECEIVE_BYTES  # read size while shedding orders; costs no more than a normal read
 CLOSE_GRACE_S: Final = 1.0  # for the other side's half of the closing handshake
 SLOW_GRACE_S: Final = 5.0  # for a slow client to read up to the close frame
-PONG_INTERVAL_S: Final = 0.1  # our client abandons a node that owes a reply and is silent for four times as long
+# Our Python client abandons a node that is silent for four times this long while a reply is pending.
+PONG_INTERVAL_S: Final = 0.1
 CONGESTED_BYTES: Final = OUTBOX_BYTES_MAX // 4
 FRAGMENTS_MAX: Final = 1_024  # per message, because empty fragments never reach the byte limit
 

@@ -199,7 +199,7 @@ class DirectConnection(BaseConnection[EncodingT]):
             self._left = messages[handler.take(messages) :]
             return not self._left and not self.closing and len(data) < RECEIVE_BYTES and handler.keeps_up
         except (*WOULD_BLOCK, trio.BrokenResourceError):
-            return False  # the reading task will meet the same condition
+            return False  # the reading task will hit the same condition and handle it
         except Exception as error:  # re-raised in the reading task, so that the shared poller survives
             self._failure = error
             return False

@@ -99,7 +99,7 @@ class Outbox(BaseOutbox):
         self._fd = stream.socket.fileno()
         self._tls = stream if isinstance(stream, TlsStream) else None
         self._begun = False  # the first queued item is partly sent, or already encrypted
-        self._held = b""  # written under the cork; it goes before any later data
+        self._held = b""  # data held back to be sent in one write; it goes before any later data
 
     def write(self, data: Data) -> None:
         """Send `data` to the socket, or queue it behind earlier data. Does nothing once the send queue is closed or has

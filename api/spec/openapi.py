@@ -375,7 +375,7 @@ def _components(kinds: Sequence[Any], data: Sequence[Any] = ()) -> dict[str, Any
             if name in _EXAMPLES and not (property_.get("type") == "integer" and isinstance(_EXAMPLES[name], str)):
                 property_["examples"] = [_EXAMPLES[name]]
     for name in ("SubmitOrder", "OrderTerms", "PlaceConditional", "CancelAll", "BracketOrder"):
-        if name in components:  # a product code does not expire
+        if name in components:  # use a product code as the example, because it never expires
             components[name]["properties"]["instrument_id"]["examples"] = ["cu"]
     return {name: _as_numbers(schema) for name, schema in components.items()}
 

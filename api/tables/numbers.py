@@ -77,7 +77,7 @@ class NumberColumn:
             return next(iter(self._marks)) if len(self._marks) == 1 else ""
         if "," in self._marks:
             return "," if "." in text and "." not in self._marks else ""
-        # Round sums end in zeros; fractions are rarely padded to three places.
+        # A trailing zero suggests a round amount such as 1.500, because fractions are rarely padded to three places.
         return "." if self._marks or "," in text or not text.endswith("0") else ""
 
     def _title_scale(self) -> int:

@@ -111,7 +111,7 @@ def rows_below(text: str, separator: str, header: Record | None, rows_max: int) 
     """Return the rows below the header, skipping rows that repeat the header. Raises Unreadable."""
     found = records(text, separator)
     if header is not None:
-        repeated = header.cells if len(header.cells) > 1 else None  # a single word may be a value
+        repeated = header.cells if len(header.cells) > 1 else None  # a one-word header may also be a real value
         found = (one for one in found if one.line > header.line and one.cells != repeated)
     body = list(islice(found, rows_max + 1))
     if len(body) > rows_max:
@@ -177,7 +177,7 @@ def _split_number(record: Record, header: Header, numeric: list[int], known: Col
             continue
         group = second[:3]
         if at + 1 in numeric and group != "000":
-            continue  # 2 lots at 500
+            continue  # probably two separate numbers, such as 2 lots at a price of 500
         if record.width > header.record.width or group == "000" or (at + 1 not in known and group.endswith("00")):
             return problem(
                 record.line,

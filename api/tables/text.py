@@ -28,7 +28,7 @@ _CHINESE: Final = re.compile(rb"[\x81-\xfe][\x80-\xfe]|[\x81-\xfe]\d[\x81-\xfe]\
 _INVISIBLE: Final = re.compile("[\u200b\u200e\u200f\u202a-\u202e\u2060\ufeff\x1a]")
 _TEXT_FORMULA: Final = re.compile(r'="(.*)"', re.DOTALL)  # ="007" keeps a spreadsheet from dropping the zeros
 _MARKDOWN: Final = re.compile(r"```\w*|:?---[-:]*")  # a fence, or the rule under the header
-_END: Final = "\0"  # appended as a last line: an unclosed quote swallows it
+_END: Final = "\0"  # appended as a last line to detect an unclosed quote, which would absorb it
 
 
 class Record(NamedTuple):

@@ -73,7 +73,7 @@ class RemoteBackend:
     `backpressure.run` must run as tasks.
     """
 
-    takes_rows = False  # the worker expands them, which costs the node nothing
+    takes_rows = False  # the worker expands packed rows into requests, which costs the node nothing
 
     def __init__(self, link: Link[workers_protocol.FromNode], *, traces: bool = False) -> None:
         """Create an API worker's connection to the exchange. If `traces` is true, orders are sent to the node as the

@@ -29,7 +29,7 @@ SOCKET: Final = b"s"
 OTHER: Final = b"o"
 
 CHUNK_BYTES: Final = 65_536
-LINGER_S: Final = 5.0  # time for the client to close after the node has
+LINGER_S: Final = 5.0  # time for the client to close the connection after the node has closed it
 
 Serve = Callable[[trio.SocketStream, str], Awaitable[None]]
 

@@ -54,7 +54,7 @@ class TradeRows:
     def __init__(self) -> None:
         self.groups: list[Any] = []
         self.rows: list[Any] = []
-        self._indexes: dict[object, object] = {}  # of the groups that have the account and contract below
+        self._indexes: dict[object, object] = {}  # key -> group index, for the account and contract below
         self._account_id = ""
         self._contract: object = None
         self._tick_units = 0
@@ -91,7 +91,7 @@ class OrderRows:
     def __init__(self) -> None:
         self.groups: list[Any] = []
         self.rows: list[Any] = []
-        self._indexes: dict[object, object] = {}  # of the groups that have the values below
+        self._indexes: dict[object, object] = {}  # key -> group index, for the field values below
         self._account_id = ""
         self._instrument_id = ""
         self._min_volume = 0

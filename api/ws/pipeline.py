@@ -64,8 +64,8 @@ class Frame:
         self.queries = 0
         self.confirmed = False  # leadership was confirmed after the frame arrived
         self.is_array = is_array
-        self.packed_id: int | None = None  # of a `packed_orders` message
-        self.only_orders = False  # every slot will hold a reply
+        self.packed_id: int | None = None  # the id of a `packed_orders` message
+        self.only_orders = False  # the frame has only order requests, so every slot will hold a reply
 
 
 Slots = tuple[Frame, int, int]  # consecutive slots of a frame: the first, and their number
@@ -108,7 +108,7 @@ class Pipeline:
         self._in_flight = 0
         self._answered: trio.Event | None = None  # set when the oldest frame's replies are sent
         self._refused = False  # orders were shed since the last read
-        self._priority_ends = 0.0  # a rejection ends the priority early
+        self._priority_ends = 0.0  # when this socket's priority under overload ends; a rejection ends it early
         self._confirming = False  # a leadership check for queries is in progress
         self.uses_arrays = False
         self.uses_packing = False

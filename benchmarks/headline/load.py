@@ -30,7 +30,7 @@ BATCHES_IN_FLIGHT: Final = 4  # per socket
 SINGLES_IN_FLIGHT: Final = 8  # per socket
 OFFERED_PER_SECOND: Final = 5_000
 WARM_UP_S: Final = 1.0
-BACKLOG_S: Final = 4.0  # an open loop that is this far behind at its end gives up
+BACKLOG_S: Final = 4.0  # an open-loop run gives up if it is this far behind schedule at its end
 HISTORY_WAIT_S: Final = 60.0
 # With the default thresholds, a client with thousands of orders in flight spends a quarter of its time in GC.
 GC_THRESHOLDS: Final = (50_000, 50, 1_000)
@@ -56,7 +56,7 @@ class Sample(msgspec.Struct, kw_only=True):
     p50_ms: float
     p99_ms: float
     cpu_us: dict[str, float]  # CPU time per request of the leader, the average follower and the client
-    megabytes: float  # of the largest node with its child processes, at the end
+    megabytes: float  # memory of the largest node with its child processes, at the end
     counts: dict[str, int]  # requests, cancels, closes, fills, late cancels and errors, including the warm-up
     history_s: float | None = None  # time from the last response until SQL counted every fill
 

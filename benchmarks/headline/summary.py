@@ -12,12 +12,12 @@ from benchmarks.headline.rounds import Measurements
 from benchmarks.report import Figure
 
 WINDOW_S: Final = 10
-# The minimum and the goal for a figure, as ratios to release 0.9.0.
+# The minimum and the goal for each metric, as ratios to release 0.9.0.
 TARGETS: Final = {
     "sustained": (2.2, 3), "json": (1.5, 2), "alone": (3, 4.5), "singles": (1.4, 1.8), "offered": (0.4, 0.15),
     "one": (0.7, 0.4), "idle": (0.7, 0.4), "status": (0.7, 0.4), "memory": (1, 0.5),
 }  # fmt: skip
-STEADINESS_TARGET: Final = (0.75, 0.9)  # not a ratio
+STEADINESS_TARGET: Final = (0.75, 0.9)  # minimum and goal for the slowest window, as fractions of the mean rate
 TITLES: Final = {
     "sustained": "batches of 100",
     "json": "JSON batches from the release's client",

@@ -28,14 +28,15 @@ class Availability(Checker):
     def __init__(self) -> None:
         super().__init__()
         self.longest_s = 0.0  # longest gap between acknowledgements
-        self.acknowledged = 0  # commands
+        self.acknowledged = 0  # number of acknowledged commands
         self.refused = 0  # rejected by the exchange
         self.failed = 0  # failed or unknown after all retries
         self.doubtful = 0  # failed or unknown, and unsafe to retry
         self.latencies_us: list[int] = []  # acknowledged writes only
         self._open: dict[int, tuple[int, Invoke]] = {}
         self._last_s = -1.0  # time of the latest acknowledgement
-        self._healed: tuple[int, float] | None = None  # line and time of the last healing, until an acknowledgement
+        # History line and time at which the last fault was healed; cleared by the next acknowledgement.
+        self._healed: tuple[int, float] | None = None
         self._asked_s = 0.0
 
     def record(self, line: int, record: AnyRecord) -> None:

@@ -24,7 +24,7 @@ class _ClientBook:
         self.seq = -1
         self.line = 0  # history line of the latest message
         self.sides: dict[str, dict[int, int]] = {"bids": {}, "asks": {}}
-        self.behind_s = 0.0  # time since which the copy is out of date, or 0
+        self.behind_s = 0.0  # when the client's copy became out of date, or 0
 
     def take(self, line: int, message: Mapping[str, Any]) -> None:
         if message["type"] == "orderbook":
@@ -61,7 +61,7 @@ class BookFeed(Checker):
         self._connections = Connections()
         self._mirrors: dict[str, dict[str, _ClientBook]] = {}  # instrument → by client
         self._depths: dict[str, int] = {}  # client → subscribed depth
-        self._late = False  # snapshots of books may have been sent before the first step
+        self._late = False  # the replay starts mid-log, so clients may have received book snapshots before it
 
     def record(self, line: int, record: AnyRecord) -> None:
         self._connections.record(line, record)

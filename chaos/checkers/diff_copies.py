@@ -33,7 +33,7 @@ class _Client:
         self.begun_s = self.left_s = 0.0  # start and end of the latest connection
         self.shown: deque[tuple[int, Funds]] = deque()  # lines and funds not yet matched to a state
         self.newest: tuple[int, Funds] = 0, {}
-        self.behind_s = 0.0  # time since which the copy is out of date, or 0
+        self.behind_s = 0.0  # when the client's copy became out of date, or 0
 
     def funds(self) -> Funds:
         """Return the funds shown in this client's local copy of its account. The result is empty until the server has

@@ -51,7 +51,7 @@ class Streams(Checker):
         self._numbers: dict[str, int] = {}  # user → number of events in the log so far
         self._connections = Connections()
         self._accounts: dict[str, str] = {}  # client → an account of its user
-        self._behind: dict[str, float] = {}  # client → time since which an event is outstanding
+        self._behind: dict[str, float] = {}  # client → when it began waiting for an event
 
     # ------------------------------------------------------------ sequence numbers
 

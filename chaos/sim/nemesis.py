@@ -21,7 +21,7 @@ from consensus.errors import ConsensusError
 CRASH_POINTS: tuple[CrashPoint, ...] = ("before the sync", "before sending", "after the sync")
 HOUR_NS = 3600 * 10**9
 _TRIES = 5  # attempts to draw a fault that is possible now
-_TRAPS_ONLY = 0.3  # fraction of runs that use only traps
+_TRAPS_ONLY = 0.3  # fraction of runs that use only scripted fault sequences (traps)
 TRAP = "trap: "
 _LONG_TRAP = TRAP + "late acknowledgement"  # needs five nodes, and fails if another fault interrupts it...
 _LONG_TRAP_S = 1.5  # ...within this time

@@ -33,8 +33,8 @@ class Conditions:
 
     delay_s: float = 0.0003
     jitter_s: float = 0.0001  # mean of an added exponential delay
-    reset: float = 0.0  # per burst
-    duplicate: float = 0.0  # per new link, and a tenth of it per burst
+    reset: float = 0.0  # probability of a reset per burst of frames
+    duplicate: float = 0.0  # probability of duplicated frames per new link; a tenth of it per burst
 
 
 @dataclass(slots=True)

@@ -142,7 +142,7 @@ class Traps:
             return False
         self._begin(0.6)
         self._slow_down()
-        *_, one, other = self._others(leader)  # with equal logs, the last names win
+        *_, one, other = self._others(leader)  # with equal logs, the nodes whose names sort last win
         self._partition([one], [other])
 
         def tap(source: str, target: str, frame: bytes) -> None:

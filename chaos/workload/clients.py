@@ -40,7 +40,7 @@ DriverKind = Literal["our socket", "plain http", "plain socket", "our rest", "di
 TIMEOUT_S: Final = 10.0  # per request including retries; far above any acceptable failover
 DRAIN_S: Final = 6.0  # wait for the last events; the checkers count one as lost after 5 s
 PROBE_INTERVAL_S: Final = 0.1  # between linearizable reads sent to each node
-SETUP_TIMEOUT_S: Final = 60.0  # a node hashes one password at a time, for half a second of a core each
+SETUP_TIMEOUT_S: Final = 60.0  # a node hashes one password at a time, and each takes 0.5 s of CPU
 FUNDS: Final = Decimal(1_000_000_000)
 SHARED_FUNDS: Final = Decimal(1_000)  # small, so that some withdrawals are rejected
 INSTRUMENTS: Final = 3
@@ -319,12 +319,12 @@ class Workload:
                 if intent.of not in client.orders:
                     continue
                 if intent.action == "modify" and intent.terms.keys() != {"price", "volume"}:
-                    continue  # a replace request states both
+                    continue  # a FIX replace request needs both price and volume
             action, arguments = _request(client, intent)
             told = await self._ask(client.name, client.driver, action, arguments, intent)
             if intent.of >= 0 and action in ("submit", "read_by_client_id") and told["outcome"] == "ok":
                 client.orders[intent.of] = _field(told["result"], "order_id")
-            if told["outcome"] == "ok" and action != "cancel_all":  # which may find nothing to cancel
+            if told["outcome"] == "ok" and action != "cancel_all":  # cancel_all may find nothing to cancel
                 user = self._accounts[client.account_id]
                 self._done[user] = max(self._done.get(user, 0), told.get("log_index", 0))
             await trio.sleep(self._size.pause_s)

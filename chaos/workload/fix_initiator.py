@@ -16,7 +16,7 @@ from typing import Final
 import trio
 
 Field = tuple[int, object]
-Received = dict[int, str]  # of a repeated tag, the last value; the whole body is under 0
+Received = dict[int, str]  # tag → value (the last one if a tag repeats); key 0 holds the whole body
 
 HEARTBEAT_S: Final = 1
 SILENCE_S: Final = 3.0
