@@ -19,6 +19,11 @@ PROGRAMS = Path(__file__).parent / "programs"
 PYTHON_VERSIONS = ("3.8.9", "3.10.4")  # the oldest version in common use, and the latest
 NODE_PACKAGES = ("tqsdk@1.3.1", "ws@8")
 PATIENCE_S = 250  # generous, for a busy machine and for clients that reconnect slowly
+# From 19:00 to 19:30 China time, TqSdk takes its first lost connection for its vendor's maintenance, and raises.
+NO_MAINTENANCE = """
+import datetime, tqsdk.connect
+tqsdk.connect._cst_now = lambda: datetime.datetime(2027, 1, 4, 12)
+"""
 
 
 class NotHere(Exception):
@@ -59,7 +64,7 @@ async def run(command: list[str | Path], environ: dict[str, str], url: str, home
     await trio.Path(home).mkdir(exist_ok=True)
     told = {"HOME": str(home), "no_proxy": "*", **variables(url.removeprefix("http://"))}
     if "PYTHONPATH" in environ:
-        await trio.Path(home / "sitecustomize.py").write_text(VENDOR_GUARD)
+        await trio.Path(home / "sitecustomize.py").write_text(VENDOR_GUARD + NO_MAINTENANCE)
         environ = environ | {"PYTHONPATH": os.pathsep.join((str(home), environ["PYTHONPATH"]))}
     output = home / "output.txt"
     with output.open("wb") as file, trio.move_on_after(PATIENCE_S):
