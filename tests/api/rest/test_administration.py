@@ -56,7 +56,7 @@ async def test_a_new_instrument_trades_at_once(node: Node, admin: str) -> None:
     ("change", "told"),
     [
         ({"price_tick": 0}, "price_tick"),
-        ({"pre_settlement": 5000.5}, "neighbours"),
+        ({"pre_settlement": 5000.5}, "nearest valid prices are 5000 and 5001"),
         ({"margin_rate": 1.5}, "margin_long_rate"),
         ({"margin_long_rate": 0.2}, "contradicts"),
         ({"pre_settlement": None}, "pre_settlement"),
