@@ -29,14 +29,14 @@ def _of(module: str, quick: str = "", limit_s: float = 600, arguments: str = "",
 BENCHMARKS: Final = {
     benchmark.name: benchmark
     for benchmark in (
-        _of("headline", "--rounds 1 --seconds 1 --sustained 10", 1_500),
+        _of("headline", "--rounds 1 --seconds 1 --sustained 10", 1_500, "--rounds 4"),
         _of("alternatives", "--seconds 1"),
         _of("failover", "--strikes 1", arguments="--strikes 7 --only SIGKILL --only etcd"),
         _of("machine", "--commands 20000", arguments="--workload synth --accounts 100 --commands 300000"),
         _of("history", "--rows 20000"),
         _of("settlement", "--accounts 500"),
         _of("api_server", "--seconds 1", arguments="--seconds 2 --only rest --only peer --only fan-out"),
-        _of("fix", "--rounds 1 --orders 2000"),
+        _of("fix", "--rounds 1 --orders 2000", arguments="--rounds 15 --orders 8000"),
         _of("storage", "--rows 20000", arguments="--rows 300000"),
         _of("overload", "--seconds 6", arguments="--seconds 30"),
         Benchmark("market", "recorded_market", (), ("--only", "speed", "--seconds", "600"), 900, default=False),

@@ -181,7 +181,7 @@ def _against_targets(figure: Figure) -> Sequence[str]:
 
 
 def _capital(text: str) -> str:
-    return text[:1].upper() + text[1:]
+    return text if text.startswith("qaexchange") else text[:1].upper() + text[1:]
 
 
 def _value(figure: Figure) -> str:
