@@ -313,7 +313,7 @@ def _admit(services: Services, route: Route, request: HttpRequest) -> tuple[Prin
     except ApiError:
         if not route.relief:
             raise
-        headers = rates.cancels.take(caller.user_id).headers()
+        headers = rates.cancel_requests.take(caller.user_id).headers()
     try:
         caller.require(route.allow)
     except Forbidden as error:

@@ -153,7 +153,7 @@ class Rates:
         """
         made = self._buckets
         self.requests = made("requests per user", requests, now_s)
-        self.cancels = made("requests per user", requests, now_s)  # for cancels, once `requests` is empty
+        self.cancel_requests = made("requests per user", requests, now_s)  # for cancels, once `requests` is empty
         self.rows = made(
             "rows in large responses per user", ROWS_PER_REQUEST * requests if rows is None else rows, now_s
         )
