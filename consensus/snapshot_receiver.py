@@ -122,13 +122,15 @@ class SnapshotReceiver:
 
         self._jobs.add(lambda: store.receive(header, size, digest), opened)
 
-    def piece(self, message: Message) -> None:
+    def piece(self, message: Message, offer: int | None = None) -> None:
         """Handle a snapshot chunk from the leader. Raises MalformedFrame if it goes past the end of the file or the
-        flow control window.
+        flow control window. `offer` is the number of the offer under which it was sent.
         """
         current, data = self._arriving, message["data"]
         if current is None or current.number != message["number"] or current.file is None:
             return
+        if offer not in (None, current.offer):
+            return  # from an earlier attempt, so the leader's window does not count it
         if message["offset"] != current.received:
             return  # a duplicate, sent before the last offer was answered
         current.received += len(data)

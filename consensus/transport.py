@@ -507,7 +507,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         if message["type"] == "install_begin":
             self._receiving.offered(peer, message, frame.sequence)
         else:
-            self._receiving.piece(message)
+            self._receiving.piece(message, frame.sequence)
 
     def _on_install_ack(self, peer: Peer, frame: Frame) -> None:
         if frame.term == self._raft.term and self._raft.is_leader:

@@ -84,7 +84,8 @@ INJECTED = (
 # Each of these seeds once showed a bug, on the commit that fixed it (a later change may turn it into another run):
 #   10, 12   a log that was read after a failed sync was taken for durable, and was not
 #   33, 125  a record of which a short piece was not written was taken for damage, and the node refused to start
-#   30080    a member that lost power in the middle of an install was sent more than its window (seconds: 3)
+#   30080    a member that lost power in the middle of an install was sent more than its window (seconds: 3);
+#            later, it accepted late chunks of the interrupted attempt
 @pytest.mark.parametrize(("seed", "seconds"), [(10, 6.0), (12, 6.0), (33, 6.0), (125, 6.0), (30080, 3.0)])
 def test_regression_seeds_pass(seed: int, seconds: float) -> None:
     run(range(seed, seed + 1), Settings(seconds=seconds))
