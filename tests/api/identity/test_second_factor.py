@@ -50,12 +50,14 @@ def error_of(answer: Any) -> str:
 async def test_a_login_needs_a_code_and_each_code_works_once(node: Node) -> None:
     await node.raise_rules()
     alice = await register(node)
+    step = int(node.clock.wall_ns() // STEP_NS)  # the next one may begin during the test
     secret, recovery = await set_up(node, alice)
     asked = await log_in(node, "alice")
     assert (asked.status_code, error_of(asked)) == (401, "SECOND_FACTOR_NEEDED")
     assert "set `code`" in asked.json()["error"]["message"]
     assert error_of(await log_in(node, "alice", "wrong horse", code=code_of(node, secret, 1))) == "LOGIN_FAILED"
-    assert error_of(await log_in(node, "alice", code=code_of(node, secret))) == "SECOND_FACTOR_WRONG"  # already used
+    used = pyotp.TOTP(secret).generate_otp(step)
+    assert error_of(await log_in(node, "alice", code=used)) == "SECOND_FACTOR_WRONG"
     new = code_of(node, secret, 1)
     opened = await log_in(node, "alice", code=f"{new[:3]} {new[3:]}")
     assert opened.status_code == 200 and opened.json()["data"]["second_factor"] == "set"
