@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import trio
+
 from tests.api.exchange import KEYS, Node, client, exchange
 
 OLD, NEW = KEYS.keys["k0"], KEYS.keys["k1"]
@@ -25,8 +27,8 @@ async def test_no_request_fails_during_a_rolling_key_rotation(tmp_path: Path) ->
         alice, _ = await leader.add_trader("alice")
         first = leader.token(alice)
         (other,) = await cluster.followers()
-        while alice not in other.machine.users:
-            await cluster.followers()
+        while alice not in other.machine.users:  # noqa: ASYNC110 (no event reports it)
+            await trio.sleep(0.005)
         for step in STEPS[1:]:
             tokens = [node.token(alice) for node in nodes]  # issued before the step, by every node
             for node in nodes:
