@@ -240,7 +240,7 @@ class PlayerPort(Protocol):
 
 
 class DiskSpace(NamedTuple):
-    """How full a node's disk is. `refusal` is the reason for rejecting orders, or empty if they are accepted."""
+    """The disk usage of a node. `refusal` is the reason for rejecting orders, or empty if they are accepted."""
 
     room: DiskLevel = "plenty"
     warning: str = ""

@@ -45,7 +45,7 @@ class Scheduler:
 
     @property
     def waiting_s(self) -> float:
-        """How many seconds the oldest waiting client task has waited for its time slice."""
+        """The number of seconds that the oldest waiting client task has waited for its time slice."""
         if self._called:
             return self._now() - next(iter(self._called.values()))
         return self._now() - self._waiting[0][1] if self._waiting else 0.0

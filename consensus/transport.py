@@ -60,7 +60,7 @@ class Library(Protocol):
 
 @dataclass(slots=True)
 class Following:
-    """What a follower tracks about replication from its current leader."""
+    """A follower's replication progress under its current leader."""
 
     leader: str
     term: int

@@ -138,16 +138,16 @@ def events_of(message: PackedEvents) -> list[wire.Event]:
     events: list[wire.Event] = []
     seq, log_index, decimals = message.prev_seq, message.log_index, _decimals
     trade_groups, order_groups = message.trade_groups, message.order_groups
-    for group, trade, order, cost, volume, commission, profit in message.trades:
+    for group, trade, order, price, volume, commission, profit in message.trades:
         exchange_id, account_id, instrument_id, direction, offset, is_taker, time_ns = trade_groups[group]
         events.append(
             TradeEvent(
                 "T" + str(trade).zfill(ID_DIGITS), exchange_id, "O" + str(order).zfill(ID_DIGITS), account_id,
-                instrument_id, direction, offset, decimals[cost], volume, decimals[commission], decimals[profit],
+                instrument_id, direction, offset, decimals[price], volume, decimals[commission], decimals[profit],
                 is_taker, time_ns, log_index, prev_seq=seq, event_seq=(seq := seq + 1),
             )
         )  # fmt: skip
-    for group, order, client_order_id, price, volume, left, average, insert_ns in message.orders:
+    for group, order, client_order_id, limit, volume, left, average, insert_ns in message.orders:
         (
             account_id, user_id, instrument_id, direction, offset, price_type, time_condition, volume_condition,
             min_volume, post_only, status, cancel_reason, update_ns, qifi_status, gtd_day, source,
@@ -155,7 +155,7 @@ def events_of(message: PackedEvents) -> list[wire.Event]:
         events.append(
             OrderEvent(
                 "O" + str(order).zfill(ID_DIGITS), client_order_id, account_id, user_id, instrument_id, direction,
-                offset, price_type, decimals[price], volume, left, volume - left, decimals[average], time_condition,
+                offset, price_type, decimals[limit], volume, left, volume - left, decimals[average], time_condition,
                 volume_condition, min_volume, post_only, status, cancel_reason, insert_ns, update_ns, qifi_status,
                 gtd_day, source, prev_seq=seq, event_seq=(seq := seq + 1), log_index=log_index,
             )

@@ -68,7 +68,7 @@ class PendingRequests:
         self._sent: dict[int, Ticket] = {}  # sent on the current connection, by first message id
         # True if the last frame was sent while others were in flight. More frames will then probably follow the next
         # one, so it waits for the writer task, and the node reads and commits them all together.
-        self._pipelines = False
+        self._is_pipelining = False
         self._window = SendWindow()
         self._held: list[int] = []  # heap of the numbers of tickets waiting for the send window
         self._resting = False  # True while a timer task is waiting to send the next ticket
@@ -370,7 +370,7 @@ class PendingRequests:
 
         Also return the largest size that its frame can have, whichever format the node accepts.
         """
-        if self._merger is not None and (is_array or self._sent or self._pipelines):
+        if self._merger is not None and (is_array or self._sent or self._is_pipelining):
             packed = packing.pack(requests, number, new_id, self._form)
             if packed is not None:
                 size = packed.unpacked_bytes
@@ -409,7 +409,7 @@ class PendingRequests:
     def _send(self, ticket: Ticket, now: float) -> None:
         link, messages = self._link, ticket.messages
         assert link is not None
-        is_alone = not (self._sent or self._pipelines)
+        is_alone = not (self._sent or self._is_pipelining)
         if (
             self._merger is not None
             and not is_alone
@@ -428,7 +428,7 @@ class PendingRequests:
         if ticket.unknown:
             self.resent += 1
         ticket.sent_at = now
-        self._pipelines = bool(self._sent)
+        self._is_pipelining = bool(self._sent)
         self._sent[ticket.key] = ticket
         if ticket.paced:
             self._window.sent(len(ticket.todo))

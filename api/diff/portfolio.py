@@ -51,7 +51,7 @@ REASONS: Final = {
 
 
 class SentOrder(NamedTuple):
-    """What a DIFF client was last told about an order: its id, the filled lots, and their total cost (price in ticks
+    """An order's state as last sent to a DIFF client: its id, the filled lots, and their total cost (price in ticks
     times lots).
     """
 

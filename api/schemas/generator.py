@@ -39,7 +39,7 @@ class SetScenario(Body, frozen=True, kw_only=True):
 
 
 class SetGeneratorProfile(Body, frozen=True, kw_only=True):
-    """How the simulated market trades a futures product's nearest contract. Omitted values stay unchanged.
+    """The simulated market's settings for a futures product's nearest contract. Omitted values stay unchanged.
 
     `volatility` is the standard deviation of one-minute returns, as a fraction of the price. `spread` is the mean in
     ticks, `depth` the median number of lots at the best price, and `volume` the lots per minute. `clustering` sets how

@@ -23,9 +23,7 @@ Funds = dict[str, Any]
 
 
 class _Client:
-    """What the checker tracks about one DIFF protocol client: its copy of its account, and the funds that it was
-    shown.
-    """
+    """The checker's record of one DIFF protocol client: its copy of its account, and the funds that it was shown."""
 
     def __init__(self, name: str) -> None:
         self.name = name

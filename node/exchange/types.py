@@ -215,7 +215,7 @@ class AuctionRule(IntEnum):
 
 
 class SettlementRule(IntEnum):
-    """How an instrument's settlement price is computed from its trades, unless an administrator sets the price
+    """The rule that computes an instrument's settlement price from its trades, unless an administrator sets the price
     (RULES.md, settlement-prices).
     """
 
@@ -306,8 +306,8 @@ class AnnouncementPriority(IntEnum):
 
 
 class MarginRule(IntEnum):
-    """How an account's long and short margins in one product are combined: their sum, or only the larger one (RULES.md,
-    margin).
+    """The rule that combines an account's long and short margins in one product: their sum, or only the larger one
+    (RULES.md, margin).
     """
 
     LARGER_SIDE = 0

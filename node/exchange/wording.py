@@ -24,9 +24,7 @@ _NAMES: Final = {  # command field -> its name in the API and the configuration
 
 
 class Wording(NamedTuple):
-    """How one version of the trading rules formats the numbers in rejection messages, and how it stores those
-    messages.
-    """
+    """The number formats and the storage format of rejection messages in one version of the trading rules."""
 
     money: Callable[[int], str]  # an amount in money units
     currency: str  # suffix of an amount
