@@ -75,7 +75,7 @@ from node.observability.tracing import SupervisedTracer, Tracer
 from node.playback import opening
 from node.playback.peers import SharedFiles
 from node.playback.player import Player
-from node.runtime import entropy, sd_notify
+from node.runtime import entropy, huge_pages, sd_notify
 from node.runtime.clock import Clock, CorrectedClock, SystemClock
 from node.runtime.gc import Collector
 from node.runtime.logs import RoleLog, fields
@@ -457,6 +457,7 @@ class Node:
         """
         return {
             "garbage_collection": self._collect,
+            "huge_pages": huge_pages.run,
             "bootstrap": self._bootstrap,
             "clock": self._clock_advancer.run,
             "rollover": self._rollover.run,

@@ -11,6 +11,7 @@ and runs full collections only when a pause delays no client.
 from __future__ import annotations
 
 import gc
+import random
 from collections.abc import Callable
 from typing import Final
 
@@ -21,6 +22,8 @@ from consensus.ticks import next_tick
 YOUNG_COMMANDS: Final = 1_000  # commands between young collections, which take about 1 ms each
 YOUNG_S: Final = 1.0  # maximum interval, because sockets and requests also create garbage
 FULL_S: Final = 60.0
+# Followers that start together would otherwise always pause together, and nothing commits without one of them.
+FULL_JITTER_S: Final = 10.0
 
 
 class Collector:
@@ -38,7 +41,7 @@ class Collector:
             gc.collect(0)
 
     async def run(self, can_pause: Callable[[], bool]) -> None:
-        """Run a young-generation garbage collection every second, and a full one every minute if a pause is allowed.
+        """Run a young-generation garbage collection every second, and a full one about every minute if allowed.
 
         Survivors of a full collection are frozen (`gc.freeze`), so the next one scans only newer objects.
         """
@@ -46,6 +49,7 @@ class Collector:
             if can_pause():
                 gc.collect()
                 gc.freeze()
-            for _ in range(int(FULL_S / YOUNG_S)):
+            interval_s = FULL_S + random.uniform(-FULL_JITTER_S, FULL_JITTER_S)  # noqa: S311 (not a secret)
+            for _ in range(round(interval_s / YOUNG_S)):
                 await trio.sleep_until(next_tick(YOUNG_S))
                 gc.collect(0)

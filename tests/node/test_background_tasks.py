@@ -23,6 +23,7 @@ from node.history.archiver import Archiver
 from node.history.repair import HistoryRepairer
 from node.native import build
 from node.playback.player import Player
+from node.runtime import huge_pages
 from node.runtime.gc import Collector
 from node.snapshots.scheduler import SnapshotScheduler
 from node.tasks.advance_clock import ClockAdvancer
@@ -52,6 +53,7 @@ TASKS = {
     "garbage_collection": (Collector, "run"),
     "generator": (MarketGenerator, "run"),
     "history_repair": (HistoryRepairer, "run"),
+    "huge_pages": (huge_pages, "run"),
     "key_reload": (Node, "_reload_keys"),
     "klines": (Klines, "run"),
     "mail": (Mailer, "run"),

@@ -3,12 +3,13 @@ from __future__ import annotations
 import gc
 import weakref
 from collections.abc import Iterator
+from itertools import pairwise
 
 import pytest
 import trio
 import trio.testing
 
-from node.runtime.gc import FULL_S, YOUNG_COMMANDS, Collector
+from node.runtime.gc import FULL_JITTER_S, FULL_S, YOUNG_COMMANDS, Collector
 
 
 class Cycle:
@@ -56,6 +57,19 @@ async def test_idle_node_collects_young_objects_and_runs_full_collections_when_i
         await trio.sleep(5)
         assert old() is not None
         waits = False
-        await trio.sleep(FULL_S)
+        await trio.sleep(FULL_S + FULL_JITTER_S)
         assert old() is None
         nursery.cancel_scope.cancel()
+
+
+async def test_nodes_that_start_together_do_not_keep_pausing_together(
+    collector: Collector, autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(gc, "collect", lambda generation: 0)
+    first, second = list[float](), list[float]()
+    with trio.move_on_after(12 * FULL_S):
+        async with trio.open_nursery() as nursery:
+            for times in (first, second):
+                nursery.start_soon(collector.run, lambda times=times: bool(times.append(trio.current_time())))
+    assert first != second
+    assert all(abs(later - earlier - FULL_S) <= FULL_JITTER_S + 1 for earlier, later in pairwise(first))
