@@ -3,7 +3,7 @@
 `machine` dispatches each command to a handler, which changes `state`, and maintains the state hash.
 
 * Orders: `trading` (handlers), `risk` (pre-trade checks), `matching`, `book`, `owner_index`, `limit_priority`,
-  `auction`, `orders`, `direct_orders` (a short path for plain limit orders).
+  `auction`, `orders`, `direct_orders` and `plain_reader` (a fast path for plain orders and cancels).
   Conditional orders: `triggers` (handlers), `conditional_queues` and `conditionals` (data). Stop loss and take profit
   pairs: `bracket_commands` and `brackets`.
 * Money: `clearing` (reservations and fills), `positions`, `ledger`, `cash_flows`, `debts`, `insurance_fund`,

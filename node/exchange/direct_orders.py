@@ -1,8 +1,8 @@
-"""A fast path for the most common command: a client's plain limit order during continuous trading.
+"""A fast path for the two most common commands: a plain limit order during continuous trading, and its cancel.
 
-Compiled code reads each field of a command with a generic lookup, and the general path (`trading.place_order`) reads
-most fields several times. This path reads them once. It changes nothing unless the order is certain to be accepted, and
-leaves every other order, including every rejection, to the general path. Both paths produce the same events and state.
+It builds no command object (`plain_reader`) and reads each field once. It changes nothing unless the command is certain
+to succeed, and leaves every other command, including every rejection, to the general path (`trading`). Both paths
+produce the same events and state.
 
 A new pre-trade rule belongs in the general path. Add its precondition to `_is_ordinary`.
 """
@@ -12,18 +12,25 @@ from __future__ import annotations
 from typing import Any, Final
 from zlib import crc32
 
-from msgspec.structs import astuple
-
 from node.exchange import clearing, quotas, risk
-from node.exchange.commands import PlaceOrder
 from node.exchange.events import Event, OrderAccepted, TradeExecuted
 from node.exchange.idempotency import Request
 from node.exchange.instruments import Instrument
 from node.exchange.ledger import Account
 from node.exchange.orders import Order
+from node.exchange.plain_reader import CANCEL, PLACE, PlainReader
 from node.exchange.rejects import Refused
 from node.exchange.state import State
-from node.exchange.types import PRICE_TICKS_MAX, TEXT_MAX, VOLUME_MAX, OrderSource, Phase, SelfTrade, TimeCondition
+from node.exchange.types import (
+    PRICE_TICKS_MAX,
+    TEXT_MAX,
+    VOLUME_MAX,
+    CancelReason,
+    OrderSource,
+    Phase,
+    SelfTrade,
+    TimeCondition,
+)
 
 OPEN: Final = 0
 IOC: Final = int(TimeCondition.IOC)
@@ -31,15 +38,14 @@ GTC: Final = int(TimeCondition.GTC)
 CLIENT: Final = int(OrderSource.CLIENT)
 CONTINUOUS: Final = int(Phase.CONTINUOUS)
 REJECT: Final = int(SelfTrade.REJECT)
+LIQUIDATION: Final = int(OrderSource.LIQUIDATION)
+BY_CLIENT: Final = int(CancelReason.BY_CLIENT)
 
 # Compiled code looks up an imported name on every use, but not a final constant.
 _accepted: Final[Any] = OrderAccepted
 _traded: Final[Any] = TradeExecuted
 _request: Final[Any] = Request
-_astuple: Final[Any] = astuple
 _crc32: Final[Any] = crc32
-
-Fields = tuple[str, str, int, int, int, int, int, int, int, int, bool, int, str, int, int]  # those of `PlaceOrder`
 
 
 def _is_ordinary(account: Account, instrument: Instrument) -> bool:
@@ -59,56 +65,79 @@ def _is_ordinary(account: Account, instrument: Instrument) -> bool:
 
 
 class DirectOrders:
-    """The fast path that places the plain limit orders of one log entry, bypassing the general order handler."""
+    """The fast path that executes the plain orders and cancels of one log entry, bypassing the general handlers."""
 
     def __init__(self, state: State) -> None:
         self._state = state
         # typed as objects, so that all stored results of the entry share them when compiled
         self._index: object = state.index
         self._time_ns: object = state.real_ns
-        self._terms: object = None  # the terms and risk parameters from which the limits below were read
-        self._risk: object = None
+        self._reader = PlainReader()
+        self._limited: Instrument | None = None  # the instrument for which the limits below were read
         self._volume_min = 0
         self._volume_max = 0
         self._alive_max = 0
         self._bounds_book = False
+        # No quota rejects an order below these numbers of live orders: on the exchange, of a user, on a book side.
+        self._all_orders_free = (quotas.LIVE_ORDERS.whole + 1) // 2
+        self._user_orders_free = quotas.LIVE_ORDERS.plenty
+        self._side_orders_free = (quotas.BOOK_SIDE.whole + 1) // 2
+
+    def forget_limits(self) -> None:
+        """Call this after every command of the general path, which may have changed the limits."""
+        self._limited = None
 
     def _read_limits(self, instrument: Instrument) -> None:
         terms, parameters = instrument.terms, self._state.risk
-        self._terms, self._risk = terms, parameters
+        self._limited = instrument
         self._volume_min = max(1, terms.volume_min)
         self._volume_max = 0 if parameters.order_turnover_max_units else min(VOLUME_MAX, terms.volume_max)
         self._alive_max = parameters.orders_alive_max
         self._bounds_book = terms.volume_max > quotas.BOOK_SIDE.whole
 
-    def place(self, command: PlaceOrder, raw: bytes, events: list[Event]) -> bool:
-        """Place a plain limit order on the fast path and return True. If the order needs the general path, change
-        nothing and return False.
-        """
-        fields: Fields = _astuple(command)
-        (
-            account_id, instrument_id, direction, offset, volume, price_type, price, time_condition, volume_condition,
-            min_volume, post_only, self_trade, client_order_id, deadline_ns, gtd_day,
-        ) = fields  # fmt: skip
-        if price_type or volume_condition or min_volume or post_only or deadline_ns or gtd_day:
-            return False
+    def execute(self, raw: bytes, events: list[Event]) -> bool:
+        """Execute an encoded command and return True. If it needs the general path, change nothing and return False."""
+        reader = self._reader
+        if raw.startswith(PLACE):
+            return reader.read_order(raw) and self._place(reader, raw, events)
+        return raw.startswith(CANCEL) and reader.read_cancel(raw) and self._cancel(reader, events)
+
+    def _cancel(self, command: PlainReader, events: list[Event]) -> bool:
         state = self._state
-        account, instrument = state.accounts.get(account_id), state.instruments.get(instrument_id)
+        account = state.accounts.get(command.cancel_account_id)
+        order = None if account is None else account.live.get(command.order_id)
+        if order is None or order.source == LIQUIDATION or order.instrument.phase != CONTINUOUS:
+            return False
+        state.matcher.cancel(order, BY_CLIENT, state.time_ns, events)
+        return True
+
+    def _is_below_quotas(self, account: Account, instrument: Instrument, direction: int) -> bool:
+        return (
+            self._state.matcher.live_count < self._all_orders_free
+            and account.user.live_orders < self._user_orders_free
+            and not (self._bounds_book and instrument.book.side(direction).count >= self._side_orders_free)
+        )
+
+    def _place(self, command: PlainReader, raw: bytes, events: list[Event]) -> bool:
+        state = self._state
+        account, instrument = state.accounts.get(command.account_id), state.instruments.get(command.instrument_id)
         if account is None or instrument is None or not _is_ordinary(account, instrument):
             return False
-        if instrument.terms is not self._terms or state.risk is not self._risk:
+        if instrument is not self._limited:
             self._read_limits(instrument)
-        position = account.positions.get(instrument_id)
+        direction, offset, volume, price = command.direction, command.offset, command.volume, command.price_ticks
+        time_condition, client_order_id = command.time_condition, command.client_order_id
+        position = account.positions.get(instrument.instrument_id)
         if position is None or not (
-            (direction == 1 or direction == -1)
-            and 0 <= offset <= 3
-            and 0 <= time_condition <= GTC
-            and 0 <= self_trade < REJECT
+            offset <= 3
+            and time_condition <= GTC
+            and command.self_trade < REJECT
             and 1 <= price <= PRICE_TICKS_MAX
             and instrument.lower_limit_ticks <= price <= instrument.upper_limit_ticks
             and self._volume_min <= volume <= self._volume_max
             and len(account.live) < (account.orders_alive_max or self._alive_max)
             and len(client_order_id) <= TEXT_MAX
+            and (time_condition == IOC or self._is_below_quotas(account, instrument, direction))
         ):
             return False
         requests = account.client_orders
@@ -122,10 +151,6 @@ class DirectOrders:
             else:
                 his, today = risk.check_closing(instrument, side, offset, volume)
                 fee = clearing.closing_fee(instrument, price, his, today)
-            if time_condition != IOC:
-                quotas.check_order(state, account.user, command)
-                if self._bounds_book:
-                    quotas.check_book(account.user, instrument, command)
         except Refused:
             return False
 
@@ -137,7 +162,7 @@ class DirectOrders:
         order.offset = offset
         order.volume = order.left = volume
         order.time_condition = time_condition
-        order.self_trade = self_trade
+        order.self_trade = command.self_trade
         number = matcher.accept(order)
         if offset != OPEN:
             clearing.freeze_lots(order, his, today)

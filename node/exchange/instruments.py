@@ -141,6 +141,7 @@ class Instrument:
         "status",
         "status_reason",
         "terms",
+        "tick_units",
         "tick_value",
         "upper_limit_ticks",
         "venue",
@@ -222,6 +223,7 @@ class Instrument:
         self.version += 1
         self.median = is_median(terms)  # limit orders trade at the median of bid, ask and last price
         value = terms.tick_units * terms.volume_multiple
+        self.tick_units = terms.tick_units  # a copy, which compiled code reads faster
         self.tick_value = value
         self.margin_long = Charge(terms.margin_long_rate, terms.margin_long_amount, value)
         self.margin_short = Charge(terms.margin_short_rate, terms.margin_short_amount, value)

@@ -45,7 +45,7 @@ from node.exchange import (
     user_admin,
 )
 from node.exchange.codec import decode_command, encode_applied
-from node.exchange.commands import AdvanceClock, CancelOrder, PlaceOrder, PlayMoment
+from node.exchange.commands import AdvanceClock, PlayMoment
 from node.exchange.direct_orders import DirectOrders
 from node.exchange.events import CommandRejected, Event
 from node.exchange.rejects import Refused
@@ -116,45 +116,27 @@ class Machine(State):
         recorded_time = self.playback.recorded_time
         if not recorded_time:
             self.time_ns = time_ns
-        handlers = HANDLERS
         moved = self.matcher.moved
         legs, scanned = self.triggers.legs, self.triggers.scanned
         settlements, work = self.settlements, self.work
-        contests = self.contests
+        contests, retired = self.contests.by_id, self.contests.retired
         work.clear()  # this node may have run checks for a query since the last entry
         direct = DirectOrders(self)
+        halted = settlements.running is not None
         results: list[list[Event]] = []
         for raw in commands:
             events: list[Event] = []
-            command = decode_command(raw)
-            if recorded_time and not isinstance(command, CLOCK_COMMANDS):
-                self.time_ns += 1  # changes keep their order in time, even while the recording is paused
-            try:
-                if settlements.running is not None:
-                    settlement.check_halted(self, command)
-                if work.over:
-                    budget_checks.check_work(self, command)
-                if type(command) is CancelOrder:  # a direct call, which is cheaper when compiled
-                    trading.cancel_order(self, command, raw, events)
-                elif type(command) is not PlaceOrder or not direct.place(command, raw, events):
-                    handlers[type(command)](self, command, raw, events)
-            except Refused as refused:
-                assert not events, "a rejected command must not produce events"
-                events.append(
-                    CommandRejected(
-                        refused.reject.code,
-                        self.rules.words.record(refused.message),
-                        getattr(command, "account_id", ""),
-                        getattr(command, "client_order_id", ""),
-                    )
-                )
+            if halted or recorded_time or work.over or not direct.execute(raw, events):
+                self._execute(raw, events, recorded_time)
+                direct.forget_limits()
+                halted = settlements.running is not None
             if moved:
                 triggers.fire(self, events)
             if legs or scanned:
                 brackets.end_command(self, events)
             if len(events) > FREE_EVENTS:
-                budget_checks.count(self, command, events)
-            if contests.by_id or contests.retired:
+                budget_checks.count(self, decode_command(raw), events)
+            if contests or retired:
                 contest_progress.observe(self, events)
             results.append(events)
         work.clear()
@@ -163,6 +145,28 @@ class Machine(State):
         chained.update(encode_applied(index, time_ns, commands, results))
         self._digest = chained.digest()
         return results
+
+    def _execute(self, raw: bytes, events: list[Event], recorded_time: bool) -> None:
+        """Decode a command and run its handler. This is the general path, which can execute every command."""
+        command = decode_command(raw)
+        if recorded_time and not isinstance(command, CLOCK_COMMANDS):
+            self.time_ns += 1  # changes keep their order in time, even while the recording is paused
+        try:
+            if self.settlements.running is not None:
+                settlement.check_halted(self, command)
+            if self.work.over:
+                budget_checks.check_work(self, command)
+            HANDLERS[type(command)](self, command, raw, events)
+        except Refused as refused:
+            assert not events, "a rejected command must not produce events"
+            events.append(
+                CommandRejected(
+                    refused.reject.code,
+                    self.rules.words.record(refused.message),
+                    getattr(command, "account_id", ""),
+                    getattr(command, "client_order_id", ""),
+                )
+            )
 
     def digest(self) -> bytes:
         """Return the 32-byte chained state hash: h[n] = H(h[n-1], entry, events)."""

@@ -19,6 +19,7 @@ DIGITS: Final = 12
 WINDOW: Final = 8_192  # a key this close to its session's newest is treated like an ordinary key
 STEP: Final = 1_024  # the oldest accepted key number advances by this much at a time
 SESSIONS_MAX: Final = 64  # per key store; the keys of further sessions are treated like ordinary keys
+SESSIONS_SCANNED: Final = 4  # comparing a key with this many sessions is faster than slicing and hashing it
 
 
 class KeySequence:
@@ -37,13 +38,20 @@ class KeySequence:
 Sequences = dict[str, KeySequence]  # by the text that a session's keys start with
 
 
+def _sequence_of(sequences: Sequences, key: str) -> KeySequence | None:
+    if len(sequences) > SESSIONS_SCANNED:
+        return sequences.get(key[:-DIGITS])
+    for session, sequence in sequences.items():
+        if len(key) == len(session) + DIGITS and key.startswith(session):
+            return sequence
+    return None
+
+
 def is_below_floor(sequences: Sequences, key: str) -> bool:
     """Return True if an idempotency key contains a sequence number that is too far behind the client's latest one for
     the key to be accepted as new.
     """
-    if not sequences:
-        return False
-    sequence = sequences.get(key[:-DIGITS])
+    sequence = _sequence_of(sequences, key)
     return sequence is not None and key < sequence.floor
 
 
@@ -51,11 +59,10 @@ def advance(sequences: Sequences, key: str, time_ns: int) -> bool:
     """Record that a client session used a numbered idempotency key, and advance the oldest key number still accepted
     from that session if necessary. Return True if the session has such a lower bound.
     """
-    session = key[:-DIGITS]
-    sequence = sequences.get(session)
+    sequence = _sequence_of(sequences, key)
     if sequence is not None and key < sequence.next_key:
         return True
-    digits = key[-DIGITS:]
+    session, digits = key[:-DIGITS], key[-DIGITS:]
     if len(session) <= len(MARK) or digits.strip("0123456789"):
         return False
     reached = int(digits) // STEP * STEP

@@ -126,8 +126,8 @@ INSTRUMENT: Final = Layout(
     "assessed_ticks assessed_volume lower_limit_ticks upper_limit_ticks band_rate matching_ticks ending "
     "settlement_source settled_day settled_ns settled_lower_units settled_upper_units",
     linked="terms venue holders book played rules",
-    derived="instrument_id exchange code close_takes tick_value margin_long margin_short open_fee close_fee "
-    "close_today_fee median",
+    derived="instrument_id exchange code close_takes tick_units tick_value margin_long margin_short open_fee "
+    "close_fee close_today_fee median",
 )
 CHARGE: Final = Layout(Charge, derived="numerator denominator amount")
 BOOK: Final = Layout(Book, linked="bids asks")

@@ -183,17 +183,8 @@ def _order_id(account: Account, order_id: int, client_order_id: str, words: Word
 
 
 def cancel_order(state: State, command: CancelOrder, raw: bytes, events: list[Event]) -> None:
-    account = state.accounts.get(command.account_id) or state.account(command.account_id)
-    order = account.live.get(command.order_id)
-    if (
-        order is not None
-        and order.source != LIQUIDATION
-        and order.instrument.phase == CONTINUOUS
-        and not command.client_order_id
-        and not command.request_id
-    ):  # fast path for the most common command
-        state.matcher.cancel(order, BY_CLIENT, state.time_ns, events)
-    elif not command.request_id:
+    account = state.account(command.account_id)
+    if not command.request_id:
         _cancel(state, account, command, events)
     else:
         with _once(state, account, command.request_id, raw, events) as request:

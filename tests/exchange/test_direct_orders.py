@@ -49,23 +49,26 @@ def _simplified(rng: random.Random, order: commands.PlaceOrder) -> commands.Plac
 
 @pytest.mark.parametrize("seed", range(4))
 def test_both_paths_give_the_same_events_and_state(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    taken: Counter[tuple[bool, bool]] = Counter()  # (took the short path, closes)
-    place = direct_orders.DirectOrders.place
+    taken: Counter[tuple[bool, str]] = Counter()  # (took the short path, kind of command)
+    execute = direct_orders.DirectOrders.execute
 
-    def counted(self: direct_orders.DirectOrders, order: commands.PlaceOrder, raw: bytes, events: list[Event]) -> bool:
-        placed = place(self, order, raw, events)
-        taken[placed, order.offset != 0] += 1
-        return placed
+    def counted(self: direct_orders.DirectOrders, raw: bytes, events: list[Event]) -> bool:
+        executed, command = execute(self, raw, events), codec.decode_command(raw)
+        if type(command) is commands.PlaceOrder:
+            taken[executed, "close" if command.offset else "open"] += 1
+        elif type(command) is commands.CancelOrder:
+            taken[executed, "cancel"] += 1
+        return executed
 
-    monkeypatch.setattr(direct_orders.DirectOrders, "place", counted)
+    monkeypatch.setattr(direct_orders.DirectOrders, "execute", counted)
     digests: list[bytes] = []
     stream = MostlyPlainOrders(700 + seed, wild=0.01, after=lambda machine: digests.append(machine.digest()))
     if seed:
         stream.upgrade()
     stream.run(4_000)
-    assert min(taken[True, False], taken[True, True], taken[False, False], taken[False, True]) >= 5, taken
+    assert len(taken) == 6 and min(taken.values()) >= 5, taken
 
-    monkeypatch.setattr(direct_orders.DirectOrders, "place", lambda *_: False)
+    monkeypatch.setattr(direct_orders.DirectOrders, "execute", lambda *_: False)
     general = Machine()
     for (index, time_ns, raws), digest in zip(stream.log, digests, strict=True):
         results = general.apply(index, time_ns, raws)
@@ -98,7 +101,7 @@ def test_the_short_path_accepts_no_order_that_a_special_rule_forbids(case: str) 
     exchange.place(trader, 1, 1, 7_000)
     order = commands.PlaceOrder(trader, COPPER, 1, 0, 2, 0, 7_010)
     raw = codec.encode_command(order)
-    assert direct_orders.DirectOrders(machine).place(order, raw, [])
+    assert direct_orders.DirectOrders(machine).execute(raw, [])
     SPECIAL_CASES[case](machine, machine.accounts[trader])
     ((answer,),) = machine.apply(machine.index + 1, machine.time_ns + 1, [raw])
     assert type(answer) is CommandRejected

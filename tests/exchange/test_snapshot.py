@@ -36,7 +36,7 @@ NOT_STATE = {
     "queries.EquityCurve", "queries.EquityPoint", "queries.Lots", "queries.MarginFigures", "queries.PositionFigures",
     "queries.SideFigures", "queries.Totals", "quotas.Quota", "rejects.Reject", "rules.Rules", "settlement_prices.Price",
     "snapshot.Summary", "trade_bust.Plan", "trade_bust.Prices", "trade_bust.Reversal",
-    "settlement_correction.Plan", "direct_orders.DirectOrders",
+    "settlement_correction.Plan", "direct_orders.DirectOrders", "plain_reader.PlainReader",
     "snapshot_frames.Reader", "snapshot_layouts.Layout", "snapshot_sections.Section", "snapshot_versions.Part",
     "snapshot_versions.Shape", "snapshot_versions.Since", "wording.Wording",
 }  # fmt: skip
