@@ -27,7 +27,7 @@ class Backend(Protocol):
         """True if `submit` also accepts packed orders: the compact arrays of field values ("rows") in a `packed_orders`
         message.
 
-        The reply to a packed order has no message id, and may be a `RowReply`.
+        The reply to a packed order has no message id, and may be a `RawOutcome`.
         """
         ...
 

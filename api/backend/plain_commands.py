@@ -98,7 +98,7 @@ def _limit_order(
     lasts = _TIME_CONDITION.get(time_condition)
     if account is None or instrument is None or lasts is None:
         return None
-    tick = instrument.terms.tick_units
+    tick = instrument.tick_units
     ticks = units // tick
     if ticks * tick != units or not (1 <= ticks <= PRICE_TICKS_MAX and 1 <= volume <= VOLUME_MAX):
         return None
@@ -120,11 +120,21 @@ def cancel_row(user: User, row: Any) -> Any:
     account, text = user.accounts.get(row.account_id or ""), row.order_id
     if account is None or not isinstance(text, str):
         return None
-    digits = text[1:]
-    if len(digits) != ID_DIGITS or not text.startswith("O") or digits.strip("0123456789"):
-        return None
-    number: Any = int(digits)
+    number: Any = _order_number(text)
     # `live` is checked first because it is smaller and usually has the order.
     if number not in account.live and number not in account.orders:
         return None
     return _cancel_order(account.account_id, number, "", row.request_id)
+
+
+def _order_number(text: str) -> int:
+    """Return the number in an order id such as `O0000000042`, or 0 if the id has another form."""
+    if len(text) != 1 + ID_DIGITS or not text.startswith("O"):
+        return 0
+    number = 0
+    for place in range(1, 1 + ID_DIGITS):
+        digit = ord(text[place]) - ord("0")
+        if not 0 <= digit <= 9:
+            return 0
+        number = number * 10 + digit
+    return number

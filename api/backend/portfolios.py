@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from itertools import islice, takewhile
+from itertools import takewhile
 from typing import Final
 
 from api.backend import queries as backend_queries
 from api.backend.contracts import Contracts
 from api.backend.private import UserStream
-from api.backend.saved_orders import SavedOrder
+from api.backend.saved_orders import SavedOrders
 from api.backend.values import Contract, Holding, OrderLookup, OwnFill, OwnOrder, Portfolio, Statement
 from api.bodies.conditionals import ConditionalRow
 from api.context import ApiContext
@@ -70,11 +70,9 @@ def _changed(stream: UserStream, account: Account, after: int) -> list[int] | No
     missing = stream.seq - after
     if not 0 <= missing <= len(stream.kept):
         return None
-    found = {
-        event.order.order_id: None
-        for event in islice(reversed(stream.kept), missing)
-        if isinstance(event, SavedOrder) and event.order.account is account
-    }
+    newest = zip(range(stream.seq, after, -1), reversed(stream.kept), strict=False)
+    orders = (event.order_of(seq) for seq, event in newest if isinstance(event, SavedOrders))
+    found = {number: None for account_id, number in orders if account_id == account.account_id}
     return [*found][::-1]
 
 

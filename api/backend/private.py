@@ -11,7 +11,7 @@ The newest `EVENTS_KEPT_MAX` events across all users are kept for clients that r
 few events per user are spared from eviction, so that one busy user cannot push out everyone else's. During log replay,
 older events are only counted (`count_before`), which saves a third of the startup work.
 
-An order event is kept as a `SavedOrder`, and is built only when a client reads it. A stream without listeners, as on
+Order events are kept as `SavedOrders`, and are built only when a client reads them. A stream without listeners, as on
 every follower, therefore costs little more than counting, and can still be resumed after a failover. This module is
 compiled (`node.native`).
 """
@@ -27,7 +27,7 @@ from mypy_extensions import mypyc_attr
 
 from api.backend.contracts import Contracts
 from api.backend.private_update import PrivateUpdate
-from api.backend.saved_orders import SavedOrder
+from api.backend.saved_orders import ORDERS_MAX, OrderSaver, SavedOrders, plain_events
 from api.backend.values import AccountChange, PositionChange, PrivateEvent, PrivateEvents, TradeSide
 from api.sockets.encoding import Update
 from node.exchange.events import (
@@ -77,13 +77,36 @@ class Listener(Protocol):
         ...
 
 
-class TouchedAccount:
-    """An account that the current log entry has changed. `events` collects its owner's new private events."""
+class NewEvents:
+    """Collects the private events that the log entry at `index` adds to one user's stream."""
 
-    def __init__(self, account: Account, stream: UserStream, events: list[Any], held: dict[str, None]) -> None:
-        self.account = account
+    def __init__(self, stream: UserStream, index: int) -> None:
         self.stream = stream
-        self.events = events
+        self.events: list[Any] = []
+        self._index = index
+        self._orders: OrderSaver | None = None  # the orders that are not in `events` yet
+
+    def add_order(self, order: Order) -> None:
+        orders = self._orders
+        if orders is None:
+            orders = self._orders = OrderSaver()
+        orders.add_order(order)
+        if orders.count == ORDERS_MAX:
+            self.save_orders()
+
+    def save_orders(self) -> None:
+        """Append the orders added so far to `events`."""
+        orders, self._orders = self._orders, None
+        if orders is not None:
+            self.events += [orders.saved(self.stream.seq + len(self.events) + 1, self._index)] * orders.count
+
+
+class TouchedAccount:
+    """An account that the current log entry has changed. `new` collects its owner's private events."""
+
+    def __init__(self, account: Account, new: NewEvents, held: dict[str, None]) -> None:
+        self.account = account
+        self.new = new
         self.held = held  # instruments whose position changed
 
 
@@ -96,7 +119,7 @@ class UserStream:
 
     def __init__(self) -> None:
         self.seq = 0
-        self.kept: deque[PrivateEvent | SavedOrder] = deque()
+        self.kept: deque[PrivateEvent | SavedOrders] = deque()
         self.listeners: list[Listener] = []
         self.spared = 0  # how many of `kept` are protected from eviction
 
@@ -108,7 +131,7 @@ class UserStream:
         if not 0 <= missing <= len(self.kept):
             return None
         first = len(self.kept) - missing
-        return [one.change() if isinstance(one, SavedOrder) else one for one in islice(self.kept, first, first + count)]
+        return plain_events(seq + 1, islice(self.kept, first, first + count))
 
 
 @mypyc_attr(acyclic=True)
@@ -130,7 +153,8 @@ class PrivateStreams:
         self._entry_contracts: dict[str, object] = {}
         self._held: dict[str, dict[str, None]] = {}
         self._orders: dict[Any, TouchedAccount] = {}
-        self._new: dict[UserStream, list[Any]] = {}
+        self._new: dict[UserStream, NewEvents] = {}
+        self._index = 0
         self._streams: dict[str, UserStream] = {}
         self._ages: deque[EventRun] = deque()  # the unprotected events in the buffer, oldest first
         # The stream of each protected event; these events are older than those in `_ages`.
@@ -188,38 +212,46 @@ class PrivateStreams:
         and notify the listeners.
         """
         self._accounts, self._entry_contracts, self._held, self._orders, self._new = {}, {}, {}, {}, {}
+        self._index = index
         builds = index >= self._count_before
         boxed_index: object = index  # boxed once, so that all events of the entry share the same int objects
         boxed_ns: object = time_ns
+        touched: TouchedAccount | None = None
         for event in events:
             kind: Any = type(event)
             if kind is _ACCEPTED or kind is _CANCELLED or kind is _MODIFIED:
-                self._orders[event.order_id] = self._touch(event.account_id)
+                account_id: str = event.account_id
+                if touched is None or touched.account.account_id is not account_id:
+                    touched = self._touch(account_id)
+                self._orders[event.order_id] = touched
             elif kind is _TRADED:
                 self._trade(event, 1, event.buy_order_id, event.buy_account_id, boxed_index, boxed_ns)
                 self._trade(event, -1, event.sell_order_id, event.sell_account_id, boxed_index, boxed_ns)
             else:
                 self._other(event)
         orders: dict[Any, Order] = self._machine.orders
-        for number, touched in self._orders.items():
+        for number, owner in self._orders.items():
             order = orders.get(number)
             if order is not None:  # None: the same entry evicted it (only below rules level 4)
-                touched.events.append(SavedOrder(order, index))
-        for touched in self._accounts.values():
-            touched.events.append(self._account_change(touched, boxed_index) if builds else None)
+                owner.new.add_order(order)
+        for changed in self._accounts.values():
+            changed.new.save_orders()
+            changed.new.events.append(self._account_change(changed, boxed_index) if builds else None)
         for stream, new in self._new.items():
             if builds:
-                self._publish(stream, new)
+                self._publish(stream, new.events)
             else:
-                stream.seq += len(new)
+                stream.seq += len(new.events)
 
     def _touch(self, account_id: str) -> TouchedAccount:
         touched = self._accounts.get(account_id)
         if touched is None:
             account = self._machine.accounts[account_id]
             stream = self._stream(account.user.user_id)
-            events, held = self._new.setdefault(stream, []), self._held.setdefault(account_id, {})
-            touched = self._accounts[account_id] = TouchedAccount(account, stream, events, held)
+            new = self._new.get(stream)
+            if new is None:
+                new = self._new[stream] = NewEvents(stream, self._index)
+            touched = self._accounts[account_id] = TouchedAccount(account, new, self._held.setdefault(account_id, {}))
         return touched
 
     def _trade(self, trade: Any, direction: int, number: Any, account_id: str, index: object, time_ns: object) -> None:
@@ -230,7 +262,7 @@ class PrivateStreams:
             instrument_id: str = trade.instrument_id
             touched = self._orders[number] = self._touch(account_id)
             touched.held[instrument_id] = None
-            touched.events.append(_trade_side(trade, direction, self._contract(instrument_id), time_ns, index))
+            touched.new.events.append(_trade_side(trade, direction, self._contract(instrument_id), time_ns, index))
 
     def _contract(self, instrument_id: str) -> object:
         contract = self._entry_contracts.get(instrument_id)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from api.backend.saved_orders import SavedOrder
+from api.backend.saved_orders import plain_events
 from api.backend.values import PrivateEvents
 from api.sockets.encoding import Broadcast, Update
 
@@ -13,7 +13,7 @@ from api.sockets.encoding import Broadcast, Update
 class PrivateUpdate(Update[PrivateEvents]):
     """One user's trade, order and account events from one log entry.
 
-    Order events are stored as cheap copies of the order (`SavedOrder`). Reading the `fact` property converts them to
+    Order events are stored as cheap copies of the orders (`SavedOrders`). Reading the `fact` property converts them to
     full events, while a render function passed to `to_broadcast` gets the copies.
     """
 
@@ -27,9 +27,8 @@ class PrivateUpdate(Update[PrivateEvents]):
     @property
     def fact(self) -> PrivateEvents:  # type: ignore[override]
         if self._plain is None:
-            saved: Sequence[Any] = self._saved.events
-            events = [event.change() if type(event) is SavedOrder else event for event in saved]
-            self._plain = PrivateEvents(self._saved.first, events)
+            first = self._saved.first
+            self._plain = PrivateEvents(first, plain_events(first, self._saved.events))
         return self._plain
 
     def to_broadcast(self, render: Callable[[PrivateEvents], Broadcast]) -> Broadcast:

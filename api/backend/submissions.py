@@ -7,14 +7,11 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
-from mypy_extensions import mypyc_attr
-
 from api.backend import handlers, plain_commands
 from api.backend.interface import Done
 from api.backend.replies import OrderResponse
 from api.backend.requests import ROW_REQUESTS, CancelOrder, CancelRow, MessageId, Order, OrderRow, SubmitOrder
-from api.bodies.orders import Outcome as OrderOutcome
-from api.commands.order_results import accepted_values, cancelled_values
+from api.commands.order_results import raw_accepted, raw_cancelled
 from api.commands.results import ResultBuilder
 from api.commands.trading import require_disk_space
 from api.context import ApiContext
@@ -46,20 +43,8 @@ _CANCELLED: Final[Any] = OrderCancelled
 _ORDER_ROW: Final[Any] = OrderRow
 _CANCEL_ROW: Final[Any] = CancelRow
 _response: Final[Any] = OrderResponse
-_outcome: Final[Any] = OrderOutcome
 AS_ROW: Final[Any] = object()  # replaces the message id of a request that came as a row of a packed frame
 _ROW: Final[Any] = (AS_ROW, None)  # a pending row; its command is decoded again only if the reply needs it
-
-
-@mypyc_attr(acyclic=True)
-class RowReply:
-    """The compact reply to an order or cancel from a `packed_orders` message: the commit receipt, and the result's
-    fields as a tuple.
-    """
-
-    def __init__(self, receipt: object, values: object) -> None:
-        self.receipt = receipt
-        self.values = values
 
 
 class Submissions:
@@ -176,11 +161,12 @@ def replies(
         if kind is _ACCEPTED or kind is _CANCELLED:  # the same as `answers.of`, without its intermediate objects
             if receipt.digest is not digest:
                 digest, body = receipt.digest, answers.receipt_of(receipt)
-            values = accepted_values(machine, events) if kind is _ACCEPTED else cancelled_values(machine, events)
+            result = raw_accepted(machine, events) if kind is _ACCEPTED else raw_cancelled(machine, events)
             if message_id is AS_ROW:
-                replied.append(RowReply(body, values))
+                result.receipt = body
+                replied.append(result)
             else:
-                replied.append(_response(id=message_id, success=True, data=_outcome(*values), receipt=body))
+                replied.append(_response(id=message_id, success=True, data=result.formatted(), receipt=body))
             continue
         answer = answers.of(decode_command(encoded[place]) if command is None and encoded else command, receipt)
         error = answer.error

@@ -5,23 +5,28 @@ It takes less CPU on the client and the server than one message per order. See a
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from decimal import Context, Decimal
+from itertools import islice
 from typing import Any, Final
 
 from msgspec import UNSET, Raw
 from msgspec.structs import astuple
 
 from api.bodies.events import OrderEvent, TradeEvent
-from api.bodies.packed import UNITS_PER_ONE, PackedEvents, PackedResults
+from api.bodies.orders import Fill
+from api.bodies.packed import FILL, ORDER, RESULT, TRADE, UNITS_PER_ONE, PackedEvents, PackedResults
 from api.client import wire
 from api.client.codec import Form
+from api.client.link import LinkLost
 from api.client.models import Cancel, Modify, NewOrder, OrderResult
 
 FIELD_NAMES_BYTES: Final = 200  # an ordinary message is longer than its row by at most this much
 HEAD_BYTES_MAX: Final = 80  # size of a packed frame without its rows
 ID_DIGITS: Final = 10  # order and trade numbers are padded to this length
 DECIMALS_CACHED: Final = 4_096
+MALFORMED: Final = (IndexError, ValueError, struct.error)  # records that do not fit their message
 _EXACT: Final = Context(prec=40)  # independent of the precision that the program has set
 
 
@@ -115,30 +120,52 @@ def pack(requests: Iterable[Any], number: int, new_id: Callable[[], str], form: 
     return PackedRequests(requests, rows, number, form)
 
 
-def results_of(message: PackedResults) -> list[OrderResult]:
-    rest = (False, 0, message.receipt)  # repeated, trade_count, receipt
-    return [OrderResult(*(row + rest)) for row in message.rows]
-
-
-class _Decimals(dict[int | None, Any]):
+class _Decimals(dict[int, Decimal]):
     """A cache of the exact values of prices and amounts that arrive as integers. Most events share a few of them."""
 
-    def __missing__(self, units: int | None) -> Decimal | None:
+    def __missing__(self, units: int) -> Decimal:
         if len(self) >= DECIMALS_CACHED:
             self.clear()
-        value = self[units] = None if units is None else _EXACT.divide(units, UNITS_PER_ONE)
+        value = self[units] = _EXACT.divide(units, UNITS_PER_ONE)
         return value
 
 
 _decimals: Final = _Decimals()
 
 
+def results_of(message: PackedResults) -> list[OrderResult]:
+    """Return the results in a `packed_results` message. Raises LinkLost if it is invalid."""
+    try:
+        return _results_of(message)
+    except MALFORMED as error:
+        raise LinkLost(f"the node sent invalid packed results: {error}") from None
+
+
+def _results_of(message: PackedResults) -> list[OrderResult]:
+    results: list[OrderResult] = []
+    groups, receipt, decimals, fills = message.groups, message.receipt, _decimals, FILL.iter_unpack(message.fills)
+    records = zip(RESULT.iter_unpack(message.results), message.client_order_ids, strict=True)
+    for (group, order, filled, left, average, trade_count), client_order_id in records:
+        account_id, instrument_id, exchange_id, status, cancel_reason = groups[group]
+        trades: list[Fill] = []
+        if trade_count:
+            for trade, price, volume in islice(fills, trade_count):
+                trades.append(Fill("T" + str(trade).zfill(ID_DIGITS), exchange_id, decimals[price], volume))
+        results.append(
+            OrderResult(
+                "O" + str(order).zfill(ID_DIGITS), account_id, instrument_id, client_order_id, status, filled, left,
+                decimals[average] if average else None, cancel_reason, trades, False, 0, receipt,
+            )
+        )  # fmt: skip
+    return results
+
+
 def events_of(message: PackedEvents) -> list[wire.Event]:
-    """Return the ordinary events that a `packed_events` message stands for. Raises IndexError for a bad group index."""
+    """Return the ordinary events that a `packed_events` message stands for. Raises one of `MALFORMED`."""
     events: list[wire.Event] = []
     seq, log_index, decimals = message.prev_seq, message.log_index, _decimals
     trade_groups, order_groups = message.trade_groups, message.order_groups
-    for group, trade, order, price, volume, commission, profit in message.trades:
+    for group, trade, order, price, volume, commission, profit in TRADE.iter_unpack(message.trades):
         exchange_id, account_id, instrument_id, direction, offset, is_taker, time_ns = trade_groups[group]
         events.append(
             TradeEvent(
@@ -147,17 +174,26 @@ def events_of(message: PackedEvents) -> list[wire.Event]:
                 is_taker, time_ns, log_index, prev_seq=seq, event_seq=(seq := seq + 1),
             )
         )  # fmt: skip
-    for group, order, client_order_id, limit, volume, left, average, insert_ns in message.orders:
+    orders = zip(ORDER.iter_unpack(message.orders), message.client_order_ids, strict=True)
+    for (group, order, ticks, volume, left, cost, insert_ns), client_order_id in orders:
         (
             account_id, user_id, instrument_id, direction, offset, price_type, time_condition, volume_condition,
-            min_volume, post_only, status, cancel_reason, update_ns, qifi_status, gtd_day, source,
+            min_volume, post_only, status, cancel_reason, update_ns, qifi_status, gtd_day, source, tick,
         ) = order_groups[group]  # fmt: skip
+        filled = volume - left
         events.append(
             OrderEvent(
                 "O" + str(order).zfill(ID_DIGITS), client_order_id, account_id, user_id, instrument_id, direction,
-                offset, price_type, decimals[limit], volume, left, volume - left, decimals[average], time_condition,
-                volume_condition, min_volume, post_only, status, cancel_reason, insert_ns, update_ns, qifi_status,
-                gtd_day, source, prev_seq=seq, event_seq=(seq := seq + 1), log_index=log_index,
+                offset, price_type, None if price_type == "MARKET" else decimals[ticks * tick], volume, left, filled,
+                decimals[_average(cost * tick, filled)] if filled else None, time_condition, volume_condition,
+                min_volume, post_only, status, cancel_reason, insert_ns, update_ns, qifi_status, gtd_day, source,
+                prev_seq=seq, event_seq=(seq := seq + 1), log_index=log_index,
             )
         )  # fmt: skip
     return events
+
+
+def _average(value: int, lots: int) -> int:
+    """Return `value / lots`, rounded half to even as the exchange does."""
+    quotient, remainder = divmod(value, lots)
+    return quotient + (2 * remainder + (quotient & 1) > lots) if remainder else quotient

@@ -471,7 +471,7 @@ class PendingRequests:
 
 
 def _check_count(responses: Sequence[wire.Incoming], expected: int) -> None:
-    count = sum([len(one.rows) if type(one) is wire.PackedResults else 1 for one in responses])
+    count = sum([one.count if type(one) is wire.PackedResults else 1 for one in responses])
     if count != expected:
         raise LinkLost(f"the node sent {count} replies to a frame of {expected} messages")
 

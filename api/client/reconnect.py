@@ -286,8 +286,8 @@ class ReconnectingSocket:
             elif isinstance(message, wire.PackedEvents):
                 try:
                     self._private(packing.events_of(message))
-                except IndexError:
-                    raise LinkLost("the node sent a packed event that refers to an unknown group") from None
+                except packing.MALFORMED as error:
+                    raise LinkLost(f"the node sent invalid packed events: {error}") from None
             elif isinstance(message, ChannelMessage):
                 if self.shm_reader is None:
                     self.deliver(message)

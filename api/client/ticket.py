@@ -158,7 +158,7 @@ class Ticket:
                 others.append((self.todo[place], response))
                 place += 1
                 continue
-            indexes = self.todo[place : place + len(response.rows)]
+            indexes = self.todo[place : place + response.count]
             for index, result in zip(indexes, results_of(response), strict=True):
                 self.results[index] = result
             self.open.difference_update(indexes)

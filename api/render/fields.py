@@ -29,6 +29,11 @@ from node.exchange.types import (
 if TYPE_CHECKING:
     from api.render.objects import Listed, Number, OrderView
 
+# The fields of an `OrderView`. Compiled code passes such a tuple without allocating it.
+OrderFields = tuple[
+    int, str, str, str, str, int, int, int, int, int, int, int, int, int, int, int, bool, int, int, int, int, int, int
+]
+
 CURRENCY: Final = "CNY"
 RISK_RATIO_SCALE: Final = 10_000  # shown with four decimals
 OFFSETS: Final = tuple(offset.name for offset in Offset)
@@ -111,36 +116,17 @@ def trade_id(number: int) -> str:
 
 def order_fields(seen: OrderView) -> tuple[Any, ...]:
     """Return an order's values for an API response, in the field order of `OrderBody`."""
-    values: tuple[Any, ...] = order_values(*_astuple(seen))
+    values: tuple[Any, ...] = order_values(_astuple(seen))
     return values
 
 
-def order_values(
-    number: int,
-    client_order_id: str,
-    account_id: str,
-    user_id: str,
-    instrument_id: str,
-    tick_units: int,
-    direction: int,
-    offset: int,
-    price_type: int,
-    price_ticks: int,
-    volume: int,
-    left: int,
-    filled_cost: int,
-    time_condition: int,
-    volume_condition: int,
-    min_volume: int,
-    post_only: bool,
-    gtd_day: int,
-    source: int,
-    state: int,
-    cancel_reason: int,
-    insert_ns: int,
-    update_ns: int,
-) -> Any:
-    """Return an order's values for an API response (`OrderBody`), given its attributes as separate arguments."""
+def order_values(order: OrderFields) -> Any:
+    """Return an order's values for an API response (`OrderBody`), given the fields of its `OrderView`."""
+    (
+        number, client_order_id, account_id, user_id, instrument_id, tick_units, direction, offset, price_type,
+        price_ticks, volume, left, filled_cost, time_condition, volume_condition, min_volume, post_only, gtd_day,
+        source, state, cancel_reason, insert_ns, update_ns,
+    ) = order  # fmt: skip
     filled = volume - left
     return (
         order_id(number),

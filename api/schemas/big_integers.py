@@ -21,7 +21,7 @@ def encode(value: Any) -> bytes:
 
     `msgspec.Raw` values are left unchanged.
     """
-    return encode_numbers(_written(msgspec.to_builtins(value, builtin_types=(Decimal, bytes), enc_hook=bytes)))
+    return encode_numbers(_written(msgspec.to_builtins(value, builtin_types=(Decimal, msgspec.Raw))))
 
 
 def rewritten(rows: bytes) -> bytes:
@@ -54,7 +54,7 @@ def _written(value: Any) -> Any:
         return {key: _written(each) for key, each in value.items()}
     if kind is list or kind is tuple:
         return [_written(each) for each in value]
-    return msgspec.Raw(value) if kind is bytes else value
+    return value
 
 
 # keeps decimals exactly as written

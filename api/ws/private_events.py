@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from api.backend.saved_orders import SavedOrder
+from api.backend.saved_orders import SavedOrders
 from api.backend.values import AccountChange, OrderChange, PrivateEvent, PrivateEvents, TradeSide
 from api.bodies.events import AccountEvent, OrderEvent, TradeEvent
 from api.bodies.positions import Position
@@ -19,16 +19,16 @@ def to_packed_broadcast(update: PrivateEvents) -> Broadcast:
     """Convert a user's events from one log entry to `/ws` messages, combining trades and order updates into one."""
     packed, count = packed_events(update.first, list(update.events))
     rest = [message(event, seq) for seq, event in enumerate(update.events[count:], update.first + count)]
-    return Broadcast(packed, *rest) if count else Broadcast(*rest)
+    return Broadcast(*packed, *rest)
 
 
-def message(event: PrivateEvent | SavedOrder, seq: int) -> TradeEvent | OrderEvent | AccountEvent:
+def message(event: PrivateEvent | SavedOrders, seq: int) -> TradeEvent | OrderEvent | AccountEvent:
     """Return the `/ws` message for one of a user's trade, order or account events."""
     if type(event) is TradeSide:
         fields = own_trade_fields(event.trade, event.direction, event.contract, event.time_ns, event.log_index)
         return TradeEvent(*fields, event_seq=seq, prev_seq=seq - 1)
-    if type(event) is SavedOrder or type(event) is OrderChange:
-        fields = event.values() if isinstance(event, SavedOrder) else order_fields(event.view)
+    if type(event) is SavedOrders or type(event) is OrderChange:
+        fields = event.values(seq) if isinstance(event, SavedOrders) else order_fields(event.view)
         return OrderEvent(*fields, event_seq=seq, prev_seq=seq - 1, log_index=event.log_index)
     assert isinstance(event, AccountChange)
     account_id, user_id = event.account_id, event.user_id

@@ -34,7 +34,7 @@ READ = {
 
 def check(codec: Codec, frame: bytes) -> Any:
     """Decode a frame into plain values, and check each message against its class."""
-    plain = msgspec.json.decode(frame) if codec is JSON else msgspec.msgpack.decode(frame)
+    plain = msgspec.json.decode(frame) if codec is JSON else msgspec.to_builtins(msgspec.msgpack.decode(frame))
     read = READ[codec](frame if isinstance(plain, list) else codec.join([frame]))
     again = msgspec.json.decode(JSON.encode(read))
     assert again == (plain if isinstance(plain, list) else [plain])

@@ -7,26 +7,31 @@ from collections.abc import Iterator
 from decimal import Decimal
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, get_args, get_type_hints
+from typing import Any
 
 import msgspec
 import pytest
 import trio
 
+from api.backend import private, saved_orders
+from api.backend.replies import OrderResponse
 from api.backend.values import Contract, OrderChange, PrivateEvents, TradeSide
 from api.bodies import packed
-from api.bodies.orders import Outcome
+from api.bodies.orders import Fill, Outcome
+from api.bodies.receipts import Receipt
 from api.client import BadRequest, Cancel, Modify, NewOrder, NotFound, OrderEvent, Rejected, TrioClient
 from api.client.codec import JSON
-from api.client.link import Link
-from api.client.packing import events_of, pack
+from api.client.link import Link, LinkLost
+from api.client.models import OrderResult
+from api.client.packing import events_of, pack, results_of
 from api.client.random_pool import random_id
 from api.client.sequenced_ids import WINDOW, SequencedIds
 from api.errors import DISK_FULL
 from api.render.objects import OrderView
 from api.schemas.encoding import encode
 from api.workers import pool as workers_pool
-from api.ws import messages, pipeline
+from api.ws import codec, messages, pipeline
+from api.ws.packing import packed_replies
 from api.ws.private_events import to_broadcast, to_packed_broadcast
 from consensus.errors import Overloaded
 from consensus.replica import Replica
@@ -40,19 +45,12 @@ from tests.api.sockets import Trader
 PACKED = ("packed_results", "order_response", "error")
 
 
-def named(kind: type, row: list[Any]) -> dict[str, Any]:
-    return dict(zip(kind.__struct_fields__, row, strict=False))  # type: ignore[attr-defined]
-
-
 def row(account: str, direction: str = "BUY", price: Any = 70_000, name: str = "") -> list[Any]:
     return ["O", account, COPPER, direction, "OPEN", 2, price, "GFD", name]
 
 
-def test_a_result_row_has_the_fields_of_its_message() -> None:
-    """A row never grows, so any later field needs a default."""
-    count = len(get_args(packed.ResultRow))
-    assert tuple(get_type_hints(Outcome).values())[:count] == get_args(packed.ResultRow)
-    assert not any(field.required for field in msgspec.structs.fields(Outcome)[count:])
+def results_in(message: dict[str, Any]) -> list[OrderResult]:
+    return results_of(msgspec.convert(message, packed.PackedResults))
 
 
 def unpacked(message: dict[str, Any]) -> list[dict[str, Any]]:
@@ -75,12 +73,12 @@ async def test_packed_events_stand_for_the_ordinary_ones(node: Node, binary: boo
     assert [event["type"] for event in ordinary] == ["trade", "order_status", "order_status", "account_update"]
     assert unpacked(events) == ordinary[:3]
     assert account == ordinary[3]
-    first, second = (named(Outcome, one) for one in results["rows"])
+    first, second = results_in(results)
     assert (results["id"], results["receipt"]["log_index"]) == (7, events["log_index"])
-    assert (first["status"], first["trades"][0]["price"]) == ("PartiallyFilled", 70_000)
-    assert (second["status"], second["client_order_id"]) == ("Accepted", "b")
+    assert (first.status, first.trades[0].price) == ("PartiallyFilled", 70_000)
+    assert (second.status, second.client_order_id) == ("Accepted", "b")
     for secret in (theirs, bob, "secret", "O0000000001"):
-        assert secret not in str([events, unpacked(events), account, results])
+        assert secret not in str([events, unpacked(events), account, results, first, second])
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -115,6 +113,43 @@ def test_any_order_and_trade_survives_packing(seed: int) -> None:
     assert unpacked(msgspec.json.decode(encode(message))) == msgspec.json.decode(encode(to_broadcast(update).messages))
 
 
+@pytest.mark.parametrize("form", [codec.JSON, codec.JSON_BIG_AS_TEXT, codec.MSGPACK], ids=lambda form: form.name)
+def test_any_result_survives_packing(form: codec.Codec) -> None:
+    rng, receipt = random.Random(1), Receipt(9, 7, "ab")
+    outcomes = []
+    for number in range(500):
+        filled, left = rng.choice(((0, 3), (1, 2), (10**6, 0)))
+        reason = rng.choice((None, None, "by_client", "self_trade")) if left else None
+        status = "Cancelled" if reason else "Accepted" if not filled else "PartiallyFilled" if left else "Filled"
+        price, exchange_id = rng.choice((Decimal("0.0001"), Decimal(70_000))), rng.choice("XY")
+        trades = [Fill(f"T{trade:010d}", exchange_id, price, 1) for trade in range(rng.randrange(3) if filled else 0)]
+        names = f"O{number + 9_999_999_900:010d}", rng.choice("AB"), f"X.{rng.randrange(9)}", rng.choice(("", '铜 "b"'))
+        outcomes.append(Outcome(*names, status, filled, left, price if filled else None, reason, trades))
+    (message,) = packed_replies(
+        1, [OrderResponse(id=None, success=True, data=one, receipt=receipt) for one in outcomes]
+    )
+    decode = msgspec.msgpack.decode if form is codec.MSGPACK else msgspec.json.decode
+    results = results_of(decode(form.encode(message), type=packed.PackedResults))
+    assert results == [OrderResult(*msgspec.structs.astuple(one), False, 0, receipt) for one in outcomes]
+    for wrong in ({"results": message.results[:-1]}, {"client_order_ids": []}, {"groups": []}):
+        with pytest.raises(LinkLost, match="invalid packed results"):
+            results_of(msgspec.structs.replace(message, **wrong))
+
+
+async def test_many_orders_of_one_entry_come_in_several_messages(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert packed.ORDER.size == saved_orders.RECORD_BYTES
+    monkeypatch.setattr(private, "ORDERS_MAX", 2)
+    alice, ours = await node.add_trader("alice")
+    async with Trader.connect(node, alice) as packs, Trader.connect(node, alice) as plain:
+        await packs.send({"type": "packed_orders", "id": 7, "rows": [row(ours, name=name) for name in "abcde"]})
+        *messages, _ = await packs.next("packed_events")
+        ordinary = await plain.events(5)
+    assert [len(message["client_order_ids"]) for message in messages] == [2, 2, 1]
+    assert [event for message in messages for event in unpacked(message)] == ordinary
+    async with Trader.connect(node, alice, resume_from=ordinary[2]["event_seq"]) as resumed:
+        assert await resumed.events(2) == ordinary[3:]
+
+
 @pytest.mark.parametrize("binary", [False, True])
 async def test_each_bad_row_gets_its_own_error(node: Node, binary: bool) -> None:
     alice, ours = await node.add_trader("alice")
@@ -127,12 +162,16 @@ async def test_each_bad_row_gets_its_own_error(node: Node, binary: bool) -> None
         await trader.ask(type="submit_order", **order(ours, volume=2))
         await trader.send({"type": "packed_orders", "id": 0, "rows": rows})
         accepted, *errors, repeated, rest = await trader.next(*PACKED)
-        assert (accepted["id"], len(accepted["rows"]), repeated["data"]["repeated"]) == (0, 1, True)
+        assert (accepted["id"], len(results_in(accepted)), repeated["data"]["repeated"]) == (0, 1, True)
         assert [one["id"] for one in errors] == list(range(1, 8))
         causes = (theirs, "direction", "nearest", "one of O, C, M", "one of O, C, M", "order_id", "too many values")
         for cause, reply in zip(causes, errors, strict=True):
             assert cause in reply["error"]["message"]
-        assert [(one[4], one[6]) for one in rest["rows"]] == [("Accepted", 2), ("Accepted", 1), ("Cancelled", 1)]
+        assert [(one.status, one.volume_left) for one in results_in(rest)] == [
+            ("Accepted", 2),
+            ("Accepted", 1),
+            ("Cancelled", 1),
+        ]
         for message in ({"id": 1, "rows": []}, {"id": "a", "rows": [row(ours)]}, {"id": 1, "rows": [1]}):
             await trader.send({"type": "packed_orders", **message})
             assert (await trader.reply())["error"]["code"] == 9003
