@@ -57,9 +57,9 @@ def _rows(machine: Machine) -> Rows:
     yield (HEADER, machine.index, machine.real_ns, machine.digest(), machine.trading_day, shape.schema)
     counts = []
     for tag, part in enumerate(shape.parts, 1):
-        count = 0
-        for row in part.section.rows(machine):
-            yield (tag, *part.cut(row))
+        count, head, rows = 0, (tag,), part.section.rows(machine)
+        for row in rows if part.kept is None else map(part.cut, rows):
+            yield head + row
             count += 1
         counts.append(count)
     yield (len(shape.parts) + 1, counts)
@@ -103,7 +103,7 @@ def _read(chunks: Iterable[bytes], machine: Machine | None) -> Summary:
             raise SnapshotError(f"{reader.where()}: the snapshot has more rows after the trailer")
         total += 1
         before, tag = tag, row[0]
-        if type(tag) is not int or not max(before, 1) <= tag <= trailer:
+        if type(tag) is not int or tag < before or not HEADER < tag <= trailer:
             raise SnapshotError(
                 f"{reader.where()}: the snapshot unexpectedly has a row with tag {tag!r} after tag {before}"
             )

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import islice
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 import msgspec
@@ -176,9 +177,10 @@ def _requests_of_each(
     """
 
     def rows(machine: Machine) -> Rows:
+        astuple = msgspec.structs.astuple
         for key, owner in owners(machine).items():
             for request_id, request in requests(owner).items():
-                yield key, request_id, *msgspec.structs.astuple(request)
+                yield (key, request_id) + astuple(request)  # noqa: RUF005 (unpacking is slower)
 
     def load(machine: Machine, row: list[Any]) -> None:
         key, request_id, *fields = row
@@ -439,12 +441,12 @@ def _load_position(machine: Machine, row: list[Any]) -> None:
 
 
 def _order_rows(machine: Machine) -> Rows:
-    for order in machine.orders.values():
-        yield _order_row(order)
+    return map(_order_row, machine.orders.values())
 
 
-def _order_row(order: Order) -> Row:
-    return order.account.account_id, order.instrument.instrument_id, order.side.direction, *ORDER.values(order)
+_order_row: Final[Callable[[Order], Row]] = attrgetter(
+    "account.account_id", "instrument.instrument_id", "side.direction", *ORDER.stored
+)
 
 
 def _load_order(machine: Machine, row: list[Any]) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence
 from typing import Final
@@ -11,22 +10,12 @@ import msgspec
 
 from node.exchange.events import Event, ExpiryClosed, FillReversed, TradeExecuted
 from node.exchange.types import MARKET_ACCOUNT, Offset
+from node.market.trade_index import Fill as Fill
+from node.market.trade_index import TradeIndex
 
 PUBLIC_TRADES_MAX: Final = 1_000  # per instrument; older ones are in the history store
 ACCOUNT_FILLS_MAX: Final = 1_000  # kept per account
 TRADES_BY_ID_MAX: Final = 100_000  # kept per exchange, to answer repeated requests with their trades
-
-
-class Fill(msgspec.Struct, gc=False, omit_defaults=True):
-    """A trade with its log index and time. Closing an expired position is also recorded as a trade, with no
-    counterparty.
-    """
-
-    trade: TradeExecuted
-    time_ns: int
-    log_index: int
-    number: int = 0  # sequence number across all exchanges
-    busted: bool = False  # an administrator has cancelled the trade
 
 
 class Tape:
@@ -35,7 +24,7 @@ class Tape:
     def __init__(self) -> None:
         self._public = _queues(PUBLIC_TRADES_MAX)
         self._accounts = _queues(ACCOUNT_FILLS_MAX)
-        self._by_exchange = _queues(TRADES_BY_ID_MAX)
+        self._by_exchange = defaultdict[str, TradeIndex](lambda: TradeIndex(TRADES_BY_ID_MAX))
         self._count = 0
 
     def observe(self, index: int, time_ns: int, results: Sequence[Sequence[Event]]) -> None:
@@ -53,10 +42,10 @@ class Tape:
     def _mark_busted(self, event: FillReversed) -> None:
         """Mark a trade as busted (annulled) in every list of recent trades that still holds it."""
         name, number = event.instrument_id, event.trade_id
-        held = [*self.fills(event.account_id), *self._public.get(name, ()), self.trade(name.partition(".")[0], number)]
-        for fill in held:
-            if fill is not None and (fill.trade.instrument_id, fill.trade.trade_id) == (name, number):
+        for fill in (*self.fills(event.account_id), *self._public.get(name, ())):
+            if (fill.trade.instrument_id, fill.trade.trade_id) == (name, number):
                 fill.busted = True
+        self._by_exchange[name.partition(".")[0]].mark_busted(name, number)
 
     @property
     def count(self) -> int:
@@ -64,16 +53,22 @@ class Tape:
         return self._count
 
     def held(self) -> list[Fill]:
-        """Return all recent trades in log order, to be saved in a snapshot and passed to `restore`."""
-        kept: dict[int, Fill] = {}
-        for queues in (self._by_exchange, self._public, self._accounts):
+        """Return all recent trades in log order, as `restore` expects them."""
+        return msgspec.msgpack.decode(msgspec.msgpack.encode(self.encodable()), type=list[Fill])
+
+    def encodable(self) -> list[Fill | msgspec.Raw]:
+        """Return all recent trades in log order, for a snapshot. Most of them are already encoded as MessagePack."""
+        kept: dict[int, Fill | msgspec.Raw] = {}
+        for index in self._by_exchange.values():
+            kept.update(index.items())
+        for queues in (self._public, self._accounts):
             for fills in queues.values():
                 for fill in fills:
                     kept[fill.number] = fill
         return [kept[number] for number in sorted(kept)]
 
     def restore(self, fills: Iterable[Fill]) -> None:
-        """Restore the recent trades of every instrument and account from a snapshot made by `held`.
+        """Restore the recent trades of every instrument and account from a snapshot.
 
         This instance must be empty.
         """
@@ -105,13 +100,8 @@ class Tape:
 
     def trade(self, exchange: str, trade_id: int) -> Fill | None:
         """Look up a recent trade by its exchange and trade id. Return None if it is not among the recent trades."""
-        fills = self._by_exchange.get(exchange)
-        if not fills:
-            return None
-        place = len(fills) - 1 - (fills[-1].trade.trade_id - trade_id)
-        if place < 0 or (place < len(fills) and fills[place].trade.trade_id != trade_id):  # a restore skips ids
-            place = bisect_left(fills, trade_id, key=lambda fill: fill.trade.trade_id)
-        return fills[place] if place < len(fills) and fills[place].trade.trade_id == trade_id else None
+        index = self._by_exchange.get(exchange)
+        return None if index is None else index.find(trade_id)
 
 
 def expiry_trade(closed: ExpiryClosed) -> TradeExecuted:

@@ -2,8 +2,8 @@
 
 A restarting node replays the log after its newest snapshot. `consensus.snapshots` triggers a snapshot by entry count,
 to limit the log, but an entry may hold one order or five hundred. This scheduler uses the CPU time spent applying
-entries instead, and takes a snapshot before a replay would become slow. It limits the total snapshot time to a tenth of
-the time spent applying.
+entries instead, and takes a snapshot before a replay would become slow. It limits the total cost of snapshots to about
+a tenth of the time spent applying.
 """
 
 from __future__ import annotations
@@ -23,7 +23,9 @@ from storage.errors import StorageError
 log = logging.getLogger(__name__)
 
 REPLAY_S: Final = 3.0  # CPU time of replay at which a snapshot is due
-REPLAY_FACTOR: Final = 10  # replay time must also exceed this multiple of the last snapshot's time
+# Replay time must also exceed this multiple of the CPU time of the last snapshot's child process. The node itself
+# spends almost as much again, on copied pages and the file's checksum.
+REPLAY_FACTOR: Final = 20
 POLL_S: Final = 1.0
 RETRY_S: Final = 60.0
 SLICE_S: Final = 0.005  # time slice for building rows

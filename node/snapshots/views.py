@@ -62,7 +62,7 @@ def write(hub: Hub, tape: Tape, candles: Candles, quotes: Quotes) -> Iterator[by
         has_fix=True if hub.fix.count else msgspec.UNSET,
     )
     yield _block(_encode(counters))
-    fills = tape.held()
+    fills = tape.encodable()
     for first in range(0, len(fills), FILLS_BLOCK):
         yield _block(_encode(fills[first : first + FILLS_BLOCK]))
     yield _block(b"")
