@@ -4,8 +4,8 @@
 
 * Public modules: `calls` (every REST call), `models` and `admin` (types), `errors`, `market_file` and `vnpy`.
 * REST internals: `rest`, `operation`, `multi_step`, `batch`, `session`, `retry` and `route`.
-* WebSocket internals: `trading`, `reconnect`, `pending`, `link`, `wire`, `packing`, `merging`, `sequenced_ids`,
-  `liveness`, `send_window` and `shm`.
+* WebSocket internals: `trading`, `reconnect`, `pending`, `ticket_factory`, `backlog`, `link`, `wire`, `packing`,
+  `merging`, `sequenced_ids`, `liveness`, `send_window` and `shm`.
 """
 
 from contextlib import suppress as _suppress

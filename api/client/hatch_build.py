@@ -11,7 +11,7 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-SHARED = ("bodies", "frame_reader.py")
+SHARED = ("bodies", "frame_reader.py", "poller.py")
 ALIASES = ("aliases.py", "aliases.txt")
 
 

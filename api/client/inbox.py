@@ -15,13 +15,13 @@ class Inbox(Generic[T]):
 
     def __init__(self) -> None:
         self._buffer: deque[T] = deque()
-        self._wake = trio.Event()
+        self._wake: trio.Event | None = None  # exists while a reader may be waiting
         self._closed: BaseException | None = None
 
     def close(self, reason: BaseException) -> None:
         """Close the queue. Readers receive the buffered messages, and then `reason` is raised."""
         self._closed = reason
-        self._wake.set()
+        self._wake_readers()
 
     def __len__(self) -> int:
         return len(self._buffer)
@@ -33,11 +33,16 @@ class Inbox(Generic[T]):
         while not self._buffer:
             if self._closed is not None:
                 raise self._closed
-            if self._wake.is_set():
+            if self._wake is None:
                 self._wake = trio.Event()
             await self._wake.wait()
         return self._buffer.popleft()
 
     def _put(self, message: T) -> None:
         self._buffer.append(message)
-        self._wake.set()
+        self._wake_readers()
+
+    def _wake_readers(self) -> None:
+        wake, self._wake = self._wake, None
+        if wake is not None:
+            wake.set()

@@ -1,7 +1,8 @@
 """One WebSocket connection: the `websockets` sans-I/O protocol on a trio stream.
 
 Queued messages are written in one system call, and all messages from one read are returned together, so a burst costs
-one task switch. A lone request is written immediately.
+one task switch. A lone request is written immediately. On Linux, one task reads all plain TCP connections of an event
+loop (`api.poller`).
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import os
 import ssl
 from collections.abc import Callable, Iterable
 from itertools import chain
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 from urllib.parse import urlsplit
 
 import trio
@@ -22,6 +23,7 @@ from websockets.http11 import Response
 from websockets.protocol import State
 from websockets.uri import parse_uri
 
+from api import poller
 from api.client.frames import masked
 from api.frame_reader import FrameReader
 
@@ -49,7 +51,7 @@ class LinkLost(Exception):
 class Link:
     """A WebSocket connection to a node, opened by `open_link`.
 
-    One task calls `receive`, one runs `write_loop`, and any task may call `send`.
+    One task calls `receive` or runs `read_loop`, one runs `write_loop`, and any task may call `send`.
     """
 
     def __init__(self, stream: trio.abc.Stream, protocol: ClientProtocol) -> None:
@@ -64,7 +66,8 @@ class Link:
         self._writing = False  # True while the remainder of a partial write is being sent
         self._deferred: Callable[[], None] | None = None
         self._fragments: list[bytes] = []
-        self.received_at = trio.current_time()  # time of the last bytes received, including pongs
+        self._now = trio.lowlevel.current_clock().current_time  # `trio.current_time`, in one call instead of three
+        self.received_at = self._now()  # time of the last bytes received, including pongs
         self.spoke_at = self.received_at  # time of the last message received
         self.traces = False  # the node accepts `traceparent` in orders
         self.request_ids = False  # the node accepts `request_id` in cancels and modifications
@@ -152,25 +155,71 @@ class Link:
         """Wait for at least one complete message, and return all that arrived. Raises LinkLost when the connection
         ends.
         """
-        protocol = self._protocol
         while True:
-            data = await self._read()
-            self.received_at = trio.current_time()
-            whole = self._inlet.whole(data)
-            if whole and self._inlet.between_messages:
-                self.spoke_at = self.received_at
-                return whole  # fast path: the library never sees these frames
+            if messages := self._parse(await self._read()):
+                return messages
+
+    async def read_loop(self, handle: Callable[[bytes], None]) -> NoReturn:
+        """Pass each message to `handle` until cancelled. Raises LinkLost, or the exception that `handle` raised.
+
+        `handle` may be called from another task.
+        """
+        fd = self._fd
+        if fd is None or not poller.AVAILABLE:
+            while True:
+                for message in await self.receive():
+                    handle(message)
+        failures: list[Exception] = []
+        registration = poller.register(fd)
+
+        def read() -> bool:
+            """Handle the available input. Return False if this task must continue or fail."""
+            try:
+                try:
+                    data = os.read(fd, RECEIVE_BYTES)
+                except BlockingIOError:
+                    return True
+                except OSError as error:
+                    raise LinkLost(f"read failed: {error}") from None
+                for message in self._parse(data):
+                    handle(message)
+            except Exception as error:  # raised again in this task, so that the shared poller survives
+                failures.append(error)
+                return False
+            if len(data) == RECEIVE_BYTES:
+                registration.more()
+                return False
+            return True
+
+        registration.read = read
+        try:
+            while not failures:
+                await registration.wait()
+                if not failures:
+                    read()
+        finally:
+            registration.leave()
+        raise failures[0]
+
+    def _parse(self, data: bytes) -> list[bytes]:
+        """Return the messages that one read has completed. Raises LinkLost if there are none and the connection has
+        ended.
+        """
+        protocol = self._protocol
+        self.received_at = self._now()
+        messages = self._inlet.whole(data)
+        if not (messages and self._inlet.between_messages):  # otherwise the library never sees these frames
             if not data:
                 protocol.receive_eof()
-            messages = self._messages(chain(whole, self._inlet.receive()))
+            messages = self._messages(chain(messages, self._inlet.receive()))
             self._flush()  # send pongs and the reply to a close frame
-            if messages:
-                self.spoke_at = self.received_at
-                return messages
-            if protocol.state is not State.OPEN:
-                code = protocol.close_rcvd.code if protocol.close_rcvd is not None else None
-                reason = protocol.close_rcvd.reason if protocol.close_rcvd is not None else ""
-                raise LinkLost(reason or str(protocol.parser_exc or "closed by the node"), code)
+        if messages:
+            self.spoke_at = self.received_at
+        elif protocol.state is not State.OPEN:
+            code = protocol.close_rcvd.code if protocol.close_rcvd is not None else None
+            reason = protocol.close_rcvd.reason if protocol.close_rcvd is not None else ""
+            raise LinkLost(reason or str(protocol.parser_exc or "closed by the node"), code)
+        return messages
 
     async def aclose(self, code: int = 1000) -> None:
         """Send a close frame if possible, and close the stream."""

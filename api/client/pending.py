@@ -1,35 +1,29 @@
 """Tracks a trading socket's unanswered requests across connections.
 
 It sends each ticket on the current connection, matches the replies, retries transient errors and gives up at the
-deadline. Orders rejected by an overloaded node wait here for the send window. Connections are opened in `reconnect`.
+deadline. Requests are encoded in `ticket_factory`, and wait in `backlog` while the node is overloaded. Connections are
+opened in `reconnect`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from heapq import heappop, heappush
-from string import digits
 from typing import Any, Final
 
 import trio
 
-from api.client import errors, packing, reconcile, tracing, wire
+from api.client import errors, packing, reconcile, wire
+from api.client.backlog import Backlog
 from api.client.codec import Form
 from api.client.link import Link, LinkLost
 from api.client.merging import FrameMerger
-from api.client.models import Cancel, CancelAll, Modify, NewOrder, Order, OrderRequest
-from api.client.send_window import SendWindow
-from api.client.sequenced_ids import SequencedIds
+from api.client.models import Cancel, CancelAll, Modify, Order, OrderRequest
 from api.client.session import Session
 from api.client.ticket import Query, Ticket
+from api.client.ticket_factory import REQUEST_BYTES_MAX, TicketFactory
 
 CLOSE_NOT_LEADER: Final = 4421
-REQUEST_BYTES_MAX: Final = 640  # per order request; ids and names have at most 64 characters
-ID_FIELD_BYTES: Final = len(',"request_id":""')
-ID_BYTES_MAX: Final = ID_FIELD_BYTES + 64
-TRACE_BYTES: Final = 80  # additional bytes for a `traceparent`
 _REPLIES: Final = (wire.Response, wire.PackedResults)
-_NEED_IDS: Final = frozenset((Modify, CancelAll))
 
 
 class PendingRequests:
@@ -62,17 +56,18 @@ class PendingRequests:
         self._nursery: trio.Nursery | None = None
         self._link: Link | None = None
         self._merger: FrameMerger | None = None  # set if the current connection reads packed frames
-        self._number = 0
-        self._ids = SequencedIds(session.new_id)
+        self._now: Callable[[], float] = trio.current_time
+        self._factory = TicketFactory(session.new_id, form, frame_bytes_max)
         self._tickets: dict[int, Ticket] = {}  # all unfinished tickets, in `begin` order
         self._sent: dict[int, Ticket] = {}  # sent on the current connection, by first message id
-        # True if the last frame was sent while others were in flight. More frames will then probably follow the next
-        # one, so it waits for the writer task, and the node reads and commits them all together.
+        # True if the last frame was part of a burst. More frames will then probably follow the next one, so it waits
+        # for the writer task, and the node reads and commits them all together.
         self._is_pipelining = False
-        self._window = SendWindow()
-        self._held: list[int] = []  # heap of the numbers of tickets waiting for the send window
-        self._resting = False  # True while a timer task is waiting to send the next ticket
+        self._replied = False  # a reply has arrived since the last frame was sent
+        self._backlog = Backlog(self._tickets, self._send, self._start)
+        self._window = self._backlog.window
         self._space = trio.lowlevel.ParkingLot()
+        self._is_full = False  # a task may be waiting in `_space`
         self.ended: errors.ClientError | None = None
         self.load = 0  # number of unanswered requests
         self.resent = 0  # number of frames resent
@@ -89,34 +84,19 @@ class PendingRequests:
         if not 0 < count <= self._in_flight_max:
             raise ValueError(f"cannot send {count} requests in one frame; 1 to {self._in_flight_max} are allowed")
         while self.ended is None and self.load and self.load + count > self._in_flight_max:
+            self._is_full = True
             await self._space.park()
         if self.ended is not None:
             raise self.ended
-        number = self.next_number(count)
-        new_id = self._ids.for_frame(number, count, self._tickets)
-        messages, size = self._messages(requests, number, is_array=is_array, new_id=new_id)
-        now = trio.current_time()
+        now = self._now()
         deadline = now + (self._session.timeout_s if timeout_s is None else timeout_s)
-        ticket = Ticket(requests, messages, number, is_array=is_array, asked_at=now, deadline=deadline, form=self._form)
-        # A single cancel gets no request id: it cannot take effect twice, and every id counts against the user's quota.
-        for index, request in () if _NEED_IDS.isdisjoint(map(type, requests)) else enumerate(requests):
-            if type(request) in _NEED_IDS and not request.request_id:
-                request_id = new_id()
-                if size + ID_FIELD_BYTES + len(request_id) <= self._frame_bytes_max:
-                    ticket.request_ids[index] = request_id
-                    size += ID_FIELD_BYTES + len(request_id)
-        if size + count * TRACE_BYTES <= self._frame_bytes_max:
-            ticket.traceparent = tracing.current()
-        if size > self._frame_bytes_max:
-            why = (
-                f"a frame of {size} bytes exceeds frame_bytes_max {self._frame_bytes_max}; use `send_many` for "
-                "long lists"
-            )
-            raise ticket.failure(0, errors.BadRequest, why)
-        for request in requests if self._held else ():
-            if type(request) is CancelAll:
-                self._withdraw(request)
-        self._tickets[number] = ticket
+        packs = self._merger is not None and (is_array or self._is_pipelining or bool(self._sent))
+        ticket = self._factory.create(requests, self._tickets, now, deadline, is_array=is_array, packs=packs)
+        if self._backlog.held:
+            for request in requests:
+                for withdrawn in self._backlog.withdraw(request) if type(request) is CancelAll else ():
+                    self._finish(withdrawn)
+        self._tickets[ticket.number] = ticket
         self.load += count
         self._post(ticket, now)
         return ticket
@@ -130,8 +110,8 @@ class PendingRequests:
 
     def next_number(self, count: int = 1) -> int:
         """Reserve `count` message ids and return the first."""
-        number = self._number
-        self._number += count
+        number = self._factory.next_number
+        self._factory.next_number += count
         return number
 
     # Connection changes
@@ -139,6 +119,7 @@ class PendingRequests:
     def run_in(self, nursery: trio.Nursery) -> None:
         """Set the trio nursery in which the socket's background tasks run."""
         self._nursery = nursery
+        self._now = trio.lowlevel.current_clock().current_time  # the same time, in one call instead of three
 
     def connect(self, link: Link) -> None:
         """Start using a new connection, and send all unanswered requests in their original order."""
@@ -152,8 +133,7 @@ class PendingRequests:
         """Detach the connection, and mark requests in flight as possibly executed."""
         self._link = self._merger = None
         self._sent.clear()
-        self._held.clear()
-        self._window.interrupted()
+        self._backlog.clear()
         for ticket in self._tickets.values():
             ticket.interrupted()
 
@@ -199,12 +179,23 @@ class PendingRequests:
         first = responses[0]
         if not isinstance(first, _REPLIES) or first.id is None:
             return False
+        self._replied = True
         if self._merger is not None and (merged := self._merger.in_flight.pop(first.id, None)):
             self._answered_merged(merged, responses)
             return True
         ticket = self._sent.pop(first.id, None)
         if ticket is None:
             return False
+        if type(first) is wire.PackedResults and len(responses) == 1 and ticket.resolve_whole(first):
+            self._succeeded(ticket, self._now())
+        else:
+            self._answered_each(ticket, responses)
+        if self._backlog.held:
+            self._backlog.release()
+        return True
+
+    def _answered_each(self, ticket: Ticket, responses: Sequence[wire.Incoming]) -> None:
+        """Handle the replies to a ticket one by one, and arrange to resend the requests that had a transient error."""
         count = len(ticket.todo)
         _check_count(responses, count)
         again: list[int] = []
@@ -246,19 +237,16 @@ class PendingRequests:
         elif again and pause_s is not None:
             if overloaded and ticket.paced and sent_at is not None:
                 self._window.refused(sent_at, trio.current_time(), pause_s)
-                heappush(self._held, ticket.number)
+                self._backlog.hold(ticket)
             else:
                 self._start(self._post_later, ticket, pause_s)
-        if self._held:
-            self._send_held()
-        return True
 
     def _answered_merged(self, tickets: list[Ticket], responses: Sequence[wire.Incoming]) -> None:
         """Pass the replies to requests that were merged into one WebSocket frame to each request's future
         (`Ticket`).
         """
         _check_count(responses, len(tickets))
-        now, unanswered = trio.current_time(), iter(tickets)
+        now, unanswered = self._now(), iter(tickets)
         for response in responses:
             if type(response) is not wire.PackedResults:
                 next(unanswered)
@@ -267,12 +255,17 @@ class PendingRequests:
             for result, ticket in zip(packing.results_of(response), unanswered, strict=False):
                 if self._sent.pop(ticket.number, None) is not None:  # otherwise its deadline has passed
                     ticket.resolve(0, result)
-                    ticket.sent_at, ticket.todo = None, ()
-                    if ticket.paced:
-                        self._window.answered(1, 1, now)
-                    self._finish(ticket, now)
-        if self._held:
-            self._send_held()
+                    self._succeeded(ticket, now)
+        if self._backlog.held:
+            self._backlog.release()
+
+    def _succeeded(self, ticket: Ticket, now: float) -> None:
+        """Finish a ticket whose requests all succeeded in one reply."""
+        ticket.sent_at, ticket.todo = None, ()
+        if ticket.paced:
+            count = len(ticket.results)
+            self._window.answered(count, count, now)
+        self._finish(ticket, now)
 
     def failed_frame(self, message: wire.Failure) -> None:
         """Handle an error reply that has no request id.
@@ -323,75 +316,7 @@ class PendingRequests:
             if not ticket.open:
                 self._finish(ticket)
 
-    # Backpressure
-
-    def _send_held(self) -> None:
-        """Send the requests that were held back because the node was overloaded, as far as the congestion window
-        allows.
-        """
-        now = trio.current_time()
-        while self._held:
-            ticket = self._tickets.get(self._held[0])
-            if ticket is not None and ticket.sent_at is None and ticket.todo:
-                if not self._window.fits(len(ticket.todo), now):
-                    break
-                self._send(ticket, now)
-            heappop(self._held)
-        if self._held and not (self._window.under_way or self._resting):  # otherwise the next reply resumes sending
-            self._resting = True
-            self._start(self._rest)
-
-    async def _rest(self) -> None:
-        await trio.sleep_until(self._window.next_at)
-        self._resting = False
-        self._send_held()
-
-    def _withdraw(self, cancel: CancelAll) -> None:
-        """Fail the orders that a cancel-all request covers and that the client is still holding back because of
-        overload.
-
-        Otherwise they would be submitted after it. Orders that may already have reached the node are left alone.
-        """
-        why = "the order was not submitted: a cancel_all was issued while it waited for an overloaded node"
-        for ticket in [self._tickets[number] for number in self._held if number in self._tickets]:
-            for index in ticket.todo if ticket.sent_at is None else ():
-                if index not in ticket.unknown and _is_covered_by(cancel, ticket.requests[index]):
-                    ticket.resolve(index, ticket.failure(index, errors.Unavailable, why))
-            ticket.todo = [index for index in ticket.todo if index in ticket.open]
-            if not ticket.open:
-                self._finish(ticket)
-
-    # Helpers
-
-    def _messages(
-        self, requests: Sequence[Any], number: int, *, is_array: bool, new_id: Callable[[], str]
-    ) -> tuple[Sequence[bytes], int]:
-        """Encode a batch of requests, in the compact format if possible.
-
-        Also return the largest size that its frame can have, whichever format the node accepts.
-        """
-        if self._merger is not None and (is_array or self._sent or self._is_pipelining):
-            packed = packing.pack(requests, number, new_id, self._form)
-            if packed is not None:
-                size = packed.unpacked_bytes
-                if self._has_room(size, requests):
-                    return packed, size
-                messages = list(packed)
-                return messages, _array_bytes(messages)
-        messages = [self._message(request, number + index, new_id) for index, request in enumerate(requests)]
-        return messages, _array_bytes(messages)
-
-    def _has_room(self, size: int, requests: Sequence[Any]) -> bool:
-        """Return True if a frame of `size` bytes still fits the size limit once each order modification in it has an
-        idempotency key.
-        """
-        room = (self._frame_bytes_max - size) // ID_BYTES_MAX
-        return len(requests) <= room or list(map(type, requests)).count(Modify) <= room
-
-    def _message(self, request: Any, number: int, new_id: Callable[[], str]) -> bytes:
-        if isinstance(request, Query):
-            return wire.message(request.kind, number, self._form, **request.fields)
-        return wire.order_message(request, number, new_id, self._form)
+    # Sending and finishing
 
     def _post(self, ticket: Ticket, now: float) -> None:
         """Send a batch's unanswered requests if connected, once the congestion window allows.
@@ -400,21 +325,24 @@ class PendingRequests:
         """
         if self._link is None or ticket.sent_at is not None or not ticket.todo:
             return
-        if ticket.paced and (self._held or not self._window.fits(len(ticket.todo), now)):
-            heappush(self._held, ticket.number)
-            self._send_held()
+        if ticket.paced and (self._backlog.held or not self._window.fits(len(ticket.todo), now)):
+            self._backlog.hold(ticket)
+            self._backlog.release()
         else:
             self._send(ticket, now)
 
     def _send(self, ticket: Ticket, now: float) -> None:
         link, messages = self._link, ticket.messages
         assert link is not None
-        is_alone = not (self._sent or self._is_pipelining)
+        is_single = len(ticket.results) == 1
+        # A steady stream of single requests, with a reply between any two, has nothing to merge.
+        in_burst = bool(self._sent) and not (is_single and self._replied)
+        is_alone = not (in_burst or self._is_pipelining)
         if (
             self._merger is not None
             and not is_alone
             and type(messages) is packing.PackedRequests
-            and len(ticket.results) == 1
+            and is_single
             and not (ticket.traceparent or ticket.request_ids)
             and not ticket.unknown  # send it alone: it may have made the node drop the last connection
         ):
@@ -428,7 +356,7 @@ class PendingRequests:
         if ticket.unknown:
             self.resent += 1
         ticket.sent_at = now
-        self._is_pipelining = bool(self._sent)
+        self._is_pipelining, self._replied = in_burst, False
         self._sent[ticket.key] = ticket
         if ticket.paced:
             self._window.sent(len(ticket.todo))
@@ -452,7 +380,7 @@ class PendingRequests:
             unknown = sent and not isinstance(ticket.requests[index], Query)
             return ticket.failure(index, errors.OutcomeUnknown if unknown else kind, why)
 
-        self._ids.restart(self._number)  # the caller may retry with the same ids
+        self._factory.restart_ids()  # the caller may retry with the same ids
         self._resolve_all(ticket, verdict)
 
     def _resolve_all(self, ticket: Ticket, verdict: Callable[[int], errors.ClientError]) -> None:
@@ -465,8 +393,9 @@ class PendingRequests:
             self._window.answered(len(ticket.todo), 0, trio.current_time())
         self._tickets.pop(ticket.number, None)
         self.load -= len(ticket.results)
-        ticket.finish(trio.current_time() if now is None else now)
-        if self._space:
+        ticket.finish(self._now() if now is None else now)
+        if self._is_full:
+            self._is_full = False
             self._space.unpark_all()
 
 
@@ -474,22 +403,3 @@ def _check_count(responses: Sequence[wire.Incoming], expected: int) -> None:
     count = sum([one.count if type(one) is wire.PackedResults else 1 for one in responses])
     if count != expected:
         raise LinkLost(f"the node sent {count} replies to a frame of {expected} messages")
-
-
-def _array_bytes(messages: Sequence[bytes]) -> int:
-    return sum(map(len, messages)) + len(messages) + 5
-
-
-def _is_covered_by(cancel: CancelAll, request: Any) -> bool:
-    """Return True if `request` is a new order in the account and instrument that the cancel-all request covers."""
-    if type(request) is not NewOrder or request.account_id != cancel.account_id:
-        return False
-    if not isinstance(cancel.instrument_id, str):
-        return True
-    one, other = _code(cancel.instrument_id), _code(request.instrument_id)
-    return one in (other, other.rstrip(digits)) or other == one.rstrip(digits)  # either may be a product code
-
-
-def _code(instrument_id: str) -> str:
-    """Normalize an instrument id by removing the exchange prefix and letter case."""
-    return instrument_id.rpartition(".")[2].casefold()

@@ -10,7 +10,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Final, Protocol
+from typing import Any, Final, Protocol, get_args
 
 import msgspec
 import trio
@@ -32,6 +32,7 @@ CLOSE_REVOKED: Final = 4403
 CLOSE_TOO_BIG: Final = 1009
 CLOSE_TAKEN_OVER: Final = 4409
 
+_EVENTS: Final = frozenset((*get_args(wire.Event), wire.PackedEvents))
 _LATE_S: Final = 0.1  # if the timer is this late, this process stalled; read pending data before blaming the node
 
 
@@ -181,9 +182,10 @@ class ReconnectingSocket:
         self._connected(link, url)
         connected()
         self._dispatch(rest)
-        while True:
-            for frame in await link.receive():
-                self._dispatch(self._decode(frame))
+        await link.read_loop(self._on_frame)
+
+    def _on_frame(self, frame: bytes) -> None:
+        self._dispatch(self._decode(frame))
 
     def _decode(self, frame: bytes) -> list[wire.Incoming]:
         try:
@@ -278,16 +280,11 @@ class ReconnectingSocket:
 
     def _dispatch(self, messages: Sequence[wire.Incoming]) -> None:
         """Pass each message of a received frame to its handler. Raises LinkLost if the connection cannot continue."""
-        if not messages or self.pending.answered(messages):
+        if not messages or (type(messages[0]) not in _EVENTS and self.pending.answered(messages)):
             return
         for message in messages:
-            if isinstance(message, wire.Event):
-                self._private([message])
-            elif isinstance(message, wire.PackedEvents):
-                try:
-                    self._private(packing.events_of(message))
-                except packing.MALFORMED as error:
-                    raise LinkLost(f"the node sent invalid packed events: {error}") from None
+            if type(message) in _EVENTS:
+                self._private(message)
             elif isinstance(message, ChannelMessage):
                 if self.shm_reader is None:
                     self.deliver(message)
@@ -309,9 +306,14 @@ class ReconnectingSocket:
             if key in self.feeds:  # otherwise it has been unsubscribed
                 self.feeds[key].take(message)
 
-    def _private(self, events: Sequence[wire.Event]) -> None:
+    def _private(self, message: Any) -> None:
+        """Deliver a private event, or those of a `packed_events` message."""
         try:
-            self.events.take_consecutive(events)
+            self.events.take_consecutive(
+                packing.events_of(message) if type(message) is wire.PackedEvents else [message]
+            )
+        except packing.MALFORMED as error:
+            raise LinkLost(f"the node sent invalid packed events: {error}") from None
         except Gap as gap:
             raise LinkLost(str(gap), move_on=False) from None
 

@@ -30,9 +30,9 @@ class SendWindow:
 
     def fits(self, count: int, now: float) -> bool:
         """Return True if the congestion window allows sending `count` more requests now."""
-        if not self.under_way:
-            return now >= self.next_at
-        return now >= self._rest_until and self.under_way + count <= self._window
+        if now < self._rest_until:
+            return not self.under_way and now >= self.next_at
+        return not self.under_way or self.under_way + count <= self._window
 
     @property
     def next_at(self) -> float:

@@ -72,7 +72,8 @@ class PrivateEvents(Inbox[Event]):
         if events and fits and not isinstance(events[0], Reset) and events[0].prev_seq == self.seq:
             self.seq = events[-1].event_seq
             self._buffer.extend(events)
-            self._wake.set()
+            if self._wake is not None:
+                self._wake_readers()
             return
         for event in events:
             self.take(event)

@@ -146,6 +146,14 @@ class Ticket:
         self.results[index] = result
         self.open.discard(index)
 
+    def resolve_whole(self, response: PackedResults) -> bool:
+        """Store the results of a compact reply if it answers every request of the batch. Otherwise return False."""
+        if not response.count == len(self.todo) == len(self.results):
+            return False
+        self.results[:] = results_of(response)
+        self.open.clear()
+        return True
+
     def resolve_packed(self, responses: Sequence[Incoming]) -> list[tuple[int, Incoming]]:
         """Store the results that arrived in the compact batch format.
 

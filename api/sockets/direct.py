@@ -20,11 +20,12 @@ from websockets.http11 import Request, Response
 from websockets.protocol import OPEN
 from websockets.server import ServerProtocol
 
+from api import poller
 from api.errors import BAD_REQUEST, ApiError, NotServed
 from api.frame_reader import FrameReader
 from api.http.tls import ClientStream, keep_alive, receive_at_once
 from api.schemas.encoding import encode
-from api.sockets import closing, poller
+from api.sockets import closing
 from api.sockets.closing import Close
 from api.sockets.connection import BINARY, CONT, DATA, FRAGMENTS_MAX, RECEIVE_BYTES, BaseConnection, Payload, Read
 from api.sockets.encoding import EncodingT

@@ -218,7 +218,7 @@ async def test_cancel_all_drops_orders_held_under_overload(node: Node, monkeypat
             flood.setattr(node.replica, "check_admission", crowded)
             flood.setattr(Pipeline, "_idle", False)
             batch = await trader.begin([buy(account), buy(account), buy(other)])
-            while not trader._pending._held:  # noqa: ASYNC110 (no event tells it)
+            while not trader._pending._backlog.held:  # noqa: ASYNC110 (no event tells it)
                 await trio.sleep(0.01)
             late = await trader.begin([buy(account)])
             assert (await trader.cancel_all(account, "CU2701")).count == 0

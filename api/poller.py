@@ -1,4 +1,4 @@
-"""One edge-triggered epoll for all WebSockets of an event loop.
+"""One edge-triggered epoll for all WebSockets of an event loop. Used by the node and by the standalone Python client.
 
 Waiting on a socket in trio costs a system call and a cancel scope each time, which is as much as reading an order. Here
 each socket is registered once, and a single task waits for all of them. Where possible, that task also does the read
@@ -16,7 +16,8 @@ from typing import Any, Final
 
 import trio
 
-_ENDED: Final = select.EPOLLRDHUP | select.EPOLLHUP | select.EPOLLERR
+AVAILABLE: Final = hasattr(select, "epoll")  # the client also runs on systems other than Linux
+_ENDED: Final = select.EPOLLRDHUP | select.EPOLLHUP | select.EPOLLERR if AVAILABLE else 0
 
 
 class Registration:
@@ -99,7 +100,7 @@ class _Poller:
             self._epoll.close()
 
 
-_intake: Final[trio.lowlevel.RunVar[_Poller]] = trio.lowlevel.RunVar("api.sockets.poller")
+_intake: Final[trio.lowlevel.RunVar[_Poller]] = trio.lowlevel.RunVar("api.poller")
 
 
 def register(fd: int) -> Registration:
