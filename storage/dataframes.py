@@ -36,7 +36,8 @@ from storage.errors import DamagedHistory
 from storage.jobs import Settled
 from storage.literals import NameResolver
 from storage.omissions import ALL_DAYS, DayRange, Omissions
-from storage.schema import SCALE, Column, Kind, Table
+from storage.row_blocks import BLOCK_START, NEW_INSTRUMENT, Block, Layout, decode_block
+from storage.schema import MALFORMED, SCALE, Column, Kind, Table
 from storage.segments import ANY, EMPTY, RANGED, UNBOUNDED, Bounds, Segment, Span, Top, leading, within
 
 CHUNK_ROWS: Final = 32_768  # rows decoded at a time
@@ -57,6 +58,7 @@ _RAW: Final[dict[Kind, pl.DataType]] = {  # stored types, except for lists of pr
     **{kind: pl.Int64() for kind in Kind},
     Kind.TEXT: pl.String(), Kind.BOOL: pl.Boolean(), Kind.PRICES: pl.List(pl.Float64()), Kind.INTS: pl.List(pl.Int64()),
 }  # fmt: skip
+_INTEGERS: Final = {1: pl.Int8, 4: pl.Int32, 8: pl.Int64}  # by size in the records of row blocks
 _UNIT: Final = pl.lit(SCALE, dtype=pl.Decimal(38, 0))
 
 MULTI_DAY_CONDITIONS: Final = ("GTC", "GTD")
@@ -113,12 +115,83 @@ def to_frame(table: Table, rows: Iterable[list[Any]], *, exact: bool = False) ->
     chunks = []
     rows = iter(rows)
     expressions = [display_column(column, exact=exact) for column in table.columns]
-    while values := list(islice(rows, CHUNK_ROWS)):
-        columns = [_column(column, [row[place] for row in values]) for place, column in enumerate(table.columns)]
-        chunks.append(pl.DataFrame(columns).select(expressions))
-    if not chunks:
-        return pl.DataFrame([_column(column, []) for column in table.columns]).select(expressions)
-    return pl.concat(chunks, rechunk=False)
+    while values := list(chain.from_iterable(islice(rows, CHUNK_ROWS))):
+        chunks.append(_of_rows(table, values).select(expressions))
+    return pl.concat(chunks, rechunk=False) if chunks else _of_rows(table, []).select(expressions)
+
+
+def decode_frames(table: Table, stored: Iterable[Row], *, exact: bool = False) -> Iterator[pl.DataFrame]:
+    """Yield the stored rows of one table and trading day in key order, as one or more data frames of about `CHUNK_ROWS`
+    rows. The result equals `to_frame` of `decode_rows`, but row blocks are never split into rows. Raises UnreadableRow.
+    """
+    expressions = [display_column(column, exact=exact) for column in table.columns]
+    values = (value for _, value in stored if value is not None)
+    while True:
+        try:
+            frame = _next_chunk(table, values)
+        except MALFORMED as error:
+            raise table.unreadable(error) from error
+        yield frame.select(expressions)
+        if frame.height < CHUNK_ROWS:
+            return
+
+
+def _next_chunk(table: Table, values: Iterator[bytes]) -> pl.DataFrame:
+    """Decode stored values until they end or have given `CHUNK_ROWS` rows. The columns have their stored types."""
+    layout, count = table.layout, 0
+    whole: list[Any] = []  # the column values of the rows that are stored whole, one row after another
+    blocks: list[Block] = []
+    for value in values:
+        if layout is not None and value.startswith(BLOCK_START):
+            blocks.append(block := decode_block(value))
+            count += layout.count(block)
+            rows = block.whole_rows and table.complete(block.whole_rows)
+        else:
+            rows = table.decode(value)
+        for row in rows:
+            whole += row
+        count += len(rows)
+        if count >= CHUNK_ROWS:
+            break
+    if layout is None or not blocks:
+        return _of_rows(table, whole)
+    frame = _of_records(table, layout, blocks)
+    return pl.concat([frame, _of_rows(table, whole)]).sort(*table.key, "log_index", "seq") if whole else frame
+
+
+def _of_rows(table: Table, values: list[Any]) -> pl.DataFrame:
+    """Build a data frame of stored types from `values`, which has the columns of one row after another."""
+    width = len(table.columns)
+    return pl.DataFrame([_column(column, values[place::width]) for place, column in enumerate(table.columns)])
+
+
+def _of_records(table: Table, layout: Layout, blocks: Sequence[Block]) -> pl.DataFrame:
+    """Build a data frame of stored types from the records of row blocks."""
+    data = b"".join([block.records for block in blocks])
+    records = pa.Array.from_buffers(pa.binary(layout.size), len(data) // layout.size, [None, pa.py_buffer(data)])
+    columns: dict[str, pl.Expr] = {}
+    for name, size in layout.fields.items():
+        field = pl.col("record").bin.slice(layout.offsets[name], size)
+        number = field.bin.reinterpret(dtype=_INTEGERS[size], endianness="little").cast(pl.Int64)
+        columns[name] = number.replace(0, None) if name in layout.nullable else number
+    if layout.has_orders:
+        instruments = pl.Series([name for block in blocks for name in block.instruments], dtype=pl.String)
+        columns["instrument_id"] = pl.lit(instruments).gather(columns[NEW_INSTRUMENT].cum_sum() - 1)
+        ids = list(chain.from_iterable([block.client_order_ids for block in blocks]))
+        columns["client_order_id"] = pl.lit(pl.Series(ids, dtype=pl.String))
+    counts = pl.Series([len(block.records) // layout.size for block in blocks])
+    block_of_record = pl.int_range(len(blocks), eager=True).repeat_by(counts).explode()
+    for name, values in (
+        ("trading_day", pl.Series([block.trading_day for block in blocks], dtype=pl.Int64)),
+        ("log_index", pl.Series([block.log_index for block in blocks], dtype=pl.Int64)),
+        ("timestamp", pl.Series([block.timestamp for block in blocks], dtype=pl.Int64)),
+        (layout.name, pl.Series([block.name for block in blocks], dtype=pl.String)),
+    ):
+        columns[name] = pl.lit(values.gather(block_of_record))
+    return pl.DataFrame([pl.Series("record", records)]).select(
+        columns.get(column.name, pl.lit(column.default, _RAW[column.kind])).alias(column.name)
+        for column in table.columns
+    )
 
 
 def _column(column: Column, values: list[Any]) -> pl.Series:
@@ -350,7 +423,7 @@ class _StoredSegment:
         if frame is None:
             self._history.check_memory([self])
             stored = chain.from_iterable(self._source.scan(start, end) for start, end in self._ranges)
-            frame = to_frame(self.table, decode_rows(self.table, stored))
+            frame = pl.concat(decode_frames(self.table, stored), rechunk=False)
             if self.id is None:
                 self._decoded = frame
             else:

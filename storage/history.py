@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from storage.row_blocks import NEW_INSTRUMENT, Layout
 from storage.schema import Access, Column, Kind, Table
 
 DIRECTION: Final = {1: "BUY", -1: "SELL"}
@@ -71,6 +72,10 @@ ORDER_TERMS: Final = (  # the order's state after the event, in `orders` and `fi
     _code("source", ORDER_SOURCE),
     _code("state", ORDER_STATE),
 )
+_ORDER_FIELDS: Final = {  # the start of a record in the row blocks of `orders` and `fills`
+    "seq": 4, "price_type": 1, "direction": 1, "offset": 1, "time_condition": 1, "volume_condition": 1, "source": 1,
+    "state": 1, NEW_INSTRUMENT: 1, "order_id": 8, "order_price": 8, "order_volume": 4, "volume_left": 4,
+}  # fmt: skip
 
 ORDERS: Final = Table(
     "orders", 1, Access.ACCOUNT,
@@ -79,6 +84,7 @@ ORDERS: Final = Table(
         _code("reason", CANCEL_REASON, null=True), Column("code", INT, null=True), Column("detail", TEXT, null=True),
     ),
     key=("account_id",), description="acceptance, modification, end and rejection of every order",
+    layout=Layout("account_id", {**_ORDER_FIELDS, "event": 1, "reason": 1}, nullable=("order_price", "reason")),
 )  # fmt: skip
 FILLS: Final = Table(
     "fills", 2, Access.ACCOUNT,
@@ -91,6 +97,14 @@ FILLS: Final = Table(
     ),
     version=3, written_from={2: 3, 3: 7}, key=("account_id",),
     description="every trade, once for each of its two orders, and the close of every expired position",
+    layout=Layout(
+        "account_id",
+        {
+            **_ORDER_FIELDS, "trade_id": 8, "role": 1, "price": 8, "volume": 4, "turnover": 8, "fee": 8,
+            "close_profit": 8, "close_profit_by_trade": 8, "history_volume": 4, "counterparty": 1,
+        },
+        nullable=("order_price", "counterparty"),
+    ),
 )  # fmt: skip
 TRADES: Final = Table(
     "trades", 3, Access.MARKET,
@@ -100,6 +114,10 @@ TRADES: Final = Table(
     ),
     version=2, written_from={2: ONLY_IMPORTS}, key=("instrument_id",),
     description="every trade, once; direction is the taker's",
+    layout=Layout(
+        "instrument_id",
+        {"seq": 4, "trade_id": 8, "price": 8, "volume": 8, "turnover": 8, "direction": 1, "open_interest": 8},
+    ),
 )  # fmt: skip
 QUOTES: Final = Table(
     "quotes", 4, Access.MARKET,

@@ -8,17 +8,16 @@ been synced, read back and verified.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterator, Sequence
-from itertools import islice
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import polars as pl
 import pyarrow as pa
 import pyarrow.parquet as pq
 
 from storage.archive import digest_of
-from storage.dataframes import Row, Source, decode_rows, to_frame
+from storage.dataframes import Row, Source, decode_frames, to_frame
 from storage.errors import DamagedHistory
 from storage.files import AppendFile
 from storage.keys import after
@@ -74,10 +73,10 @@ def write(table: Table, trading_day: int, sources: Sequence[Source], path: Path)
     temporary = path.with_name(path.name + ".tmp")
     temporary.unlink(missing_ok=True)
     prefix = table.prefix(trading_day)
-    rows = decode_rows(table, heapq.merge(*(source.scan(prefix, after(prefix)) for source in sources), key=_key))
+    stored = heapq.merge(*(source.scan(prefix, after(prefix)) for source in sources), key=_key)
     file = AppendFile(temporary, create=True)
     try:
-        count, checksum, first, last = _write(table, rows, file)
+        count, checksum, first, last = _write(table, decode_frames(table, stored, exact=True), file)
         file.datasync()
         found = _read_back(temporary)
         if found != (count, checksum):
@@ -90,7 +89,7 @@ def write(table: Table, trading_day: int, sources: Sequence[Source], path: Path)
         file.close()
 
 
-def _write(table: Table, rows: Iterator[list[Any]], file: AppendFile) -> tuple[int, int, int, int]:
+def _write(table: Table, frames: Iterable[pl.DataFrame], file: AppendFile) -> tuple[int, int, int, int]:
     """Write history rows to a file in Parquet format. Return their count, their checksum, and their first and last log
     index.
     """
@@ -104,13 +103,24 @@ def _write(table: Table, rows: Iterator[list[Any]], file: AppendFile) -> tuple[i
         use_dictionary=True,
         write_statistics=True,
     ) as writer:
-        while chunk := list(islice(rows, GROUP_ROWS)):
-            frame = to_frame(table, chunk, exact=True)
+        for frame in _row_groups(frames):
             count += frame.height
             checksum = (checksum + _checksum(frame)) % 2**64
             indexes += (frame["log_index"].min(), frame["log_index"].max())  # type: ignore[arg-type]
             writer.write_table(frame.to_arrow(), row_group_size=GROUP_ROWS)
     return count, checksum, min(indexes, default=0), max(indexes, default=0)
+
+
+def _row_groups(frames: Iterable[pl.DataFrame]) -> Iterator[pl.DataFrame]:
+    """Regroup the rows of `frames` into frames of `GROUP_ROWS` rows. The last may have fewer."""
+    waiting = pl.DataFrame()
+    for frame in frames:
+        waiting = waiting.vstack(frame)
+        while waiting.height >= GROUP_ROWS:
+            yield waiting.head(GROUP_ROWS).rechunk()
+            waiting = waiting.slice(GROUP_ROWS)
+    if waiting.height:
+        yield waiting.rechunk()
 
 
 def _read_back(path: Path) -> tuple[int, int]:

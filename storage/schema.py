@@ -2,7 +2,8 @@
 
     key    table number u8 | trading day u32 | key columns | log index u64 | sequence number in the entry u32
     value  MessagePack array: schema version, then the columns in declaration order;
-           or an array of such rows from one log entry, in which case the key has the first row's sequence number
+           or an array of such rows from one log entry, in which case the key has the first row's sequence number;
+           or, from rules level 7 on, a block of such rows of `orders`, `fills` or `trades` (`storage.row_blocks`)
 
 Every table starts with the four `COMMON` columns, which say where and when in the log the row was created. The day
 comes first in the key, so that a finished day is one key range and is archived as a unit.
@@ -23,12 +24,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
+from operator import itemgetter
 from typing import Any, Final
 
 import msgspec
 
 from storage import keys
 from storage.errors import StorageError
+from storage.row_blocks import BLOCK_START, Layout, decode_block
 
 SCALE: Final = 10_000  # PRICE and MONEY units per currency unit
 Value = int | str | bool | None | Sequence[int]
@@ -36,8 +39,10 @@ Value = int | str | bool | None | Sequence[int]
 NO_LEVELS: Final[Mapping[int, int]] = {}
 FIRST_DAY: Final = 1970_01_01
 DAY_BYTES: Final = 5  # length of `Table.prefix(day)`
+MALFORMED: Final = (msgspec.MsgspecError, IndexError, AttributeError, TypeError, ValueError)  # from bad stored bytes
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(list).decode
+_SEQUENCE: Final = itemgetter(2)  # of a decoded row
 
 
 def is_import_part(key_day: int) -> bool:
@@ -112,6 +117,7 @@ class Table:
         version: int = 1,
         written_from: Mapping[int, int] = NO_LEVELS,
         description: str = "",
+        layout: Layout | None = None,
     ) -> None:
         self.name = name
         self.number = number
@@ -133,6 +139,8 @@ class Table:
         }
         self._versions = {length: v for v, length in self._lengths.items()}
         self._defaults = [column.default for column in self.columns]
+        self.layout = layout  # of its row blocks; None if it has none
+        self._defaults_by_name = dict(zip(self.names, self._defaults, strict=True))
 
     def __repr__(self) -> str:
         return f"Table({self.name!r}, {self.number})"
@@ -184,12 +192,24 @@ class Table:
     def decode(self, value: bytes) -> list[list[Any]]:
         """Decode a stored value into one list of column values per row. Raises UnreadableRow."""
         try:
+            if self.layout is not None and value.startswith(BLOCK_START):
+                block = decode_block(value)
+                rows = self.layout.rows(block, self._defaults_by_name)
+                return sorted(rows + self.complete(block.whole_rows), key=_SEQUENCE)
             rows = _decode(value)
-            if type(rows[0]) is not list:
-                rows = [rows]
-            return [self._completed(row.pop(0), row) for row in rows]
-        except (msgspec.MsgspecError, IndexError, AttributeError) as error:
-            raise UnreadableRow(f"table {self.name}: a stored value is not a row of this table: {error}") from error
+            return self.complete(rows if type(rows[0]) is list else [rows])
+        except MALFORMED as error:
+            raise self.unreadable(error) from error
+
+    def complete(self, rows: list[list[Any]]) -> list[list[Any]]:
+        """Remove the schema version from the start of each decoded row, and add the columns of later versions. Raises
+        UnreadableRow.
+        """
+        return [self._completed(row.pop(0), row) for row in rows]
+
+    def unreadable(self, cause: Exception) -> UnreadableRow:
+        """Return the error for a stored value whose decoding raised `cause`, one of `MALFORMED`."""
+        return UnreadableRow(f"table {self.name}: a stored value is not a row of this table: {cause}")
 
     def _completed(self, version: Any, row: list[Any]) -> list[Any]:
         if version == self.version and len(row) == len(self.columns):

@@ -138,6 +138,7 @@ class Rules(NamedTuple):
     has_fix: bool = False  # OpenFixSession and AdvanceFixSession
     has_contests: bool = False  # classes and contests (`contests`)
     has_median: bool = False  # ListMedianInstrument and ModifyMedianInstrument
+    stores_row_blocks: bool = False  # the history stores orders, fills and trades in blocks (`storage.row_blocks`)
 
 
 ONE: Final = Rules(1, "0.1.0", (), close_takes=_closes_history, least_to_close=_as_to_open, words=AS_STORED)
@@ -281,6 +282,7 @@ SEVEN: Final = SIX._replace(
     has_fix=True,
     has_contests=True,
     has_median=True,
+    stores_row_blocks=True,
     evicts_by_age=True,
     limits_round_out=_rounds_by_exchange,
     closes_first=True,

@@ -1,5 +1,8 @@
 """Collects the history rows of one log entry, and builds the rows for orders and trades, which are the vast majority.
 
+Those rows are written as the records of row blocks (`storage.row_blocks`), field by field as each table's layout in
+`storage.history` lists them. Below rules level 7 the blocks are expanded, and stored as whole rows.
+
 This module is compiled (`node.native`). `node.history.rows` builds the rows of all other events.
 """
 
@@ -7,18 +10,23 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable
+from operator import itemgetter
 from typing import Any, Final
 
 import msgspec
+from librt.strings import BytesWriter, write_i32_le, write_i64_le
+from mypy_extensions import i32, i64, mypyc_attr
 
 from node.exchange import events
 from node.exchange.types import EXPIRY_REASONS, OrderState
+from storage import row_blocks
 
 Stored = tuple[bytes, bytes]  # engine key and value: one row, or several rows of one entry with the same key prefix
 # The columns shared by all rows of a live order: those before and those after `volume_left`.
 Live = tuple[tuple[Any, ...], tuple[Any, ...]]
-# The same as one tuple, in the order of the fields of `OrderAccepted`, with the price in money units or None.
-Terms = tuple[Any, Any, Any, Any, Any, Any, Any, Any, Any, Any, Any, Any]
+# The fields of `OrderAccepted` and of `TradeExecuted`. A tuple of known length is unpacked faster when compiled.
+_Accepted = tuple[Any, Any, Any, Any, Any, Any, Any, Any, Any, Any, Any, Any]
+_Traded = tuple[Any, Any, Any, Any, Any, Any, Any, Any, Any, Any, Any, Any, Any, Any, Any, Any, Any]
 
 ACCEPTED: Final = int(OrderState.ACCEPTED)
 PARTIAL: Final = int(OrderState.PARTIALLY_FILLED)
@@ -28,64 +36,127 @@ EXPIRED: Final = int(OrderState.EXPIRED)
 LIMIT: Final = 0
 OPEN: Final = 0
 ROWS_PER_KEY_MAX: Final = 256
+INT64_MAX: Final = 2**63 - 1
 
 _ACCEPTED: Final[Any] = events.OrderAccepted
 _CANCELLED: Final[Any] = events.OrderCancelled
 _MODIFIED: Final[Any] = events.OrderModified
 _TRADED: Final[Any] = events.TradeExecuted
-_EXPIRY_REASONS: Final[Any] = frozenset(map(int, EXPIRY_REASONS))
+_CREDITED: Final[Any] = events.HistoryClosed
+_HISTORY_LOTS: Final[Any] = events.HistoryLotsClosed
+_EXPIRY_BITS: Final[int] = sum(1 << reason for reason in EXPIRY_REASONS)
+_BLOCK_FORMAT: Final[Any] = row_blocks.FORMAT
+_SMALL: Final = 2**60  # compiled code compares smaller integers without creating objects
 _encode: Final[Any] = msgspec.msgpack.Encoder().encode
 _pack_tail: Final[Any] = struct.Struct(">QI").pack  # keys.tail, inlined
 _astuple: Final[Any] = msgspec.structs.astuple
-_PRICE: Final = 7  # position in `Terms`
-_SEQUENCE: Final = 3  # position of the sequence number in a row, after version, day and index
+_SEQUENCE: Final = 3  # position of the sequence number in a whole row, after version, day and index
+_sequence_of: Final[Any] = itemgetter(_SEQUENCE)
 
 
-class TableRows:
-    """Collects the rows that the current log entry adds to one history table, grouped by account or instrument.
-
-    `prefixes` is a `rows.Prefixes`.
+@mypyc_attr(acyclic=True)
+class OrderTerms:
+    """The columns that every row about an order repeats. `price` is in money units, or 0 if the order has none, and
+    `codes` comes from `_codes`.
     """
 
-    def __init__(self, prefixes: Any, all_rows: dict[bytes, list[Any]]) -> None:
-        self._prefixes = prefixes
-        self._all_rows = all_rows
-        self._by_name: dict[object, list[Any]] = {}
-        self.version: object = prefixes.version
-        self._items_max: Any = prefixes.items_max
+    def __init__(
+        self, account_id: object, order_id: i64, instrument_id: str, name: object, price: i64, volume: i64, codes: i64
+    ) -> None:
+        self.account_id = account_id
+        self.order_id = order_id
+        self.instrument_id = instrument_id
+        self.client_order_id = name
+        self.price = price
+        self.volume = volume
+        self.codes = codes
 
-    def reset(self) -> None:
-        """Clear the table's cached row lists and row version. Call this when the log entry, the trading day or the
-        rules level changes.
-        """
-        self._by_name.clear()
-        self.version, self._items_max = self._prefixes.version, self._prefixes.items_max
 
-    def add(self, name: object, row: Any) -> None:
-        rows = self._by_name.get(name)
-        if rows is None:
-            rows = self._by_name[name] = self._all_rows.setdefault(self._prefixes[name], [])
-        rows.append(row if self._items_max is None else row[: self._items_max])
+def _codes(price_type: i64, direction: i64, offset: i64, lasts: i64, fills: i64, source: i64) -> i64:
+    """Pack an order's six one-byte columns as they appear in a record. `lasts` and `fills` are its time and volume
+    conditions.
+    """
+    return price_type | (direction & 0xFF) << 8 | offset << 16 | lasts << 24 | fills << 32 | source << 40
+
+
+@mypyc_attr(acyclic=True)
+class OpenBlock:
+    """The rows that the current log entry adds to one table for one account or instrument.
+
+    `prefixes` is a `rows.Prefixes`. `whole_rows` is the list in `RowWriter.rows` for the same key prefix.
+    """
+
+    def __init__(self, prefixes: Any, prefix: bytes, day: object, name: object, whole_rows: list[Any]) -> None:
+        self.prefixes = prefixes
+        self.prefix = prefix
+        self.day = day
+        self.name = name
+        self.whole_rows = whole_rows
+        self.records = BytesWriter()
+        self.count: i64 = 0  # of records
+        self.first_sequence: i64 = 0  # of the first record
+        self.instrument_id = ""  # of the last record
+        self.instruments: list[str] = []
+        self.client_order_ids: list[object] = []
+
+    def begin_record(self, sequence: i64) -> BytesWriter:
+        """Start a record with its sequence number, and return the writer for its other fields."""
+        if not self.count:
+            self.first_sequence = sequence
+        self.count += 1
+        write_i32_le(self.records, i32(sequence))
+        return self.records
+
+    def begin_order_record(self, sequence: i64, terms: OrderTerms, left: i64, state: i64) -> BytesWriter:
+        """Start a record with the fields that `orders` and `fills` share, and return the writer for the others."""
+        record = self.begin_record(sequence)
+        codes = terms.codes | state << 48
+        if terms.instrument_id != self.instrument_id:
+            codes |= 1 << 56
+            self.instrument_id = terms.instrument_id
+            self.instruments.append(terms.instrument_id)
+        self.client_order_ids.append(terms.client_order_id)
+        write_i64_le(record, codes)
+        write_i64_le(record, terms.order_id)
+        write_i64_le(record, terms.price)
+        write_i32_le(record, i32(terms.volume))
+        write_i32_le(record, i32(left))
+        return record
+
+    def take(self, index: object, time_ns: object, whole_rows: list[Any]) -> object:
+        """Remove the records, and return them as an encoded `row_blocks.Block`."""
+        records, instruments, ids = self.records.getvalue(), self.instruments, self.client_order_ids
+        value = _encode((_BLOCK_FORMAT, self.day, index, time_ns, self.name, records, instruments, ids, whole_rows))
+        self.records.truncate(0)
+        instruments.clear()
+        ids.clear()
+        self.count, self.instrument_id = 0, ""
+        return value
+
+
+class TableBlocks:
+    """The open blocks of one history table, by account or instrument. `prefixes` is a `rows.Prefixes`."""
+
+    def __init__(self, prefixes: Any) -> None:
+        self.prefixes = prefixes
+        self.last: OpenBlock | None = None  # consecutive rows usually belong to one account
 
 
 class TradeTotals:
-    """The totals of one instrument's consecutive trades. Adding them to the K-line bars at once is much cheaper than
+    """The totals of one instrument's trades in a log entry. Adding them to the K-line bars at once is much cheaper than
     adding each trade.
     """
 
-    def __init__(self, instrument_id: str, bars: Any) -> None:
-        self.instrument_id = instrument_id
+    def __init__(self, instrument_id: object, bars: Any) -> None:
         scale: tuple[int, int] = bars.scales[instrument_id]
         self.tick_units, self.tick_value = scale
         self.open_interest: int = bars.open_interest(instrument_id)
         self.open = self.high = self.low = self.close = self.volume = self.turnover = self.count = 0
 
-    def add(self, trade: Any) -> int:
+    def add(self, ticks: int, volume: int, buy_offset: int, sell_offset: int) -> int:
         """Add a trade to the running totals, and return its turnover in money units. Sets `close` to the trade's
         price.
         """
-        ticks: int = trade.price_ticks
-        volume: int = trade.volume
         price = self.close = ticks * self.tick_units
         if not self.count:
             self.open = self.high = self.low = price
@@ -94,9 +165,9 @@ class TradeTotals:
         self.volume += volume
         self.turnover += turnover
         self.count += 1
-        if trade.buy_offset == OPEN:
+        if buy_offset == OPEN:
             self.open_interest += volume
-        if trade.sell_offset != OPEN:
+        if sell_offset != OPEN:
             self.open_interest -= volume
         return turnover
 
@@ -106,37 +177,50 @@ class TradeTotals:
 
 
 class RowWriter:
-    """Builds the history rows of the current log entry, grouped by storage key prefix. It also remembers the fields of
-    each live order, because later rows about that order repeat them.
+    """Builds the history rows of the current log entry, grouped by storage key prefix. It also remembers the
+    terms of each live order, because later rows about that order repeat them.
 
     `bars` is a `node.market.bars.Bars`. The other arguments are the `rows.Prefixes` of three tables.
     """
 
     def __init__(self, bars: Any, orders: Any, fills: Any, trades: Any) -> None:
-        self.rows: dict[bytes, list[Any]] = {}
+        self.rows: dict[bytes, list[Any]] = {}  # whole rows
         self.writing = True
         self.sequence = 0
-        self.day: object = 0
         self.index: object = 0
         self.time_ns: object = 0
         self.credited: dict[object, int] = {}  # account -> `credited_units` of its next closing trade
-        self.history_lots: dict[object, int] = {}  # account -> lots from earlier days that its next trade closes
-        self._live: dict[object, Any] = {}  # `Terms` by order id
+        self._history_lots: dict[object, int] = {}  # account -> lots from earlier days that its next trade closes
+        self._day: object = 0
+        self._stores_blocks = False
+        self._blocks: dict[bytes, OpenBlock] = {}
+        self._stored: list[Any] = []  # keys and values of the current entry that are complete
+        self._live: dict[object, OrderTerms] = {}  # by order id
         self._bars = bars
-        self._totals: TradeTotals | None = None  # totals of the trades that have not been added to `bars` yet
-        self._orders = TableRows(orders, self.rows)
-        self._fills = TableRows(fills, self.rows)
-        self._trades = TableRows(trades, self.rows)
+        self._totals: dict[object, TradeTotals] = {}  # by instrument, of the trades that are not in `bars` yet
+        self._scaled: object = None  # the instrument whose tick size is `_tick_units`
+        self._tick_units = 0
+        self._orders = TableBlocks(orders)
+        self._fills = TableBlocks(fills)
+        self._trades = TableBlocks(trades)
 
     def resume(self, live: Any) -> None:
-        """Restore the saved fields of the live orders. `live` maps each order id to a `Live` tuple."""
-        self._live = {order_id: (head[1], head[0], *head[2:], *tail) for order_id, (head, tail) in live.items()}
+        """Restore the terms of the live orders. `live` maps each order id to a `Live` tuple."""
+        self._live, self._scaled = {}, None
+        for head, (lasts, fills, source) in live.values():
+            account_id, order_id, instrument_id, name, direction, offset, kind, price, volume = head
+            codes = _codes(kind, direction, offset, lasts, fills, source)
+            self._live[order_id] = OrderTerms(account_id, order_id, instrument_id, name, price or 0, volume, codes)
 
-    def reset(self) -> None:
-        """Clear the cached storage key prefixes and row format versions of the order, fill and trade tables."""
-        self._orders.reset()
-        self._fills.reset()
-        self._trades.reset()
+    def follow(self, stores_blocks: bool) -> None:
+        """Switch to a new rules level. Call this before the tables' schema versions change."""
+        if not self._stores_blocks:
+            self._expand()
+        self._stores_blocks = stores_blocks
+
+    def open_day(self, trading_day: object) -> None:
+        self._day = trading_day
+        self._orders.last = self._fills.last = self._trades.last = None
 
     def begin_entry(self, index: object, time_ns: object, writing: bool) -> None:
         self.index, self.time_ns, self.writing, self.sequence = index, time_ns, writing, 0
@@ -162,9 +246,8 @@ class RowWriter:
             happened: list[Any] = one
             kind: Any = type(happened[0])
             if kind is _ACCEPTED or kind is _CANCELLED or kind is _MODIFIED:
-                self._write_events(happened, handlers)
+                self.write_events(happened, handlers)
             else:
-                self._update_bars()
                 other_command(raw_commands[place], happened)
             place += 1  # noqa: SIM113 (enumerate is slow when compiled for an unknown type)
         self._update_bars()
@@ -173,10 +256,6 @@ class RowWriter:
         """Write the history rows of one command's events. Order and trade events are handled here; `handlers` maps
         other event types to the functions that write their rows.
         """
-        self._write_events(happened, handlers)
-        self._update_bars()
-
-    def _write_events(self, happened: list[Any], handlers: dict[Any, Callable[[Any], None]]) -> None:
         for event in happened:
             kind: Any = type(event)
             if kind is _ACCEPTED:
@@ -187,16 +266,71 @@ class RowWriter:
                 self._traded(event)
             elif kind is _MODIFIED:
                 self._modified(event)
+            elif kind is _CREDITED:
+                if self.writing:
+                    self.credited[event.account_id] = event.credited_units
+            elif kind is _HISTORY_LOTS:
+                if self.writing:
+                    self._history_lots[event.account_id] = event.volume
             else:
                 handler = handlers.get(kind)
-                if handler is not None:
+                if handler is not None:  # it may read or change the bars and the tick sizes
                     self._update_bars()
+                    self._scaled = None
                     handler(event)
 
     def _update_bars(self) -> None:
-        totals, self._totals = self._totals, None
-        if totals is not None:
-            self._bars.add(totals.instrument_id, totals.values())
+        if self._totals:
+            for instrument_id, totals in self._totals.items():
+                self._bars.add(instrument_id, totals.values())
+            self._totals.clear()
+
+    def _block(self, table: TableBlocks, name: object) -> OpenBlock:
+        """Return the open block of an account or instrument, with room for one more record."""
+        block = table.last
+        if block is None or block.name is not name:
+            prefix: bytes = table.prefixes[name]
+            block = self._blocks.get(prefix)
+            if block is None:
+                whole_rows = self.rows.setdefault(prefix, [])
+                block = self._blocks[prefix] = OpenBlock(table.prefixes, prefix, self._day, name, whole_rows)
+            table.last = block
+        if block.count + len(block.whole_rows) >= ROWS_PER_KEY_MAX and self._stores_blocks:
+            self._store_block(block)
+            self._store_rows(block.prefix, block.whole_rows)
+            block.whole_rows.clear()
+        return block
+
+    def _expand(self) -> None:
+        """Turn all records into whole rows with their table's current schema version."""
+        for block in self._blocks.values():
+            if block.count:
+                version, items_max = block.prefixes.version, block.prefixes.items_max
+                for row in block.prefixes.table.decode(block.take(self.index, self.time_ns, [])):
+                    block.whole_rows.append([version, *row][:items_max])
+                block.whole_rows.sort(key=_sequence_of)
+
+    def _store_block(self, block: OpenBlock) -> None:
+        """Encode a block's records, if any, with as many of its whole rows as fit. The rows that remain are later than
+        all records.
+        """
+        if block.count:
+            sequence, room = block.first_sequence, ROWS_PER_KEY_MAX - block.count
+            whole_rows = block.whole_rows
+            if whole_rows:
+                sequence = min(sequence, whole_rows[0][_SEQUENCE])
+                whole_rows = whole_rows[:room]
+                del block.whole_rows[:room]
+            value = block.take(self.index, self.time_ns, whole_rows)
+            self._stored.append((block.prefix + _pack_tail(self.index, sequence), value))
+
+    def _store_rows(self, prefix: bytes, rows: list[Any]) -> None:
+        if len(rows) == 1:
+            self._stored.append((prefix + _pack_tail(self.index, rows[0][_SEQUENCE]), _encode(rows[0])))
+            return
+        for first in range(0, len(rows), ROWS_PER_KEY_MAX):
+            together = rows[first : first + ROWS_PER_KEY_MAX]
+            self._stored.append((prefix + _pack_tail(self.index, together[0][_SEQUENCE]), _encode(together)))
 
     def take_stored(self) -> list[Any]:
         """Remove the current log entry's history rows from the buffer, and return them as storage keys and values.
@@ -204,128 +338,113 @@ class RowWriter:
         Rows with the same prefix share one key, which carries the first row's sequence number, because storing a key
         costs several times as much as building a row.
         """
-        found: list[Any] = []
+        if self._stores_blocks:
+            for block in self._blocks.values():
+                self._store_block(block)
+        else:
+            self._expand()
         for prefix, rows in self.rows.items():
-            if len(rows) == 1:
-                found.append((prefix + _pack_tail(self.index, rows[0][_SEQUENCE]), _encode(rows[0])))
-                continue
-            for first in range(0, len(rows), ROWS_PER_KEY_MAX):
-                together = rows[first : first + ROWS_PER_KEY_MAX]
-                found.append((prefix + _pack_tail(self.index, together[0][_SEQUENCE]), _encode(together)))
+            if rows:
+                self._store_rows(prefix, rows)
         self.rows.clear()
-        self.reset()
+        self._blocks.clear()
+        self._orders.last = self._fills.last = self._trades.last = None
+        found, self._stored = self._stored, []
         return found
 
-    def _price(self, instrument_id: object, ticks: Any) -> object:
-        return ticks * self._bars.scales[instrument_id][0]
+    def _price(self, instrument_id: object, ticks: int) -> int:
+        if instrument_id is not self._scaled:
+            self._scaled, self._tick_units = instrument_id, self._bars.scales[instrument_id][0]
+        return ticks * self._tick_units
 
     def _accepted(self, event: Any) -> None:
-        terms: Terms = _astuple(event)
-        order_id, _, instrument_id, _, _, _, price_type, ticks, volume, _, _, _ = terms
-        price = None if price_type else self._price(instrument_id, ticks)
-        self._live[order_id] = terms = _with(terms, price, volume)
-        self._order_row(terms, price, volume, ACCEPTED, 0, None)
+        fields: _Accepted = _astuple(event)
+        order_id, account_id, instrument_id, name, direction, offset, kind, ticks, volume, lasts, fills, source = fields
+        price_type: i64 = kind
+        price = self._price(instrument_id, ticks) if price_type == LIMIT else 0
+        codes = _codes(price_type, direction, offset, lasts, fills, source)
+        terms = self._live[order_id] = OrderTerms(account_id, order_id, instrument_id, name, price, volume, codes)
+        self._order_row(terms, terms.volume, ACCEPTED, 0, 0)
 
     def _modified(self, event: Any) -> None:
-        terms: Terms = self._live[event.order_id]
-        order_id, _, instrument_id, _, _, _, price_type, _, _, _, _, _ = terms
-        price, left = self._price(instrument_id, event.price_ticks), event.volume_left
-        # For an order placed without a price, a machine restored from a snapshot cannot tell this price from the
-        # effective one, so later rows omit it.
-        self._live[order_id] = terms = _with(terms, None if price_type else price, event.volume)
-        self._order_row(terms, price, left, ACCEPTED if left == event.volume else PARTIAL, 1, None)
+        terms = self._live[event.order_id]
+        left: int = event.volume_left
+        terms.price, terms.volume = self._price(terms.instrument_id, event.price_ticks), event.volume
+        self._order_row(terms, left, ACCEPTED if left == terms.volume else PARTIAL, 1, 0)
+        if terms.codes & 0xFF != LIMIT:
+            # For an order placed without a price, a machine restored from a snapshot cannot tell this price from the
+            # effective one, so later rows omit it.
+            terms.price = 0
 
     def _cancelled(self, event: Any) -> None:
-        order_id, reason = event.order_id, event.reason
-        terms: Terms = self._live[order_id]
+        order_id = event.order_id
+        reason: int = event.reason
+        terms = self._live[order_id]
         del self._live[order_id]
-        self._order_row(
-            terms, terms[_PRICE], event.volume_left, EXPIRED if reason in _EXPIRY_REASONS else CANCELLED, 2, reason
-        )
+        self._order_row(terms, event.volume_left, EXPIRED if _EXPIRY_BITS >> reason & 1 else CANCELLED, 2, reason)
 
-    def _order_row(self, terms: Terms, price: object, left: object, state: int, event: int, reason: object) -> None:
+    def _order_row(self, terms: OrderTerms, left: i64, state: i64, event: int, reason: int) -> None:
         if self.writing:
-            (
-                order_id,
-                account_id,
-                instrument_id,
-                name,
-                direction,
-                offset,
-                price_type,
-                _,
-                volume,
-                lasts,
-                fills,
-                source,
-            ) = terms
-            row = (
-                self._orders.version, self.day, self.index, self.next_sequence(), self.time_ns, account_id, order_id,
-                instrument_id, name, direction, offset, price_type, price, volume, left, lasts, fills, source, state,
-                event, reason, None, None,
-            )  # fmt: skip
-            self._orders.add(account_id, row)
+            block = self._block(self._orders, terms.account_id)
+            record = block.begin_order_record(self.next_sequence(), terms, left, state)
+            record.append(event)
+            record.append(reason)
 
     def _traded(self, trade: Any) -> None:
-        instrument_id: str = trade.instrument_id
-        totals = self._totals
-        if totals is None or totals.instrument_id != instrument_id:
-            self._update_bars()
-            totals = self._totals = TradeTotals(instrument_id, self._bars)
-        turnover: object = totals.add(trade)
-        price: object = totals.close
-        taker: int = trade.taker_direction
+        fields: _Traded = _astuple(trade)
+        (
+            number, instrument_id, ticks, lots, direction, _, buy_id, buy_offset, buy_left, buy_fee, buy_profit,
+            _, sell_id, sell_offset, sell_left, sell_fee, sell_profit,
+        ) = fields  # fmt: skip
+        totals = self._totals.get(instrument_id)
+        if totals is None:
+            totals = self._totals[instrument_id] = TradeTotals(instrument_id, self._bars)
+        trade_id: int = number
+        volume: int = lots
+        taker: int = direction
+        turnover = clamp_int64(totals.add(ticks, volume, buy_offset, sell_offset))
         if self.writing:
-            row = (
-                self._trades.version, self.day, self.index, self.next_sequence(), self.time_ns, instrument_id,
-                trade.trade_id, price, trade.volume, turnover, taker, totals.open_interest,
-            )  # fmt: skip
-            self._trades.add(instrument_id, row)
-        self._fill(
-            trade, price, turnover, taker > 0, trade.buy_order_id, trade.buy_left, trade.buy_fee_units,
-            trade.buy_close_profit_units,
-        )  # fmt: skip
-        self._fill(
-            trade, price, turnover, taker <= 0, trade.sell_order_id, trade.sell_left, trade.sell_fee_units,
-            trade.sell_close_profit_units,
-        )  # fmt: skip
+            record = self._block(self._trades, instrument_id).begin_record(self.next_sequence())
+            write_i64_le(record, trade_id)
+            write_i64_le(record, totals.close)
+            write_i64_le(record, volume)
+            write_i64_le(record, turnover)
+            record.append(taker & 0xFF)
+            write_i64_le(record, totals.open_interest)
+        # Orders of a simulated or replayed market have no order id and get no row.
+        has_buyer, has_seller = bool(buy_id), bool(sell_id)
+        both = trade_id, totals.close, volume, turnover, 0 if has_buyer and has_seller else 1
+        if has_buyer:
+            self._fill(both, taker > 0, buy_id, buy_left, buy_fee, buy_profit)
+        if has_seller:
+            self._fill(both, taker <= 0, sell_id, sell_left, sell_fee, sell_profit)
 
     def _fill(
-        self,
-        trade: Any,
-        price: object,
-        turnover: object,
-        takes: bool,
-        order_id: Any,
-        left: int,
-        fee: object,
-        profit: Any,
+        self, both: tuple[int, int, int, int, int], takes: bool, order_id: object, left: int, fee: int, profit: int
     ) -> None:
-        """Write the history row for the buyer's or the seller's side of a trade.
-
-        Orders of a simulated or replayed market have no order id and get no row.
-        """
-        if not order_id:
-            return
-        terms: Terms = self._live[order_id]
+        """Write the history row for one side of a trade. `both` has the columns that the two sides share."""
+        terms = self._live[order_id]
         if not left:
             del self._live[order_id]
         if self.writing:
-            _, account_id, instrument_id, name, direction, offset, price_type, limit, volume, lasts, fills, source = (
-                terms
-            )
-            row = (
-                self._fills.version, self.day, self.index, self.next_sequence(), self.time_ns, account_id, order_id,
-                instrument_id, name, direction, offset, price_type, limit, volume, left, lasts, fills, source,
-                PARTIAL if left else FILLED, trade.trade_id, 1 if takes else 0, price, trade.volume, turnover, fee,
-                profit, profit + self.credited.pop(account_id, 0) if self.credited else profit,
-                self.history_lots.pop(account_id, 0) if self.history_lots else 0,
-                None if trade.buy_order_id and trade.sell_order_id else 1,
-            )  # fmt: skip
-            self._fills.add(account_id, row)
+            trade_id, price, volume, turnover, counterparty = both
+            account_id = terms.account_id
+            block = self._block(self._fills, account_id)
+            record = block.begin_order_record(self.next_sequence(), terms, left, PARTIAL if left else FILLED)
+            write_i64_le(record, trade_id)
+            record.append(1 if takes else 0)
+            write_i64_le(record, price)
+            write_i32_le(record, volume)
+            write_i64_le(record, turnover)
+            write_i64_le(record, fee)
+            write_i64_le(record, profit)
+            write_i64_le(record, clamp_int64(profit + self.credited.pop(account_id, 0)) if self.credited else profit)
+            write_i32_le(record, self._history_lots.pop(account_id, 0) if self._history_lots else 0)
+            record.append(counterparty)
 
 
-def _with(terms: Terms, price: object, volume: object) -> Terms:
-    """Return a copy of an order's tuple of fields, with a new price and volume."""
-    order_id, account_id, instrument_id, name, direction, offset, price_type, _, _, lasts, fills, source = terms
-    return order_id, account_id, instrument_id, name, direction, offset, price_type, price, volume, lasts, fills, source
+def clamp_int64(units: int) -> int:
+    """Clamp a value to the range of a 64-bit integer column, which a day's turnover or a rejected price can exceed."""
+    if -_SMALL < units < _SMALL:
+        return units
+    return min(max(units, -INT64_MAX), INT64_MAX)

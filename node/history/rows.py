@@ -20,18 +20,19 @@ import msgspec
 from node.exchange import codec, commands, events
 from node.exchange.events import Event
 from node.exchange.machine import Machine
-from node.exchange.rules import FIRST
+from node.exchange.rules import FIRST, LEVELS
 from node.exchange.types import MARKET_ACCOUNT
 from node.history import imported_rows
 from node.history.row_writer import ACCEPTED as ACCEPTED
 from node.history.row_writer import CANCELLED as CANCELLED
 from node.history.row_writer import EXPIRED as EXPIRED
 from node.history.row_writer import FILLED as FILLED
+from node.history.row_writer import INT64_MAX as INT64_MAX
 from node.history.row_writer import LIMIT as LIMIT
 from node.history.row_writer import PARTIAL as PARTIAL
 from node.history.row_writer import ROWS_PER_KEY_MAX as ROWS_PER_KEY_MAX
 from node.history.row_writer import Live as Live
-from node.history.row_writer import RowWriter
+from node.history.row_writer import RowWriter, clamp_int64
 from node.history.row_writer import Stored as Stored
 from node.market.bars import Bars, Market
 from node.market.candles import Bar, Candles
@@ -93,20 +94,20 @@ class Prefixes(dict[str, bytes]):
 
     def __init__(self, table: Table) -> None:
         super().__init__()
-        self._table = table
+        self.table = table
         self._day = table.prefix(0)
         self.follow(FIRST.level)
 
     def follow(self, level: int) -> None:
-        self.version, columns = self._table.shape_at(level)
-        self.items_max = 1 + columns if columns < len(self._table.columns) else None  # None: all columns
+        self.version, columns = self.table.shape_at(level)
+        self.items_max = 1 + columns if columns < len(self.table.columns) else None  # None: all columns
 
     def open_day(self, trading_day: int) -> None:
         self.clear()
-        self._day = self._table.prefix(trading_day)
+        self._day = self.table.prefix(trading_day)
 
     def __missing__(self, name: str) -> bytes:
-        prefix = self[name] = self._day + keys.text(name) if self._table.key else self._day
+        prefix = self[name] = self._day + keys.text(name) if self.table.key else self._day
         return prefix
 
 
@@ -150,10 +151,8 @@ class Recorder:
         self._prefixes = {table: Prefixes(table) for table in history.TABLES}
         self._writer = RowWriter(self._bars, *(self._prefixes[table] for table in (ORDERS, FILLS, TRADES)))
         self._handlers: dict[type[Event], Callable[[Any], None]] = {
-            events.HistoryClosed: self._history_closed,
             events.SnapshotPlayed: self._bars.played,
             events.MarketFunded: self._market_funded,
-            events.HistoryLotsClosed: self._history_lots_closed,
             events.TradeBusted: self._trade_busted,
             events.FillReversed: self._fill_reversed,
             events.SettlementCorrected: self._settlement_corrected,
@@ -244,16 +243,15 @@ class Recorder:
 
     def _follow(self, level: int) -> None:
         """Switch to the row versions and columns that the history tables have at a new rules level."""
+        self._writer.follow(LEVELS[level - 1].stores_row_blocks)
         for prefixes in self._prefixes.values():
             prefixes.follow(level)
-        self._writer.reset()
 
     def _set_day(self, trading_day: int) -> None:
         self._day = trading_day
         for prefixes in self._prefixes.values():
             prefixes.open_day(trading_day)
-        self._writer.day = trading_day
-        self._writer.reset()
+        self._writer.open_day(trading_day)
 
     # Orders
 
@@ -262,21 +260,13 @@ class Recorder:
         scale = self._scales.get(command.instrument_id)
         price = None
         if command.price_type == LIMIT and scale is not None:
-            price = _clamp_int64(command.price_ticks * scale[0])
+            price = clamp_int64(command.price_ticks * scale[0])
         self._put(
             ORDERS, command.account_id[:ID_MAX], command.account_id[:ID_MAX], None, command.instrument_id[:ID_MAX],
             command.client_order_id[:ID_MAX], command.direction, command.offset, command.price_type, price,
             command.volume, command.volume, command.time_condition, command.volume_condition, 0, REJECTED, 3, None,
             refusal.code, english(refusal.detail),
         )  # fmt: skip
-
-    def _history_closed(self, event: events.HistoryClosed) -> None:
-        if self._writing:
-            self._writer.credited[event.account_id] = event.credited_units
-
-    def _history_lots_closed(self, event: events.HistoryLotsClosed) -> None:
-        if self._writing:
-            self._writer.history_lots[event.account_id] = event.volume
 
     # Corrections
 
@@ -321,7 +311,7 @@ class Recorder:
                 [level[0] * unit for level in quote.bids], [level[1] for level in quote.bids],
                 [level[0] * unit for level in quote.asks], [level[1] for level in quote.asks],
                 day.last * unit, day.high * unit or None, day.low * unit or None, day.volume,
-                _clamp_int64(day.turnover * value), day.open_interest,
+                clamp_int64(day.turnover * value), day.open_interest,
             )  # fmt: skip
 
     def _bar(self, bar: Bar) -> None:
@@ -394,7 +384,7 @@ class Recorder:
         self._put(
             SETTLEMENTS, event.instrument_id, event.instrument_id, event.settlement_ticks * unit,
             event.open_ticks * unit or None, event.high_ticks * unit or None, event.low_ticks * unit or None,
-            event.close_ticks * unit or None, event.volume, _clamp_int64(event.turnover_ticks * value),
+            event.close_ticks * unit or None, event.volume, clamp_int64(event.turnover_ticks * value),
             event.open_interest, event.upper_limit_ticks * unit, event.lower_limit_ticks * unit, self._price_source,
         )  # fmt: skip
 
@@ -412,7 +402,7 @@ class Recorder:
         self._put(
             FILLS, event.account_id, event.account_id, None, event.instrument_id, "", event.direction, CLOSE, LIMIT,
             None, event.volume, 0, 0, 0, EXPIRY, FILLED, -event.expiry_id, 0, event.price_ticks * unit, event.volume,
-            _clamp_int64(event.price_ticks * event.volume * value), 0, event.profit_units,
+            clamp_int64(event.price_ticks * event.volume * value), 0, event.profit_units,
             event.profit_units + self._writer.credited.pop(event.account_id, 0), None, None,
         )  # fmt: skip
 
@@ -503,10 +493,3 @@ SUBJECTS: Final = (
     "account_id", "user_id", "username", "instrument_id", "calendar_id", "target", "announcement_id", "title",
     "trading_day", "level", "contest_id",
 )  # fmt: skip
-
-INT64_MAX: Final = 2**63 - 1
-
-
-def _clamp_int64(units: int) -> int:
-    """Clamp a value to the range of a 64-bit integer column, which a day's turnover or a rejected price can exceed."""
-    return min(max(units, -INT64_MAX), INT64_MAX)
