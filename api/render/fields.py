@@ -5,14 +5,14 @@ This module is compiled (`node.native`). `api.render.objects` exports its names,
 
 from __future__ import annotations
 
-import sys
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from msgspec.structs import astuple
 
+from api.bodies.positions import Position
 from node.exchange.events import TradeExecuted
-from node.exchange.queries import AccountFigures, PositionFigures, SideFigures
+from node.exchange.queries import AccountFigures, PositionFigures
 from node.exchange.types import (
     MONEY_SCALE,
     AccountType,
@@ -48,15 +48,8 @@ ALIVE_MAX: Final = int(OrderState.PARTIALLY_FILLED)
 MARKET: Final = int(PriceType.MARKET)
 _SCALE: Final = Decimal(MONEY_SCALE)
 ID_DIGITS: Final = 10
-_SIDE_KEYS: Final = (
-    "volume_{}_today", "pos_{}_today", "volume_{}_his", "pos_{}_his", "volume_{}_yd", "volume_{}",
-    "volume_{}_frozen_today", "volume_{}_frozen_his", "volume_{}_frozen", "open_price_{}", "open_cost_{}",
-    "position_price_{}", "position_cost_{}", "float_profit_{}", "position_profit_{}", "margin_{}",
-)  # fmt: skip
-# Interned, because msgspec matches other keyword names to fields by comparing their text with that of every field.
-_LONG_KEYS: Final = [sys.intern(key.format("long")) for key in _SIDE_KEYS]
-_SHORT_KEYS: Final = [sys.intern(key.format("short")) for key in _SIDE_KEYS]
-
+_POSITION_KEYS: Final[Any] = Position.__struct_fields__
+_FLOAT_UNITS_MAX: Final = 999_999_999_999_999  # a float keeps any 15 significant digits
 
 FRACTIONS_CACHED: Final = 4_096  # most orders share a few prices
 _fractions: Final[dict[object, Decimal]] = {}
@@ -82,6 +75,19 @@ def money(units: int) -> Number:
     """
     number: Any = _fraction(units) if units % MONEY_SCALE else units // MONEY_SCALE
     return number
+
+
+def _amount(units: int, floats: bool) -> Any:
+    """Convert an amount like `money`. With `floats`, prefer a float if it is encoded as the same text.
+
+    A float is much cheaper to create and to encode than a Decimal, but it is no good for further arithmetic.
+
+    >>> _amount(35_000_000, True), _amount(125_001, True), _amount(10**15 + 1, True)
+    (3500, 12.5001, Decimal('100000000000.0001'))
+    """
+    if floats and units % MONEY_SCALE and -_FLOAT_UNITS_MAX <= units <= _FLOAT_UNITS_MAX:
+        return float(units) / float(MONEY_SCALE)
+    return money(units)
 
 
 def price(instrument: Listed, ticks: int) -> Number:
@@ -157,19 +163,18 @@ def order_values(order: OrderFields) -> Any:
 
 
 def account_fields(
-    account_id: str, user_id: str, name: str, kind: int, created_ns: int, figures: AccountFigures
+    account_id: str, user_id: str, name: str, kind: int, created_ns: int, figures: AccountFigures, floats: bool = False
 ) -> tuple[Any, ...]:
-    """Return an account's funds for an API response, in the field order of `AccountBody`."""
-    return (
-        account_id,
-        user_id,
-        name,
-        ACCOUNT_TYPES[kind],
-        CURRENCY,
-        *map(money, figures),
-        risk_ratio(figures.margin, figures.balance),
-        created_ns,
-    )
+    """Return an account's funds for an API response, in the field order of `AccountBody`. Set `floats` if the values
+    will only be encoded.
+    """
+    values: list[Any] = [account_id, user_id, name, ACCOUNT_TYPES[kind], CURRENCY]
+    amounts: Any = figures
+    for units in amounts:
+        values.append(_amount(units, floats))  # noqa: PERF401 (compiled, this is the fastest form)
+    values.append(risk_ratio(figures.margin, figures.balance))
+    values.append(created_ns)
+    return tuple(values)
 
 
 def risk_ratio(margin: int, balance: int) -> Number | None:
@@ -187,31 +192,42 @@ def position_fields(account_id: str, user_id: str, instrument: Listed, figures: 
 
     The names follow QIFI, the account format of the QUANTAXIS tools.
     """
-    body: dict[str, Any] = {
-        "account_id": account_id,
-        "user_id": user_id,
-        "exchange_id": instrument.exchange,
-        "instrument_id": instrument.instrument_id,
-        "last_price": price(instrument, figures.last_ticks),
-    }
+    return dict(zip(_POSITION_KEYS, position_values(account_id, user_id, instrument, figures), strict=True))
+
+
+def position_values(
+    account_id: str, user_id: str, instrument: Listed, figures: PositionFigures, floats: bool = False
+) -> list[Any]:
+    """Return the values of `position_fields`, in the field order of `Position`. Set `floats` if they will only be
+    encoded.
+    """
     long, short = figures.long, figures.short
-    body.update(zip(_LONG_KEYS, _side_values(long, instrument), strict=True))
-    body.update(zip(_SHORT_KEYS, _side_values(short, instrument), strict=True))
-    body["float_profit"] = money(long.float_profit + short.float_profit)
-    body["position_profit"] = money(long.position_profit + short.position_profit)
-    body["margin"] = money(long.margin + short.margin)
-    return body
-
-
-def _side_values(side: SideFigures, instrument: Listed) -> list[Any]:
-    """Return the API values of the long or the short side of a position, in the order of `_SIDE_KEYS`."""
-    today, his, frozen_today, frozen_his, open_cost, position_cost, float_profit, position_profit, margin = side
-    volume, value = today + his, instrument.tick_value
+    tick: int = instrument.terms.tick_units
+    value: int = instrument.tick_value
+    longs, shorts = long.volume_today + long.volume_his, short.volume_today + short.volume_his
     return [
-        today, today, his, his, his, volume, frozen_today, frozen_his, frozen_today + frozen_his,
-        average(instrument, open_cost, volume), money(open_cost * value), average(instrument, position_cost, volume),
-        money(position_cost * value), money(float_profit), money(position_profit), money(margin),
+        account_id, instrument.instrument_id, user_id, instrument.exchange,
+        long.volume_today, long.volume_his, longs,
+        long.frozen_today, long.frozen_his, long.frozen_today + long.frozen_his,
+        short.volume_today, short.volume_his, shorts,
+        short.frozen_today, short.frozen_his, short.frozen_today + short.frozen_his,
+        _per_lot(long.open_cost_ticks * tick, longs, floats), _per_lot(short.open_cost_ticks * tick, shorts, floats),
+        _amount(long.open_cost_ticks * value, floats), _amount(short.open_cost_ticks * value, floats),
+        _per_lot(long.position_cost_ticks * tick, longs, floats),
+        _per_lot(short.position_cost_ticks * tick, shorts, floats),
+        _amount(long.position_cost_ticks * value, floats), _amount(short.position_cost_ticks * value, floats),
+        _amount(figures.last_ticks * tick, floats),
+        _amount(long.float_profit, floats), _amount(short.float_profit, floats),
+        _amount(long.float_profit + short.float_profit, floats),
+        _amount(long.position_profit, floats), _amount(short.position_profit, floats),
+        _amount(long.position_profit + short.position_profit, floats),
+        _amount(long.margin, floats), _amount(short.margin, floats), _amount(long.margin + short.margin, floats),
+        long.volume_today, long.volume_his, long.volume_his, short.volume_today, short.volume_his, short.volume_his,
     ]  # fmt: skip
+
+
+def _per_lot(units: int, lots: int, floats: bool) -> Any:
+    return _amount(half_even(units, lots), floats) if lots else None
 
 
 def own_trade_fields(

@@ -67,8 +67,7 @@ class Broadcast:
             return self.frames(encoding)
         array = self._arrays.get(encoding)
         if array is None:
-            joined = encoding.join([encoding.encode(each) for each in self.messages])
-            array = self._arrays[encoding] = encoding.frame(joined)
+            array = self._arrays[encoding] = encoding.frame(encoding.encode(self.messages))
         return array
 
 

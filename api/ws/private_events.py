@@ -1,43 +1,55 @@
-"""Converts a user's private events (trades, order updates and account updates) to `/ws` messages."""
+"""Converts a user's private events (trades, order updates and account updates) to `/ws` messages.
+
+This module is compiled (`node.native`).
+"""
 
 from __future__ import annotations
 
+from typing import Any, Final
+
 from api.backend.saved_orders import SavedOrders
-from api.backend.values import AccountChange, OrderChange, PrivateEvent, PrivateEvents, TradeSide
+from api.backend.values import OrderChange, PrivateEvent, PrivateEvents, TradeSide
 from api.bodies.events import AccountEvent, OrderEvent, TradeEvent
 from api.bodies.positions import Position
-from api.render.objects import account_fields, order_fields, own_trade_fields, position_fields
+from api.render.fields import account_fields, order_fields, own_trade_fields, position_values
 from api.sockets.encoding import Broadcast
 from api.ws.packed_events import packed_events
 
+_TRADE_SIDE: Final[Any] = TradeSide
+_ORDER_CHANGE: Final[Any] = OrderChange
+
 
 def to_broadcast(update: PrivateEvents) -> Broadcast:
-    return Broadcast(*[message(event, update.first + n) for n, event in enumerate(update.events)])
+    first: int = update.first
+    return Broadcast(*[message(event, first + place) for place, event in enumerate(list(update.events))])
 
 
 def to_packed_broadcast(update: PrivateEvents) -> Broadcast:
     """Convert a user's events from one log entry to `/ws` messages, combining trades and order updates into one."""
-    packed, count = packed_events(update.first, list(update.events))
-    rest = [message(event, seq) for seq, event in enumerate(update.events[count:], update.first + count)]
-    return Broadcast(*packed, *rest)
+    first: int = update.first
+    events = list(update.events)
+    messages, count = packed_events(first, events)
+    messages += [message(events[place], first + place) for place in range(count, len(events))]
+    return Broadcast(*messages)
 
 
 def message(event: PrivateEvent | SavedOrders, seq: int) -> TradeEvent | OrderEvent | AccountEvent:
-    """Return the `/ws` message for one of a user's trade, order or account events."""
-    if type(event) is TradeSide:
-        fields = own_trade_fields(event.trade, event.direction, event.contract, event.time_ns, event.log_index)
+    """Return the `/ws` message for one of a user's trade, order or account events. It is meant only for encoding."""
+    if isinstance(event, SavedOrders):
+        return OrderEvent(*event.values(seq), event_seq=seq, prev_seq=seq - 1, log_index=event.log_index)
+    plain: Any = event
+    if type(plain) is _TRADE_SIDE:
+        fields = own_trade_fields(plain.trade, plain.direction, plain.contract, plain.time_ns, plain.log_index)
         return TradeEvent(*fields, event_seq=seq, prev_seq=seq - 1)
-    if type(event) is SavedOrders or type(event) is OrderChange:
-        fields = event.values(seq) if isinstance(event, SavedOrders) else order_fields(event.view)
-        return OrderEvent(*fields, event_seq=seq, prev_seq=seq - 1, log_index=event.log_index)
-    assert isinstance(event, AccountChange)
-    account_id, user_id = event.account_id, event.user_id
-    return AccountEvent(
-        *account_fields(account_id, user_id, event.account_name, event.account_type, event.created_ns, event.figures),
-        positions=[
-            Position(**position_fields(account_id, user_id, held.contract, held.figures())) for held in event.positions
-        ],
-        event_seq=seq,
-        prev_seq=seq - 1,
-        log_index=event.log_index,
+    if type(plain) is _ORDER_CHANGE:
+        return OrderEvent(*order_fields(plain.view), event_seq=seq, prev_seq=seq - 1, log_index=plain.log_index)
+    account_id: str = plain.account_id
+    user_id: str = plain.user_id
+    funds = account_fields(
+        account_id, user_id, plain.account_name, plain.account_type, plain.created_ns, plain.figures, floats=True
     )
+    positions = [
+        Position(*position_values(account_id, user_id, held.contract, held.figures(), floats=True))
+        for held in plain.positions
+    ]
+    return AccountEvent(*funds, positions=positions, event_seq=seq, prev_seq=seq - 1, log_index=plain.log_index)

@@ -260,9 +260,9 @@ def figures_at(
     instrument_id: str, tick_value: int, last: int, long: PositionSide | Lots, short: PositionSide | Lots
 ) -> PositionFigures:
     """Value an account's long and short positions in one instrument at the price `last`."""
-    return PositionFigures(
-        instrument_id, last, _side_figures(long, last, tick_value), _side_figures(short, last, tick_value)
-    )
+    values = instrument_id, last, _side_figures(long, last, tick_value), _side_figures(short, last, tick_value)
+    figures: PositionFigures = _new_tuple(PositionFigures, values)
+    return figures
 
 
 def _float_profit(side: PositionSide | Lots, last: int, value: int) -> int:
@@ -276,7 +276,7 @@ def _float_profit(side: PositionSide | Lots, last: int, value: int) -> int:
 def _side_figures(side: PositionSide | Lots, last: int, value: int) -> SideFigures:
     volume = side.today + side.his
     cost = side.today_cost + side.his_cost
-    return SideFigures(
+    values = (
         side.today,
         side.his,
         side.frozen_today,
@@ -287,6 +287,8 @@ def _side_figures(side: PositionSide | Lots, last: int, value: int) -> SideFigur
         side.direction * (last * volume - cost) * value,
         side.margin,
     )
+    figures: SideFigures = _new_tuple(SideFigures, values)
+    return figures
 
 
 class MarginFigures(NamedTuple):
