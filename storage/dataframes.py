@@ -41,9 +41,11 @@ from storage.schema import MALFORMED, SCALE, Column, Kind, Table
 from storage.segments import ANY, EMPTY, RANGED, UNBOUNDED, Bounds, Segment, Span, Top, leading, within
 
 CHUNK_ROWS: Final = 32_768  # rows decoded at a time
-# Peak bytes of memory per byte of keys and values decoded. A million trades peak at 245 MB, of which the frame is 91
-# MB. Stored, they take 74 MB with one key each, and 45 MB when many share a key.
+# Peak bytes of memory per byte of keys and values decoded, when many rows share a key. A million rows peak at about 150
+# MB in `trades` and 400 MB in `fills`. In `orders` they peak at 280 MB, and take only 39 MB if they are stored in row
+# blocks and have no client order ids.
 MEMORY_PER_BYTE: Final = 6
+_MEMORY_PER_BYTE_OF: Final = {history.ORDERS: 7, history.FILLS: 5, history.TRADES: 5}
 MEGABYTE: Final = 1024 * 1024
 ENTRY_BYTES: Final = 1024  # estimated overhead of a cache entry, including its key
 Row = tuple[bytes, bytes | None]
@@ -142,7 +144,7 @@ def _next_chunk(table: Table, values: Iterator[bytes]) -> pl.DataFrame:
     whole: list[Any] = []  # the column values of the rows that are stored whole, one row after another
     blocks: list[Block] = []
     for value in values:
-        if layout is not None and value.startswith(BLOCK_START):
+        if value[:2] == BLOCK_START and layout is not None:
             blocks.append(block := decode_block(value))
             count += layout.count(block)
             rows = block.whole_rows and table.complete(block.whole_rows)
@@ -407,7 +409,8 @@ class _StoredSegment:
         """
         if self._cached() is not None:
             return 0
-        return MEMORY_PER_BYTE * sum(self._source.size(start, end) for start, end in self._ranges)
+        per_byte = _MEMORY_PER_BYTE_OF.get(self.table, MEMORY_PER_BYTE)
+        return per_byte * sum(self._source.size(start, end) for start, end in self._ranges)
 
     def span(self, column: str) -> Span:
         return self._history.remember((self,), "spans", self._spans).get(column, ANY)

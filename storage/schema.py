@@ -192,12 +192,12 @@ class Table:
     def decode(self, value: bytes) -> list[list[Any]]:
         """Decode a stored value into one list of column values per row. Raises UnreadableRow."""
         try:
-            if self.layout is not None and value.startswith(BLOCK_START):
+            if value[:2] == BLOCK_START and self.layout is not None:
                 block = decode_block(value)
                 rows = self.layout.rows(block, self._defaults_by_name)
                 return sorted(rows + self.complete(block.whole_rows), key=_SEQUENCE)
             rows = _decode(value)
-            return self.complete(rows if type(rows[0]) is list else [rows])
+            return self.complete(rows) if type(rows[0]) is list else [self._completed(rows.pop(0), rows)]
         except MALFORMED as error:
             raise self.unreadable(error) from error
 
