@@ -1,8 +1,8 @@
 """Converts applied Raft log entries to rows of the history tables, either on the order matching thread or in a worker
 process (`node.history.worker`).
 
-Both produce identical bytes behind one interface. The worker takes most of the work off the matching thread, but it
-decodes every event a second time, so it only pays off with a spare core (`uses_worker`).
+Both produce identical bytes behind one interface. The worker decodes every event a second time, so it is used only with
+a spare core (`uses_worker`). It saves the matching thread little for rows that are stored in blocks.
 """
 
 from __future__ import annotations
