@@ -4,6 +4,9 @@ Level 0 holds flushed tables, newest first, and they may overlap. Each deeper le
 as much as the level above. A level over its limit is merged into the next one. Level 0 is merged as a whole, so that
 older data never stays above newer data. In deeper levels the table with the least overlap for its size is chosen
 (RocksDB's "minimum overlapping ratio"). The merge streams: it holds one block per input and the filter of one output.
+
+History keys end with the log index, so each account or instrument appends to its own *series* of keys. A busy series
+gets tables of its own. They overlap nothing that is older, and so move down the levels without being rewritten.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ from operator import itemgetter
 
 from storage.block import Rows
 from storage.block_merge import Piece, merge_blocks
+from storage.keys import TAIL_BYTES
 from storage.manifest import LEVELS, State
 from storage.options import Options
 from storage.sstable import StoredBlock, TableInfo, TableWriter, overlapping
@@ -24,6 +28,9 @@ from storage.tables import Part, Tables
 # An output table ends before it overlaps more than this many grandparent tables, which limits the cost of compacting it
 # later.
 _GRANDPARENTS_MAX = 10
+# Data that fills this share of a table is worth a table of its own, to save rewriting it. Smaller tables would be too
+# many.
+_OWN_TABLE_SHARE = 0.2
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +123,11 @@ def pick(state: State, options: Options) -> Task | None:
     below = state.levels[level + 1]
     if level == 0:
         upper = state.levels[0]
+        if not any(info.deletions for info in upper):  # otherwise rewriting level 1 frees space
+            for info in below:  # first move what this compaction would only copy
+                move = Task(1, (info,), overlapping(state.levels[2], info.min_key, info.max_key))
+                if info.size >= _OWN_TABLE_SHARE * options.table_bytes and trivial(move, options):
+                    return move
         low = min(info.min_key for info in upper)
         high = max(info.max_key for info in upper)
         return Task(0, upper, overlapping(below, low, high))
@@ -171,32 +183,41 @@ class Run:
         self._options = options
         self._min_index = min(info.min_index for info in task.inputs)
         self._max_index = max(info.max_index for info in task.inputs)
+        self._series, self._series_bytes = b"", 0  # the series of the last key written, and its size so far
         self.outputs: list[TableInfo] = []
 
     def write(self, batches: Iterable[Piece], new_table: Callable[[], TableWriter]) -> None:
         """Write the merged rows as tables of the next level. Raises WriteFailed, DamagedHistory."""
         writer: TableWriter | None = None
-        overlap = 0
+        overlap, last_key = 0, b""
         size_max, overlap_max = self._options.table_bytes, _GRANDPARENTS_MAX * self._options.table_bytes
         try:
-            for batch in batches:
-                piece = batch
-                if not isinstance(piece, StoredBlock):
-                    piece = [row for row in piece if row[1] is not None or self._shadows(row[0])]
-                    if not piece:
-                        continue
-                passed = self._advance_grandparents(piece.low if isinstance(piece, StoredBlock) else piece[0][0])
+            for piece in self._pieces(batches):
+                low, high = (piece.low, piece.high) if isinstance(piece, StoredBlock) else (piece[0][0], piece[-1][0])
+                passed = self._advance_grandparents(low)
+                ends_series = _series(high) != self._series
                 if writer is not None:
-                    overlap += passed
-                    if writer.size >= size_max or overlap > overlap_max:
+                    overlap += sum(info.size for info in passed)
+                    skipped = sum(info.size for info in passed if info.min_key > last_key)  # no row falls in them
+                    if (
+                        writer.size >= size_max
+                        or overlap > overlap_max
+                        or skipped >= _OWN_TABLE_SHARE * size_max
+                        or (ends_series and self._is_busy())
+                    ):
                         self.outputs.append(writer.finish(self._min_index, self._max_index))
                         writer, overlap = None, 0
                 if writer is None:
                     writer = new_table()
+                before, last_key = writer.size, high
                 if isinstance(piece, StoredBlock):
                     writer.copy(piece, filtered=self._task.filtered)
                 else:
                     writer.extend(piece)
+                if ends_series:
+                    self._series, self._series_bytes = _series(high), 0
+                else:
+                    self._series_bytes += writer.size - before
             if writer is not None:
                 self.outputs.append(writer.finish(self._min_index, self._max_index))
         except BaseException:
@@ -204,18 +225,46 @@ class Run:
                 writer.abort()
             raise
 
+    def _pieces(self, batches: Iterable[Piece]) -> Iterator[Piece]:
+        """Drop the tombstones that hide nothing, and split the batches where an output table may have to end: after a
+        busy series, and before the batch's last series, which may turn out to be busy.
+        """
+        for batch in batches:
+            if isinstance(batch, StoredBlock):
+                if _series(batch.high) == self._series or not self._is_busy():
+                    yield batch
+                    continue
+                rows = batch.rows()
+            else:
+                rows = [row for row in batch if row[1] is not None or self._shadows(row[0])]
+            if rows:
+                first = 0
+                if self._is_busy():
+                    first = bisect_left(rows, True, key=lambda row: _series(row[0]) != self._series)
+                last = bisect_left(rows, _series(rows[-1][0]), first, key=_key)
+                yield from filter(None, (rows[:first], rows[first:last], rows[last:]))
+
+    def _is_busy(self) -> bool:
+        """Return True if the current series is large enough for tables of its own."""
+        return self._series_bytes >= _OWN_TABLE_SHARE * self._options.table_bytes
+
     def _shadows(self, key: bytes) -> bool:
         """Return whether a level deeper than the compaction's output may hold an older version of `key`. If so, a
         tombstone for the key must be kept.
         """
         return any(overlapping(level, key, key) for level in self._deeper)
 
-    def _advance_grandparents(self, key: bytes) -> int:
+    def _advance_grandparents(self, key: bytes) -> list[TableInfo]:
         """Advance through the "grandparent" SSTables (one level below the compaction's output) up to `key`, and return
-        the total size of those passed. The caller uses this to limit how much data one output table overlaps.
+        those passed. The caller uses this to limit how much data one output table overlaps.
         """
-        size = 0
+        passed = []
         while self._grandparent is not None and self._grandparent.max_key < key:
-            size += self._grandparent.size
+            passed.append(self._grandparent)
             self._grandparent = next(self._grandparents, None)
-        return size
+        return passed
+
+
+def _series(key: bytes) -> bytes:
+    """Return a history key without its log index and sequence number."""
+    return key[:-TAIL_BYTES]

@@ -75,7 +75,11 @@ class Lsm:
         self._waiters = 0  # threads that wait for the running compaction to end
         # The last state and options that needed no compaction; saves scanning every table again.
         self._nothing_to_compact: tuple[State | None, Options | None] = (None, None)
-        self._deferring = replace(options, level0_tables=max(options.level0_tables, options.level0_tables_max // 4))
+        self._deferring = replace(
+            options,
+            level0_tables=max(options.level0_tables, options.level0_tables_max // 4),
+            zstd_levels=options.zstd_levels[:2],  # so that no table is rewritten just to compress it a little better
+        )
         self._flush_worker = TableWorker(directory, 0)
         self._compaction_worker = TableWorker(directory, COMPACTION_NICENESS)
         self._closed = False
@@ -291,9 +295,9 @@ class Lsm:
     def compact_once(self, *, pace: Pace = unthrottled, hurry: bool = False) -> bool:
         """Run one compaction if an LSM level is over its size limit, and return whether one ran.
 
-        Set `hurry` during heavy writes. Level 0 is then skipped while it has room (`can_defer_compaction`), and new
-        tables that reuse blocks get no Bloom filter (`TableWriter.copy`). Raises WriteFailed or DamagedHistory, with
-        the tables unchanged.
+        Set `hurry` during heavy writes. Level 0 is then skipped while it has room (`can_defer_compaction`), new
+        tables that reuse blocks get no Bloom filter (`TableWriter.copy`), and a compressed table that can be moved is
+        not compressed again. Raises WriteFailed or DamagedHistory, with the tables unchanged.
         """
         with self._compacting:
             state, limits = self._state, self._deferring if hurry else self._options
@@ -303,7 +307,7 @@ class Lsm:
             if task is None:
                 self._nothing_to_compact = (state, limits)
                 return False
-            if compaction.trivial(task, self._options):
+            if compaction.trivial(task, limits):
                 moved = tuple((task.level + 1, info) for info in task.upper)
                 self._commit(Edit(0, self._next_number, task.removed, moved))
                 self._counters.moves += 1

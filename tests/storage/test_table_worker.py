@@ -96,6 +96,29 @@ def test_most_blocks_of_a_few_busy_accounts_are_not_decoded(tmp_path: Path) -> N
         check(lsm, model)
 
 
+@pytest.mark.parametrize("quiet_accounts", [False, True])
+def test_rows_of_busy_accounts_move_down_the_levels_without_being_rewritten(
+    tmp_path: Path, quiet_accounts: bool
+) -> None:
+    rng, model = random.Random(0), Model()
+    with closing(Lsm.open(tmp_path, replace(HERE, level0_tables_max=16, table_bytes=12_000))) as lsm:
+        for _ in range(24):
+            append(lsm, model, rng)
+            if quiet_accounts:
+                index = lsm.last_index + 1
+                rows = [(b"account %03d+" % number + struct.pack(">QI", index, 0), b"row") for number in range(3)]
+                lsm.apply(index, rows)
+                model.update(rows)
+            lsm.flush()
+            while lsm.compact_once(hurry=True):
+                pass
+        stats = lsm.stats()
+        assert stats.tables[3]
+        assert stats.counters.compacted_bytes < 1.5 * sum(stats.bytes)
+        assert sum(stats.bytes) / sum(stats.tables) > 12_000 / 4
+        check(lsm, model)
+
+
 def test_deeper_levels_are_compacted_while_level_0_is_deferred(tmp_path: Path) -> None:
     with closing(Lsm.open(tmp_path, replace(HERE, level1_bytes=1_000))) as lsm:
         two_tables(lsm)
