@@ -16,7 +16,6 @@ history worker has died (`node.history.pipeline`) restarts the same way.
 
 from __future__ import annotations
 
-import gc
 import logging
 import random
 import signal
@@ -77,7 +76,7 @@ from node.playback.peers import SharedFiles
 from node.playback.player import Player
 from node.runtime import entropy, huge_pages, sd_notify
 from node.runtime.clock import Clock, CorrectedClock, SystemClock
-from node.runtime.gc import Collector
+from node.runtime.gc import Collector, free_garbage
 from node.runtime.logs import RoleLog, fields
 from node.security import api_tls, certificates, client_tls, disk_identity, sealing, token_key
 from node.security.secrets import Administrator, load_administrator, load_signing_keys
@@ -658,11 +657,11 @@ async def _until_signalled(build: Callable[[], Node]) -> None:
 
 async def _run_with_restarts(build: Callable[[], Node], stop: trio.Event) -> None:
     """Run the node, and rebuild it from disk each time it asks for a restart."""
-    while await build().run(stop):
-        # Free the old state before loading the new one, or memory use would double. Unfreeze it first: the collector
-        # froze long-lived objects.
-        gc.unfreeze()
-        gc.collect()
+    while await (node := build()).run(stop):
+        # Free the old state before loading the new one, or memory use would double.
+        node.machine.discard()
+        del node
+        free_garbage()
 
 
 async def _wait_for_signal(signals: AsyncIterator[int], stop: trio.Event) -> None:

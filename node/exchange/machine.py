@@ -176,6 +176,18 @@ class Machine(State):
         """Yield a snapshot in chunks of bounded size. Do not apply entries until the last chunk is read."""
         return snapshot.take(self)
 
+    def discard(self) -> None:
+        """Drop all orders, so that the garbage collector can free the state. The machine is unusable afterwards."""
+        self.matcher.orders.clear()
+        for account in self.accounts.values():
+            account.orders.clear()
+            account.live.clear()
+            account.finished.clear()
+        for instrument in self.instruments.values():
+            for order in [*instrument.book.bids.orders(), *instrument.book.asks.orders()]:
+                instrument.book.leave(order)
+            instrument.played = None
+
     @classmethod
     def restore(cls, chunks: Iterable[bytes]) -> Machine:
         """Build a machine from the chunks of a snapshot. Raises SnapshotError."""

@@ -6,6 +6,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from mypy_extensions import mypyc_attr
+
 from node.exchange.types import OrderState
 
 if TYPE_CHECKING:
@@ -18,6 +20,9 @@ if TYPE_CHECKING:
 ACCEPTED: Final = int(OrderState.ACCEPTED)
 
 
+# The garbage collector does not track compiled orders, which saves it from scanning millions of them. They do form
+# reference cycles, so a state that is no longer needed must be freed with `Machine.discard`.
+@mypyc_attr(acyclic=True)
 class Order:
     """A mutable order. While it rests, `level`, `before` and `after` link it into its price level.
 

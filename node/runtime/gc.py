@@ -18,12 +18,22 @@ from typing import Final
 import trio
 
 from consensus.ticks import next_tick
+from node.exchange.orders import Order
 
 YOUNG_COMMANDS: Final = 1_000  # commands between young collections, which take about 1 ms each
+YOUNG_COMMANDS_COMPILED: Final = 8_000  # compiled orders are not tracked, which leaves far less to scan
+_HAVE_GC: Final = 1 << 14  # Py_TPFLAGS_HAVE_GC
 YOUNG_S: Final = 1.0  # maximum interval, because sockets and requests also create garbage
 FULL_S: Final = 60.0
 # Followers that start together would otherwise always pause together, and nothing commits without one of them.
 FULL_JITTER_S: Final = 10.0
+
+
+def free_garbage() -> None:
+    """Free every unreachable object, including those that `Collector` has frozen."""
+    gc.unfreeze()
+    gc.collect()
+    gc.collect()  # what only untracked objects referred to, such as orders that the first pass freed
 
 
 class Collector:
@@ -32,11 +42,12 @@ class Collector:
     def __init__(self) -> None:
         gc.disable()
         self._commands = 0
+        self._commands_max = YOUNG_COMMANDS if Order.__flags__ & _HAVE_GC else YOUNG_COMMANDS_COMPILED
 
     def applied(self, commands: int) -> None:
         """Count applied commands, and run a young-generation garbage collection after a fixed number of them."""
         self._commands += commands
-        if self._commands >= YOUNG_COMMANDS:
+        if self._commands >= self._commands_max:
             self._commands = 0
             gc.collect(0)
 

@@ -19,8 +19,10 @@ ROOT = native_loader.SOURCES.parents[1]
 SCRIPT = """
 from node.native import loader
 loader.use()
+import gc
 from hashlib import blake2b
-from node.exchange import machine, matching, trading
+from node.runtime.gc import free_garbage
+from node.exchange import ledger, machine, matching, trading
 from node.native import self_test
 from tests.exchange.stream import Stream
 streams = [Stream(seed) for seed in (3, 4, 5)]
@@ -35,6 +37,13 @@ snapshots = [b"".join(one.snapshot()) for one in machines]
 assert [b"".join(machine.Machine.restore([each]).snapshot()) for each in snapshots] == snapshots
 digests = [one.digest().hex() for one in machines] + [blake2b(each).hexdigest() for each in snapshots]
 digests += outputs.digest(), self_test.digest()
+accounts = {id(account) for one in machines for account in one.accounts.values()}
+assert all(one.matcher.live_count for one in machines)
+for one in machines:
+    one.discard()
+del one, stream, streams, machines
+free_garbage()
+assert not [one for one in gc.get_objects() if id(one) in accounts and type(one) is ledger.Account], "the state leaked"
 print([module.__file__.rpartition(".")[2] for module in (machine, matching, trading)], *digests)
 """
 
