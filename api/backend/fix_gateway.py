@@ -108,7 +108,7 @@ class FixGateway:
 
         It returns None if the order needs the full validation of `command_for`. The caller must check `may_place`.
         """
-        return partial(plain_commands.place_row, self._machine, self._machine.users[caller.user_id])
+        return partial(plain_commands.place_row, self._machine, self._machine.users[caller.user_id], encoded=False)
 
     def default_account_id(self, caller: Caller) -> str:
         """Return the account for orders that name none: the caller's only account if it is open, or else ""."""

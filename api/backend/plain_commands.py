@@ -1,7 +1,8 @@
 """Fast builders of exchange commands for the two most common WebSocket requests: a simple limit order and a cancel.
 
-They return None for anything unusual or invalid. The general code (`handlers.TO_COMMAND`) then builds the command or
-the error. Both give the same command for the same request. This module is compiled (`node.native`).
+They return the encoded command, or None for anything unusual or invalid. The general code (`handlers.TO_COMMAND`) then
+builds the command or the error. Both give the same command for the same request. This module is compiled
+(`node.native`).
 """
 
 from __future__ import annotations
@@ -11,11 +12,12 @@ from typing import Any, Final
 from msgspec.structs import asdict, astuple
 
 from api.backend import requests as rq
+from api.backend.plain_encoding import encode_cancel, encode_order
 from api.commands.trading import DIRECTION, OFFSET, SELF_TRADE
 from api.render.fields import ID_DIGITS
-from node.exchange.commands import CancelOrder, PlaceOrder
+from node.exchange.commands import PlaceOrder
 from node.exchange.state import State
-from node.exchange.types import PRICE_TICKS_MAX, VOLUME_MAX, TimeCondition
+from node.exchange.types import PRICE_TICKS_MAX, TEXT_MAX, VOLUME_MAX, TimeCondition
 from node.exchange.users import User
 
 _DIRECTION: Final[dict[str, Any]] = dict(DIRECTION)
@@ -25,7 +27,6 @@ _TIME_CONDITION: Final[dict[str, Any]] = {
     one.name: int(one) for one in (TimeCondition.GFD, TimeCondition.IOC, TimeCondition.GTC)
 }
 _place_order: Final[Any] = PlaceOrder
-_cancel_order: Final[Any] = CancelOrder
 _astuple: Final[Any] = astuple
 _ROW_REQUESTS: Final[dict[Any, Any]] = rq.ROW_REQUESTS
 
@@ -44,7 +45,7 @@ def request_of(row: Any) -> Any:
 
 
 def place_order(state: State, user: User, request: Any) -> Any:
-    """Build the command for a plain limit order. Return None if the request needs full validation."""
+    """Encode the command for a plain limit order. Return None if the request needs full validation."""
     fields: tuple[Any, Any, Any, Any, Any, Any, Any, Any, str, int, Any, bool, Any, Any, Any, Any, Any, Any, Any]
     fields = _astuple(request)
     (
@@ -65,18 +66,18 @@ def place_order(state: State, user: User, request: Any) -> Any:
         return None
     return _limit_order(
         state, user, account_id, instrument_id, direction, offset, volume, units, time_condition, name,
-        _SELF_TRADE[self_trade], deadline_ns,
+        _SELF_TRADE[self_trade], deadline_ns, True,
     )  # fmt: skip
 
 
-def place_row(state: State, user: User, row: Any) -> Any:
-    """Build the command for a limit order that was sent as an array of field values. Return None if it needs full
-    validation.
+def place_row(state: State, user: User, row: Any, encoded: bool = True) -> Any:
+    """Encode the command for a limit order that was sent as an array of field values. Return None if it needs full
+    validation. If `encoded` is False, return the command object instead of its bytes.
     """
     fields: tuple[str, str, str, str, int, int, str, str] = _astuple(row)
     account_id, instrument_id, direction, offset, volume, units, time_condition, name = fields
     return _limit_order(
-        state, user, account_id, instrument_id, direction, offset, volume, units, time_condition, name, 0, 0
+        state, user, account_id, instrument_id, direction, offset, volume, units, time_condition, name, 0, 0, encoded
     )
 
 
@@ -91,40 +92,48 @@ def _limit_order(
     units: int,
     time_condition: str,
     client_order_id: str,
-    self_trade: object,
-    deadline_ns: object,
+    self_trade: int,
+    deadline_ns: int,
+    encoded: bool,
 ) -> Any:
     account, instrument = user.accounts.get(account_id), state.resolve(instrument_id)
     lasts = _TIME_CONDITION.get(time_condition)
-    if account is None or instrument is None or lasts is None:
+    if account is None or instrument is None or lasts is None or len(client_order_id) > TEXT_MAX or deadline_ns < 0:
         return None
     tick = instrument.tick_units
     ticks = units // tick
     if ticks * tick != units or not (1 <= ticks <= PRICE_TICKS_MAX and 1 <= volume <= VOLUME_MAX):
         return None
+    account_id, instrument_id = account.account_id, instrument.instrument_id
+    sign, code = _DIRECTION[direction], _OFFSET[offset]
+    if encoded:
+        return encode_order(
+            account_id, instrument_id, sign, code, volume, ticks, lasts, self_trade, client_order_id, deadline_ns
+        )
     return _place_order(
-        account.account_id, instrument.instrument_id, _DIRECTION[direction], _OFFSET[offset], volume, 0, ticks, lasts,
-        0, 0, False, self_trade, client_order_id, deadline_ns, 0,
+        account_id, instrument_id, sign, code, volume, 0, ticks, lasts, 0, 0, False, self_trade, client_order_id,
+        deadline_ns, 0,
     )  # fmt: skip
 
 
 def cancel_order(user: User, request: Any) -> Any:
-    """Build the command that cancels one of the user's orders. Return None if the request needs full validation."""
+    """Encode the command that cancels one of the user's orders. Return None if the request needs full validation."""
     return cancel_row(user, request) if request.user_id is None else None
 
 
 def cancel_row(user: User, row: Any) -> Any:
-    """Build the command for a cancel request that was sent as an array of field values. Return None if it needs full
+    """Encode the command for a cancel request that was sent as an array of field values. Return None if it needs full
     validation.
     """
     account, text = user.accounts.get(row.account_id or ""), row.order_id
-    if account is None or not isinstance(text, str):
+    request_id: str = row.request_id
+    if account is None or not isinstance(text, str) or len(request_id) > TEXT_MAX:
         return None
     number: Any = _order_number(text)
     # `live` is checked first because it is smaller and usually has the order.
     if number not in account.live and number not in account.orders:
         return None
-    return _cancel_order(account.account_id, number, "", row.request_id)
+    return encode_cancel(account.account_id, number, request_id)
 
 
 def _order_number(text: str) -> int:

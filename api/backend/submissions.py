@@ -32,7 +32,7 @@ from node.exchange.users import User
 log = logging.getLogger(__name__)
 
 
-Pending = list[tuple[MessageId, Command]]
+Pending = list[tuple[MessageId, Command | None]]  # None: the command is decoded again if its reply needs it
 
 _SUBMIT: Final[Any] = SubmitOrder
 _CANCEL: Final[Any] = CancelOrder
@@ -44,7 +44,7 @@ _ORDER_ROW: Final[Any] = OrderRow
 _CANCEL_ROW: Final[Any] = CancelRow
 _response: Final[Any] = OrderResponse
 AS_ROW: Final[Any] = object()  # replaces the message id of a request that came as a row of a packed frame
-_ROW: Final[Any] = (AS_ROW, None)  # a pending row; its command is decoded again only if the reply needs it
+_ROW: Final[Any] = (AS_ROW, None)  # a pending row
 
 
 class Submissions:
@@ -86,12 +86,12 @@ class Submissions:
             if command is None:
                 try:
                     request = plain_commands.request_of(order) if kind in ROW_REQUESTS else order
-                    command = self._command_of(principal, request)
+                    command = encode_command(self._command_of(principal, request))
                 except ApiError as error:
                     refusals[place] = refused(order.id, error)
                     continue
-            commands.append(encode_command(command))
-            pending.append(_ROW if kind is _ORDER_ROW or kind is _CANCEL_ROW else (order.id, command))
+            commands.append(command)
+            pending.append(_ROW if kind is _ORDER_ROW or kind is _CANCEL_ROW else (order.id, None))
         if commands:
             try:
                 self._replica.propose(commands, partial(self._committed, principal, pending, commands, done))

@@ -1,4 +1,7 @@
-"""Builds the reply to a `packed_orders` message of `/ws` (PROTOCOL.md). This module is compiled (`node.native`)."""
+"""The loops over a batch of `/ws` requests: counting them by type, and packing their replies (PROTOCOL.md).
+
+This module is compiled (`node.native`).
+"""
 
 from __future__ import annotations
 
@@ -14,6 +17,21 @@ from api.ws import messages as ms
 _OUTCOME: Final[Any] = Outcome
 _results: Final[Any] = ms.PackedResults
 GROUPS_SEARCHED: Final = 16  # a result is compared with this many of the newest groups before it gets its own
+
+
+def count_types(requests: list[Any]) -> dict[Any, int]:
+    """Return the number of requests of each type, in the order in which the types first occur."""
+    kinds: list[object] = []
+    counts: list[int] = []
+    for request in requests:
+        place = 0
+        while place < len(kinds) and kinds[place] is not type(request):
+            place += 1
+        if place == len(kinds):
+            kinds.append(type(request))
+            counts.append(0)
+        counts[place] += 1
+    return {kind: counts[place] for place, kind in enumerate(kinds)}
 
 
 def packed_replies(first: int, replies: list[Any]) -> list[Any]:

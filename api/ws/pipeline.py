@@ -31,7 +31,7 @@ from api.ws import requests as rq
 from api.ws.codec import Codec, Payload
 from api.ws.load_shedding import refuse, refused
 from api.ws.reading import Packed, Unreadable, id_of
-from api.ws.throttle import charge
+from api.ws.throttle import charge, charge_counts
 
 log = logging.getLogger(__name__)
 
@@ -161,11 +161,12 @@ class Pipeline:
             return
         if type(message) is rq.PackedOrders or type(message) is Packed:
             self.uses_packing, packed_id, separate, message = True, message.id, message.separate, message.rows
-        refusals = charge(self._services.rates, self._caller.user_id, message)
+        counts = packing.count_types(message) if type(message) is list else {type(message): 1}
+        refusals = charge_counts(self._services.rates, self._caller.user_id, counts)
         if type(message) is list:
             self.uses_arrays = True
             frame = Frame(len(message), self._connection.heard_at, is_array=True)
-            frame.packed_id, frame.only_orders = packed_id, _ORDERS_AND_ROWS.issuperset(map(type, message))
+            frame.packed_id, frame.only_orders = packed_id, _ORDERS_AND_ROWS.issuperset(counts)
             if packed_id is not None and not self._submits_rows:
                 message = list(map(_expanded, message))
             together = frame.only_orders and not refusals and len(message) > 1

@@ -6,8 +6,7 @@ cancels. `ping` and malformed messages are free, because rejecting them costs as
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from operator import attrgetter
 from typing import Any, Final
 
@@ -15,6 +14,7 @@ from api.backend.requests import QUERIES, ROW_REQUESTS
 from api.errors import ApiError
 from api.limits.rate import Buckets, Rates
 from api.ws import requests as rq
+from api.ws.packing import count_types
 
 _BUCKETS: Final[dict[type, Callable[[Rates], Buckets]]] = {
     rq.SubmitOrder: attrgetter("orders"),
@@ -27,9 +27,13 @@ def charge(rates: Rates, user_id: str, message: Any) -> dict[type, ApiError]:
     """Count a request, or a list of them, against the user's rate limits. Return the resulting errors by request
     type.
     """
-    kinds = _counted(message) if type(message) is list else ((type(message), 1),)
+    return charge_counts(rates, user_id, count_types(message) if type(message) is list else {type(message): 1})
+
+
+def charge_counts(rates: Rates, user_id: str, counts: dict[type, int]) -> dict[type, ApiError]:
+    """Do the same as `charge`, given the number of requests of each type."""
     refusals: dict[type, ApiError] = {}
-    for row_kind, count in kinds:
+    for row_kind, count in counts.items():
         kind = ROW_REQUESTS.get(row_kind, row_kind)
         buckets = _BUCKETS.get(kind)
         if buckets is not None:
@@ -38,8 +42,3 @@ def charge(rates: Rates, user_id: str, message: Any) -> dict[type, ApiError]:
             except ApiError as refusal:
                 refusals[kind] = refusal
     return refusals
-
-
-def _counted(requests: list[Any]) -> Iterable[tuple[type, int]]:
-    """Return each type of request in a list, with the number of such requests."""
-    return Counter(map(type, requests)).items() if len(requests) != 1 else ((type(requests[0]), 1),)

@@ -13,12 +13,12 @@ from node.exchange.codec import encode_command
 from node.exchange.commands import CancelOrder, PlaceOrder
 
 # MessagePack type bytes. An integer from 0 to 127 is its own byte.
-_SMALL_MAX: Final = 0x7F
-_SHORT_TEXT: Final = 0xA0  # plus the length, up to 31 bytes
-_FALSE: Final = 0xC2
-_UINT8: Final = 0xCC  # the types for 16, 32 and 64 bits follow
-_TEXT: Final = 0xD9  # followed by the length in one byte
-_MINUS_ONE: Final = 0xFF
+SMALL_MAX: Final = 0x7F
+SHORT_TEXT: Final = 0xA0  # plus the length, up to 31 bytes
+FALSE: Final = 0xC2
+UINT8: Final = 0xCC  # the types for 16, 32 and 64 bits follow
+TEXT: Final = 0xD9  # followed by the length in one byte
+MINUS_ONE: Final = 0xFF
 
 # The array header and the tag with which each of the two commands starts.
 PLACE: Final = encode_command(PlaceOrder("", "", 0, 0, 0, 0, 0))[:4]
@@ -64,15 +64,15 @@ class PlainReader:
             self.volume, price_type, self.price_ticks = self._number(raw), self._number(raw), self._number(raw)
             at = self._at
             self.time_condition, self.self_trade = raw[at], raw[at + 4]
-            if price_type or raw[at + 1] or raw[at + 2] or raw[at + 3] != _FALSE:
+            if price_type or raw[at + 1] or raw[at + 2] or raw[at + 3] != FALSE:
                 return False
             self._at = at + 5
             self.client_order_id = self._text(raw)
         except (IndexError, ValueError):
             return False
         return (
-            (direction == 1 or direction == _MINUS_ONE)
-            and self.offset | self.time_condition | self.self_trade <= _SMALL_MAX
+            (direction == 1 or direction == MINUS_ONE)
+            and self.offset | self.time_condition | self.self_trade <= SMALL_MAX
             and self._ends_with_two(raw, 0)
         )
 
@@ -87,7 +87,7 @@ class PlainReader:
             self.order_id = self._number(raw)
         except (IndexError, ValueError):
             return False
-        return self._ends_with_two(raw, _SHORT_TEXT)
+        return self._ends_with_two(raw, SHORT_TEXT)
 
     def _ends_with_two(self, raw: bytes, byte: int) -> bool:
         """Return True if exactly two bytes are left, and both are `byte`."""
@@ -98,12 +98,12 @@ class PlainReader:
         """Read an integer that is not negative. Raises IndexError or ValueError."""
         at = self._at
         kind = raw[at]
-        if kind <= _SMALL_MAX:
+        if kind <= SMALL_MAX:
             self._at = at + 1
             return kind
-        if not _UINT8 <= kind <= _UINT8 + 3:
+        if not UINT8 <= kind <= UINT8 + 3:
             raise ValueError("not an unsigned integer")
-        end = self._at = at + 1 + (1 << kind - _UINT8)
+        end = self._at = at + 1 + (1 << kind - UINT8)
         number = 0
         for place in range(at + 1, end):
             number = number * 256 + raw[place]
@@ -113,11 +113,11 @@ class PlainReader:
         """Read a string of up to 255 bytes. Raises IndexError or ValueError."""
         start = self._at + 1
         kind = raw[start - 1]
-        if kind == _TEXT:
+        if kind == TEXT:
             length = raw[start]
             start += 1
-        elif _SHORT_TEXT <= kind < _SHORT_TEXT + 32:
-            length = kind - _SHORT_TEXT
+        elif SHORT_TEXT <= kind < SHORT_TEXT + 32:
+            length = kind - SHORT_TEXT
         else:
             raise ValueError("not a short string")
         end = self._at = start + length

@@ -38,10 +38,10 @@ MODULES: Final = (
 # modules, and treats all other imports as untyped. It checks annotated types at run time, and it drops the annotations
 # that msgspec needs, so these modules define no Structs.
 OTHER_MODULES: Final = (
-    "api.backend.fix_executions", "api.backend.plain_commands", "api.backend.private", "api.backend.saved_orders",
-    "api.backend.submissions", "api.commands.order_results", "api.fix.framing", "api.fix.plain_orders",
-    "api.fix.reports", "api.render.fields", "api.ws.packed_events", "api.ws.packing", "api.ws.private_events",
-    "node.history.row_writer", "node.market.summary",
+    "api.backend.fix_executions", "api.backend.plain_commands", "api.backend.plain_encoding", "api.backend.private",
+    "api.backend.saved_orders", "api.backend.submissions", "api.commands.order_results", "api.fix.framing",
+    "api.fix.plain_orders", "api.fix.reports", "api.render.fields", "api.ws.packed_events", "api.ws.packing",
+    "api.ws.private_events", "node.history.row_writer", "node.market.summary",
 )  # fmt: skip
 ALL_MODULES: Final = (*(f"{PACKAGE}.{name}" for name in MODULES), *OTHER_MODULES)
 SOURCES: Final = Path(__file__).parent.with_name("exchange")

@@ -159,15 +159,15 @@ def _trade(machine: Machine, rng: Random) -> Iterator[Command]:
         if number % 10 == 1 and order.offset != "CLOSETODAY":
             (body,) = framer.feed(b"noise" + _fix_order(order, number))
             plain.learn(parse(body))
-            build = partial(plain_commands.place_row, machine, account.user)
+            build = partial(plain_commands.place_row, machine, account.user, encoded=False)
             (command,) = plain.commands([body], number, BEGAN_NS // 10**9, account.account_id, build)
             assert command == build(order), "an order changed on its way through FIX"
             yield command
         elif number % 2:
-            yield plain_commands.place_row(machine, account.user, order)
+            yield decode_command(plain_commands.place_row(machine, account.user, order))
         else:
-            yield plain_commands.place_order(machine, account.user, plain_commands.request_of(order))
+            yield decode_command(plain_commands.place_order(machine, account.user, plain_commands.request_of(order)))
         if past and number % 3 == 0:
-            yield plain_commands.cancel_order(account.user, plain_commands.request_of(cancel))
+            yield decode_command(plain_commands.cancel_order(account.user, plain_commands.request_of(cancel)))
         elif number % 5 == 0:
             yield ModifyOrder(account.account_id, past, volume=rng.randint(1, 9))

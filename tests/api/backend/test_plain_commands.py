@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from itertools import product
 from typing import Any
 
 from api.backend import handlers, plain_commands
+from api.backend.plain_encoding import encode_cancel, encode_order
 from api.backend.requests import CancelOrder, OrderRow, SubmitOrder
 from api.identity.principal import Principal
 from api.identity.tokens import claims_of
 from api.schemas.trading import Units
+from node.exchange import commands
+from node.exchange.codec import encode_command
 from tests.exchange.driver import YUAN, Driver, copper
 
 
@@ -22,7 +26,22 @@ def test_a_row_gives_the_command_of_its_request() -> None:
     general = handlers.TO_COMMAND[SubmitOrder](
         machine, Principal(user, claims_of(user.user_id, "")), plain_commands.request_of(row)
     )
-    assert plain_commands.place_row(machine, user, row) == general
+    assert plain_commands.place_row(machine, user, row, encoded=False) == general
+    assert plain_commands.place_row(machine, user, row) == encode_command(general)
+
+
+def test_plain_commands_are_encoded_as_the_codec_encodes_them() -> None:
+    """The bytes must be equal, because a retry is recognised by their checksum."""
+    numbers = [edge + step for edge in (1, 2**7, 2**8, 2**16, 2**32, 2**63 - 1) for step in (-1, 0)]
+    texts = ["", "铜", *("x" * length for length in (31, 32, 255)), "😀" * 64]
+    for number, text, direction in product(numbers, texts, (1, -1)):
+        order = commands.PlaceOrder(
+            text, text[:3], direction, 3, number, 0, number + 1, 2, 0, 0, False, 1, text, number
+        )
+        assert encode_order(text, text[:3], direction, 3, number, number + 1, 2, 1, text, number) == encode_command(
+            order
+        )
+        assert encode_cancel("A", number, text) == encode_command(commands.CancelOrder("A", number, "", text))
 
 
 def test_a_plain_command_equals_the_general_one() -> None:
@@ -64,5 +83,5 @@ def test_a_plain_command_equals_the_general_one() -> None:
             command = plain_commands.cancel_order(user, request)
         built[kind, command is not None] += 1
         if command is not None:
-            assert command == handlers.TO_COMMAND[kind](machine, principal, request)
+            assert command == encode_command(handlers.TO_COMMAND[kind](machine, principal, request))
     assert len(built) == 4 and min(built.values()) > 300

@@ -1,0 +1,81 @@
+"""Encodes plain limit orders and cancels without building a command object first.
+
+The bytes equal those of `codec.encode_command`, which takes three times as long. `node.exchange.plain_reader` is the
+counterpart. This module is compiled (`node.native`).
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from librt.strings import BytesWriter
+
+from node.exchange.plain_reader import CANCEL, FALSE, MINUS_ONE, PLACE, SHORT_TEXT, SMALL_MAX, TEXT, UINT8
+
+_NO_CONDITIONS: Final = bytes((0, 0, FALSE))  # volume_condition, min_volume, post_only
+
+
+def encode_order(
+    account_id: str,
+    instrument_id: str,
+    direction: int,
+    offset: int,
+    volume: int,
+    price_ticks: int,
+    time_condition: int,
+    self_trade: int,
+    client_order_id: str,
+    deadline_ns: int,
+) -> bytes:
+    """Encode a `PlaceOrder` command for a limit order. Numbers must not be negative, except for the direction."""
+    out = BytesWriter()
+    out.write(PLACE)
+    _text(out, account_id)
+    _text(out, instrument_id)
+    out.append(1 if direction > 0 else MINUS_ONE)
+    out.append(offset)
+    _number(out, volume)
+    out.append(0)  # price_type
+    _number(out, price_ticks)
+    out.append(time_condition)
+    out.write(_NO_CONDITIONS)
+    out.append(self_trade)
+    _text(out, client_order_id)
+    _number(out, deadline_ns)
+    out.append(0)  # gtd_day
+    return out.getvalue()
+
+
+def encode_cancel(account_id: str, order_id: int, request_id: str) -> bytes:
+    """Encode a `CancelOrder` command that names its order by id."""
+    out = BytesWriter()
+    out.write(CANCEL)
+    _text(out, account_id)
+    _number(out, order_id)
+    out.append(SHORT_TEXT)  # no client_order_id
+    _text(out, request_id)
+    return out.getvalue()
+
+
+def _number(out: BytesWriter, number: int) -> None:
+    size = 0 if number < 1 << 8 else 1 if number < 1 << 16 else 2 if number < 1 << 32 else 3
+    if number > SMALL_MAX:
+        out.append(UINT8 + size)
+    for byte in range((1 << size) - 1, -1, -1):
+        out.append(number >> 8 * byte & 0xFF)
+
+
+def _text(out: BytesWriter, text: str) -> None:
+    """Write a string of less than 64 kB."""
+    encoded = text.encode()
+    length = len(encoded)
+    if length < 32:
+        out.append(SHORT_TEXT + length)
+    elif length < 256:
+        out.append(TEXT)
+        out.append(length)
+    else:
+        out.append(TEXT + 1)
+        out.append(length >> 8)
+        out.append(length & 0xFF)
+    out.write(encoded)
