@@ -7,6 +7,7 @@ offered, because compression would cost 150 KiB per connection.
 from __future__ import annotations
 
 import logging
+import os
 import ssl
 from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
 from http import HTTPStatus
@@ -23,7 +24,7 @@ from websockets.server import ServerProtocol
 from api import poller
 from api.errors import BAD_REQUEST, ApiError, NotServed
 from api.frame_reader import FrameReader
-from api.http.tls import ClientStream, keep_alive, receive_at_once
+from api.http.tls import ClientStream, TlsStream, keep_alive, receive_at_once
 from api.schemas.encoding import encode
 from api.sockets import closing
 from api.sockets.closing import Close
@@ -63,6 +64,8 @@ class DirectConnection(BaseConnection[EncodingT]):
         outbox = Outbox(stream, limit=outbox_bytes_max, on_overflow=self._overflow)
         super().__init__(address, encodings[None], outbox, turn)
         self._stream = stream
+        self._plain_fd = None if isinstance(stream, TlsStream) else stream.socket.fileno()
+        self._now = trio.lowlevel.current_clock().current_time  # `trio.current_time`, in one call instead of three
         self._encodings = encodings
         self._turn_at_once = turn_at_once
         self._frame_bytes_max = frame_bytes_max
@@ -143,7 +146,7 @@ class DirectConnection(BaseConnection[EncodingT]):
         return []
 
     def _read(self, data: bytes) -> list[Payload]:
-        self.heard_at = trio.current_time()
+        self.heard_at = self._now()
         whole = self._reader.whole(data)
         if whole and self._reader.between_messages and (self.codec.opcode is BINARY or b"".join(whole).isascii()):
             return whole  # type: ignore[return-value]  # the library never sees these frames
@@ -192,15 +195,17 @@ class DirectConnection(BaseConnection[EncodingT]):
         handler = self.inline_handler
         if handler is None or self.closing or not handler.keeps_up or not self._turn_at_once():
             return False
+        fd = self._plain_fd
         try:
-            data = receive_at_once(self._stream, RECEIVE_BYTES)
+            data = receive_at_once(self._stream, RECEIVE_BYTES) if fd is None else os.read(fd, RECEIVE_BYTES)
+        except (OSError, trio.BrokenResourceError):
+            return False  # the reading task will hit the same condition, or the end of the stream, and handle it
+        try:
             if len(data) == RECEIVE_BYTES and self._registration is not None:
                 self._registration.more()
             messages = self._read(data)
             self._left = messages[handler.take(messages) :]
             return not self._left and not self.closing and len(data) < RECEIVE_BYTES and handler.keeps_up
-        except (*WOULD_BLOCK, trio.BrokenResourceError):
-            return False  # the reading task will hit the same condition and handle it
         except Exception as error:  # re-raised in the reading task, so that the shared poller survives
             self._failure = error
             return False

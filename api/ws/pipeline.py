@@ -100,6 +100,7 @@ class Pipeline:
         self._connection = connection
         self._codec = connection.codec
         self._nursery = nursery
+        self._now = trio.lowlevel.current_clock().current_time  # `trio.current_time`, in one call instead of three
         self._subscribe = subscribe
         self._frames: deque[Frame | EncodedReplies] = deque()
         self._waiting = 0  # requests in `_frames`
@@ -214,11 +215,11 @@ class Pipeline:
     @property
     def keeps_up(self) -> bool:
         """True if the socket may be read again without backpressure."""
-        return not (self._refused or self._stale())
+        return not (self._refused or (self._frames and self._stale()))
 
     def _stale(self) -> bool:
         frames = self._frames
-        return bool(frames) and isinstance(frames[0], Frame) and trio.current_time() - frames[0].came_at >= STALE_S
+        return bool(frames) and isinstance(frames[0], Frame) and self._now() - frames[0].came_at >= STALE_S
 
     async def caught_up(self) -> None:
         """Apply backpressure before the next read from the WebSocket.
@@ -296,7 +297,10 @@ class Pipeline:
             _fill(pending, [failed(ms.OrderResponse, order.id, error) for order in orders])
             return
         done = partial(self._committed, pending)
-        refusals = submit(self._backend, self._tracer, self._caller, orders, done, self._connection.heard_at)
+        if self._tracer is None:
+            refusals = self._backend.submit(self._caller, orders, done)
+        else:
+            refusals = submit(self._backend, self._tracer, self._caller, orders, done, self._connection.heard_at)
         if refusals:
             each = [(frame, slot, 1) for frame, first, count in pending for slot in range(first, first + count)]
             _fill([each[place] for place in refusals], list(refusals.values()))
