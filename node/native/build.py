@@ -102,6 +102,7 @@ def compile_into(folder: Path, *, optimised: bool = True) -> Path:
     _run([*command, *map(native_loader.source_of, native_loader.ALL_MODULES)], source)
     build = folder / "build"
     (build / native_loader.MANIFEST).write_bytes(native_loader.manifest_of(build))
+    (build / native_loader.LIBRT).write_text("{} {}".format(*native_loader.librt_versions()), "ascii")
     return build
 
 

@@ -16,6 +16,7 @@ import zlib
 from collections.abc import Sequence
 from contextlib import suppress
 from hashlib import blake2b
+from importlib import import_module
 from importlib.machinery import EXTENSION_SUFFIXES, ModuleSpec
 from importlib.util import spec_from_file_location
 from pathlib import Path
@@ -49,6 +50,7 @@ ROOT: Final = SOURCES.parents[1]
 BUNDLED: Final = Path(__file__).with_name("bundled")  # the build made at install time, if any
 SUFFIX: Final = EXTENSION_SUFFIXES[0]
 MANIFEST: Final = "manifest"  # file in a build: the hash of its sources, then the checksum of each library
+LIBRT: Final = "librt"  # file in a build: the `librt_versions` that it was tested with
 
 _OFF: Final = f"compiled code is turned off by {SWITCH}"
 _why = "the exchange was imported before its compiled build could be loaded"
@@ -105,6 +107,16 @@ def manifest_of(build: Path) -> bytes:
     return os.fsencode("\n".join([_source_hash(SOURCES), *checksums]))
 
 
+def librt_versions() -> tuple[int, int]:
+    """Return the ABI and API versions of the installed librt, whose C functions the compiled code calls."""
+    import ctypes
+
+    find = ctypes.PYFUNCTYPE(ctypes.POINTER(ctypes.CFUNCTYPE(ctypes.c_int)), ctypes.c_char_p, ctypes.c_int)
+    import_module("librt.strings")
+    functions = find(("PyCapsule_Import", ctypes.pythonapi))(b"librt.strings._C_API", 0)
+    return functions[0](), functions[1]()
+
+
 def verify(build: Path) -> None:
     """Raise OSError if a native build of the exchange is damaged, outdated or cannot be loaded.
 
@@ -115,6 +127,9 @@ def verify(build: Path) -> None:
 
     if not (build / MANIFEST).exists() or (build / MANIFEST).read_bytes() != manifest_of(build):
         raise OSError(f"the build in {build} is damaged or was made from other sources")
+    abi, api = librt_versions()
+    if (build / LIBRT).read_text("latin-1") not in [f"{abi} {older}" for older in range(api + 1)]:
+        raise OSError(f"the build in {build} was made for another version of librt")
     for file in build.rglob(f"*{SUFFIX}"):
         ctypes.CDLL(str(file.absolute()))  # fails on a `noexec` mount, or with an older C library
 

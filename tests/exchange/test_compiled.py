@@ -95,6 +95,7 @@ def build(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         library(build, name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(_speedups.__file__, library(build, name))
     (build / native_loader.MANIFEST).write_bytes(native_loader.manifest_of(build))
+    (build / native_loader.LIBRT).write_text("{} {}".format(*native_loader.librt_versions()))
     return build
 
 
@@ -127,6 +128,14 @@ def test_a_damaged_build_is_ignored_and_rebuilt(build: Path, monkeypatch: pytest
     assert used() == f"False the build in {build} is damaged or was made from other sources"
     with pytest.raises(native_build.CompilingError, match="no C compiler"):
         native_build.make()
+
+
+def test_a_build_needs_a_compatible_librt(build: Path) -> None:
+    abi, api = native_loader.librt_versions()
+    refused = f"False the build in {build} was made for another version of librt"
+    for versions, expected in ((f"{abi} {api - 1}", "True"), (f"{abi} {api + 1}", refused), (f"{abi + 1} 1", refused)):
+        (build / native_loader.LIBRT).write_text(versions)
+        assert used() == expected
 
 
 def test_an_intact_build_that_this_machine_cannot_load_is_not_used(build: Path) -> None:
