@@ -2,7 +2,7 @@
 
 All members apply the same log, so their snapshots fall due together. Writing them at once would slow down a majority,
 and with it every commit. A member that writes one says so a few times a second, and the others wait until that stops.
-They then rest for twice as long as it took, so that members that share a machine or a disk spread the load over time.
+They then rest for three times as long as it took, so that members that share a machine or a disk spread the load.
 
 This is advice, not a lock: a lost message or a peer of an earlier release only lets two snapshots overlap, and no
 member waits longer than `WAIT_MAX_S`.
@@ -21,8 +21,8 @@ POLL_S: Final = 0.1  # polling interval of a node that is waiting to write its s
 ANNOUNCE_S: Final = 0.25
 SILENCE_S: Final = 1.0  # without an announcement for this long, the peer has finished or died
 RANK_S: Final = 0.25  # members that wait together start this far apart, in the order of their names
-REST_FACTOR: Final = 2
-REST_MAX_S: Final = 10.0  # after waiting this long, a member skips the pause after a peer's snapshot and goes first
+REST_FACTOR: Final = 3
+REST_MAX_S: Final = 30.0  # after waiting this long, a member skips the pause after a peer's snapshot and goes first
 WAIT_MAX_S: Final = 60.0  # longest wait; the log grows meanwhile, and so does the restart time
 
 

@@ -29,7 +29,7 @@ def test_snapshots_that_fall_due_together_are_written_one_after_another(simulati
     due_since = simulation.clock()
     turns = {name: node.core.snapshot_turns for name, node in simulation.nodes.items()}
     began: dict[str, float] = {}
-    for _ in range(150):
+    for _ in range(180):
         for name, turn in turns.items():
             if name not in began and turn.may_begin(due_since, LARGE):
                 began[name] = simulation.clock()
@@ -37,14 +37,14 @@ def test_snapshots_that_fall_due_together_are_written_one_after_another(simulati
         assert sum(turn.writing for turn in turns.values()) <= 1
         simulation.run_calmly(snapshot_turns.POLL_S)
     assert list(began) == ["a", "b", "c"]
-    assert began["b"] - began["a"] > 4.5 and began["c"] - began["b"] > 4.5  # each rests after the one before
+    assert began["b"] - began["a"] > 6.5 and began["c"] - began["b"] > 6.5  # each rests after the one before
 
 
 def test_no_member_is_passed_over_while_snapshots_keep_falling_due(simulation: Simulation) -> None:
     turns = {name: node.core.snapshot_turns for name, node in simulation.nodes.items()}
     due_at = dict.fromkeys(turns, simulation.clock())
     began = dict.fromkeys(turns, -2.0)
-    for _ in range(300):
+    for _ in range(450):
         now = simulation.clock()
         for name, turn in turns.items():
             if now >= due_at[name] and turn.may_begin(due_at[name], LARGE):
