@@ -7,6 +7,7 @@ other frames (control frames, fragments, malformed ones) to the library, which r
 from __future__ import annotations
 
 from collections.abc import Iterator
+from struct import Struct
 from typing import Final
 
 from websockets.frames import Frame, Opcode, apply_mask  # type: ignore[attr-defined]
@@ -16,6 +17,7 @@ FIN: Final = 0x80  # in the first byte: the frame ends a message
 MASKED: Final = 0x80  # in the second byte
 MASK_BYTES: Final = 4
 _LONG: Final = 126  # a 2-byte length follows; 127 means an 8-byte length
+_read_head: Final = Struct(">BBH").unpack_from  # the first byte, the short length, and the 2-byte length if any
 
 
 class FrameReader:
@@ -30,6 +32,7 @@ class FrameReader:
         self._whole = FIN | opcode
         self._message_bytes_max = message_bytes_max
         self._masked, self._mask_bytes = (MASKED, MASK_BYTES) if masked else (0, 0)
+        self._head_bytes = 2 + self._mask_bytes  # of a frame with a short length
         self._buffer = bytearray()
         self._fragments = False  # a fragmented message is in progress
 
@@ -40,21 +43,23 @@ class FrameReader:
 
     def whole(self, data: bytes) -> list[bytes]:
         """Return the complete single-frame WebSocket messages at the start of `data`. Buffer the rest for `receive`."""
-        messages: list[bytes] = []
         kept = self._buffer
-        if self._fragments or len(kept) > len(data):  # inside a long message: avoid copying the buffer on every read
-            kept += data
-            return messages
-        if kept:
+        if kept or self._fragments:
+            if self._fragments or len(kept) > len(data):  # inside a long message: do not copy the buffer on every read
+                kept += data
+                return []
             data = bytes(kept) + data
             kept.clear()
-        position, end, whole, masked, mask_bytes = 0, len(data), self._whole, self._masked, self._mask_bytes
-        while end - position >= 4 and data[position] == whole:
-            length, start = data[position + 1] ^ masked, position + 2 + mask_bytes
-            if length == _LONG:
-                length, start = data[position + 2] << 8 | data[position + 3], start + 2
-            elif length > _LONG:
+        messages: list[bytes] = []
+        position, end, masked = 0, len(data), self._masked
+        while end - position >= 4:
+            first, length, long_length = _read_head(data, position)
+            length ^= masked
+            if first != self._whole or length > _LONG:
                 break
+            start = position + self._head_bytes
+            if length == _LONG:
+                length, start = long_length, start + 2
             stop = start + length
             if stop > end or length > self._message_bytes_max:
                 break

@@ -10,7 +10,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Any, Final, Protocol, get_args
+from typing import Any, Final, Protocol
 
 import msgspec
 import trio
@@ -32,7 +32,7 @@ CLOSE_REVOKED: Final = 4403
 CLOSE_TOO_BIG: Final = 1009
 CLOSE_TAKEN_OVER: Final = 4409
 
-_EVENTS: Final = frozenset((*get_args(wire.Event), wire.PackedEvents))
+_NUMBERED_EVENTS: Final = frozenset((wire.TradeEvent, wire.OrderEvent, wire.AccountEvent, wire.PackedEvents))
 _LATE_S: Final = 0.1  # if the timer is this late, this process stalled; read pending data before blaming the node
 
 
@@ -185,7 +185,14 @@ class ReconnectingSocket:
         await link.read_loop(self._on_frame)
 
     def _on_frame(self, frame: bytes) -> None:
-        self._dispatch(self._decode(frame))
+        """Handle one received frame. Raises LinkLost if the connection cannot continue."""
+        messages = self._decode(frame)
+        if messages and type(messages[0]) is wire.PackedResults:
+            self.pending.answered(messages)
+        elif _NUMBERED_EVENTS.issuperset(map(type, messages)):
+            self._private(messages)
+        else:
+            self._dispatch(messages)
 
     def _decode(self, frame: bytes) -> list[wire.Incoming]:
         try:
@@ -280,11 +287,13 @@ class ReconnectingSocket:
 
     def _dispatch(self, messages: Sequence[wire.Incoming]) -> None:
         """Pass each message of a received frame to its handler. Raises LinkLost if the connection cannot continue."""
-        if not messages or (type(messages[0]) not in _EVENTS and self.pending.answered(messages)):
+        if not messages or self.pending.answered(messages):
             return
         for message in messages:
-            if type(message) in _EVENTS:
-                self._private(message)
+            if type(message) in _NUMBERED_EVENTS:
+                self._private([message])
+            elif isinstance(message, wire.Reset):
+                self.events.take(message)
             elif isinstance(message, ChannelMessage):
                 if self.shm_reader is None:
                     self.deliver(message)
@@ -306,12 +315,19 @@ class ReconnectingSocket:
             if key in self.feeds:  # otherwise it has been unsubscribed
                 self.feeds[key].take(message)
 
-    def _private(self, message: Any) -> None:
-        """Deliver a private event, or those of a `packed_events` message."""
+    def _private(self, messages: Sequence[Any]) -> None:
+        """Deliver private events, and those of `packed_events` messages, in as few runs as possible."""
+        events: list[Any] = []
         try:
-            self.events.take_consecutive(
-                packing.events_of(message) if type(message) is wire.PackedEvents else [message]
-            )
+            for message in messages:
+                if events and message.prev_seq != events[-1].event_seq:
+                    self.events.take_consecutive(events)
+                    events = []
+                if type(message) is wire.PackedEvents:
+                    events += packing.events_of(message)
+                else:
+                    events.append(message)
+            self.events.take_consecutive(events)
         except packing.MALFORMED as error:
             raise LinkLost(f"the node sent invalid packed events: {error}") from None
         except Gap as gap:
