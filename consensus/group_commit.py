@@ -8,6 +8,8 @@ with one receipt per command or with an error. A submission passes through three
     applied   under the index and term with which it was logged (P21): receipts
 
 A submission never waits on an idle leader. Batches form only while earlier entries are in flight.
+
+This module is compiled in a node, which checks its annotations at run time.
 """
 
 from __future__ import annotations
@@ -17,14 +19,14 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from itertools import accumulate, repeat
 from operator import attrgetter
-from typing import Any
+from typing import Any, TypeAlias
 
 from consensus.config import ReplicaConfig
 from consensus.errors import CommandTooLarge, ConsensusError, OutcomeUnknown, Overloaded
 from consensus.latency import WAITS_S, Histogram, Latency
 from consensus.ports import Receipt
 
-Outcome = list[Receipt] | ConsensusError
+Outcome: TypeAlias = list[Receipt] | ConsensusError
 Done = Callable[[Outcome], None]
 RETRY_AFTER_MS = 50
 _deadline_of = attrgetter("deadline")

@@ -1,4 +1,7 @@
-"""Latency statistics: percentiles of recent durations, and cumulative histograms."""
+"""Latency statistics: percentiles of recent durations, and cumulative histograms.
+
+This module is compiled in a node, which checks its annotations at run time.
+"""
 
 from __future__ import annotations
 
@@ -36,12 +39,14 @@ class Latency:
         return self._percentiles_ms
 
 
-TURNS_S: Final = (0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0)
+TURNS_S: Final[tuple[float, ...]] = (0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0)
 # Histogram bucket bounds for waits on a disk or another node, and for computation.
-WAITS_S: Final = (
+WAITS_S: Final[tuple[float, ...]] = (
     0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
 )  # fmt: skip
-WORK_S: Final = (0.00001, 0.000025, 0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 1.0)
+WORK_S: Final[tuple[float, ...]] = (
+    0.00001, 0.000025, 0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 1.0,
+)  # fmt: skip
 
 
 class Histogram:

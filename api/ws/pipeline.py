@@ -1,7 +1,8 @@
 """Executes the requests of one authenticated socket, and sends the replies in request order.
 
 The commands from one read are proposed together, and reading continues while they commit. A query or subscription runs
-only after all earlier requests have their replies, so a socket always reads its own writes.
+only after all earlier requests have their replies, so a socket always reads its own writes. This module is
+compiled (`node.native`).
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Applies the per-user rate limits to socket requests.
 
 A frame is charged once per request type, so an array's orders are all accepted or all rejected, and likewise its
-cancels. `ping` and malformed messages are free, because rejecting them costs as much as answering them.
+cancels. `ping` and malformed messages are free, because rejecting them costs as much as answering them. This module is
+compiled (`node.native`).
 """
 
 from __future__ import annotations
