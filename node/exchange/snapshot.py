@@ -90,14 +90,25 @@ def restore(machine: Machine, chunks: Iterable[bytes]) -> Summary:
 
 def _read(chunks: Iterable[bytes], machine: Machine | None) -> Summary:
     reader = snapshot_frames.Reader(chunks)
-    rows = reader.rows()
+    tag = trailer = HEADER
+    total = 1
+    counts: list[int] = []
+
+    def continues_section(frame_tag: int, rows: int) -> bool:
+        """Count a frame's rows instead of decoding them, if they all belong to the current section."""
+        nonlocal total
+        if not HEADER < tag == frame_tag < trailer:
+            return False
+        total += rows
+        counts[tag - 1] += rows
+        return True
+
+    rows = reader.rows(continues_section if machine is None else None)
     header, schema = _header(next(rows, None))
     shape, rows = _shape(schema, rows, LEVELS if machine is None else machine.levels)
     parts = shape.parts
     trailer = len(parts) + 1
-    counts = [0] * len(parts)
-    tag = HEADER
-    total = 1
+    counts += [0] * len(parts)
     for row in rows:
         if tag == trailer:
             raise SnapshotError(f"{reader.where()}: the snapshot has more rows after the trailer")

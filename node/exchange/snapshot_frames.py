@@ -15,8 +15,9 @@ bit_length // 8 + 1 bytes. Every value has one encoding, so equal states have eq
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from hashlib import blake2b
+from itertools import islice
 from typing import Any, Final
 
 import msgspec
@@ -32,6 +33,9 @@ FRAME_MAX: Final = 256 * 1024  # bytes of a frame, head included
 FRAME_FULL: Final = 128 * 1024  # a payload is emitted once it reaches this size
 ARRAY32: Final = 0xDD
 ARRAY_HEAD_BYTES: Final = 5
+ARRAY16_HEAD_BYTES: Final = 3  # of an array of 16 to 65,535 items
+BATCH_ROWS: Final = 32  # rows that are encoded together after a small row
+SMALL_ROW_BYTES: Final = 512
 BIG_INTEGER: Final = 1  # MessagePack extension
 
 Row = tuple[object, ...]
@@ -52,27 +56,51 @@ def write(rows: Iterable[Row]) -> Iterator[bytes]:
     yield PREFIX
     payload = bytearray(ARRAY_HEAD_BYTES)
     count = 0
-    for row in rows:
-        began = len(payload)
-        try:
-            _encoder.encode_into(row, payload, -1)
-        except OverflowError:
-            del payload[began:]
-            _encoder.encode_into(_widened(row), payload, -1)
-        except TypeError as error:
-            raise SnapshotError(f"snapshot row {row!r:.200} holds a value that cannot be encoded: {error}") from error
-        count += 1
-        if len(payload) >= FRAME_FULL:
-            if len(payload) > FRAME_MAX - HEAD_BYTES:
-                raise SnapshotError(
-                    f"a snapshot row of {len(payload) - began} bytes does not fit a frame: {row!r:.200}"
-                )
-            running, frame = _frame(running, payload, count)
-            yield frame
-            payload = bytearray(ARRAY_HEAD_BYTES)
-            count = 0
+    rest, batch_size = iter(rows), 1
+    while batch := list(islice(rest, batch_size)):
+        if len(batch) == BATCH_ROWS and _append_batch(payload, batch):
+            count += BATCH_ROWS
+            continue
+        for row in batch:
+            size = _append(payload, row)
+            batch_size = BATCH_ROWS if size <= SMALL_ROW_BYTES else 1
+            count += 1
+            if len(payload) >= FRAME_FULL:
+                if len(payload) > FRAME_MAX - HEAD_BYTES:
+                    raise SnapshotError(f"a snapshot row of {size} bytes does not fit a frame: {row!r:.200}")
+                running, frame = _frame(running, payload, count)
+                yield frame
+                payload = bytearray(ARRAY_HEAD_BYTES)
+                count = 0
     if count:
         yield _frame(running, payload, count)[1]
+
+
+def _append(payload: bytearray, row: Row) -> int:
+    """Append a row to a frame's payload, and return its size in bytes."""
+    began = len(payload)
+    try:
+        _encoder.encode_into(row, payload, -1)
+    except OverflowError:
+        del payload[began:]
+        _encoder.encode_into(_widened(row), payload, -1)
+    except TypeError as error:
+        raise SnapshotError(f"snapshot row {row!r:.200} holds a value that cannot be encoded: {error}") from error
+    return len(payload) - began
+
+
+def _append_batch(payload: bytearray, batch: list[Row]) -> bool:
+    """Append `BATCH_ROWS` rows with one call of the encoder. Return False, with the payload unchanged, if they would
+    fill the frame or one of them needs `_append`.
+    """
+    try:
+        encoded = _encoder.encode(batch)[ARRAY16_HEAD_BYTES:]
+    except (OverflowError, TypeError):
+        return False
+    if len(payload) + len(encoded) >= FRAME_FULL:
+        return False
+    payload += encoded
+    return True
 
 
 def _frame(running: bytes, payload: bytearray, count: int) -> tuple[bytes, bytes]:
@@ -108,6 +136,24 @@ _decoder: Final[msgspec.msgpack.Decoder[list[list[Any]]]] = msgspec.msgpack.Deco
 )
 
 
+class _Tagged(msgspec.Struct, array_like=True, gc=False):
+    """A row of which only the tag is decoded."""
+
+    tag: int
+
+
+_tag_decoder: Final = msgspec.msgpack.Decoder(list[_Tagged])
+
+
+def _single_tag(payload: bytes) -> tuple[int, int] | None:
+    """Return the tag and the number of a frame's rows, or None if their tags differ or the frame is malformed."""
+    try:
+        rows = _tag_decoder.decode(payload)
+    except (msgspec.MsgspecError, RecursionError):
+        return None
+    return (rows[0].tag, len(rows)) if rows and rows.count(rows[0]) == len(rows) else None
+
+
 class Reader:
     """Reads the rows of a snapshot from a byte stream, verifying each frame's hash first. `frame` and `offset` give the
     current position.
@@ -124,8 +170,12 @@ class Reader:
     def where(self) -> str:
         return f"frame {self.frame} at byte {self.offset}"
 
-    def rows(self) -> Iterator[list[Any]]:
-        """Yield the snapshot's rows in order. Raises SnapshotError if the stream is damaged."""
+    def rows(self, skip: Callable[[int, int], bool] | None = None) -> Iterator[list[Any]]:
+        """Yield the snapshot's rows in order. Raises SnapshotError if the stream is damaged.
+
+        `skip` is called with the tag and the row count of each well-formed frame whose rows all have one tag. If it
+        returns True, those rows are not decoded or yielded.
+        """
         prefix = self._take(len(PREFIX), "its beginning")
         if not prefix.startswith(MAGIC):
             raise SnapshotError(f"not a snapshot: it begins with {prefix!r}")
@@ -145,6 +195,8 @@ class Reader:
             self.running = blake2b(self.running + payload, digest_size=HASH_BYTES).digest()
             if self.running != head[LENGTH_BYTES:]:
                 raise SnapshotError(f"{self.where()}: the hash differs from the stored one, so the snapshot is damaged")
+            if skip is not None and (tag_and_count := _single_tag(payload)) and skip(*tag_and_count):
+                continue
             try:
                 rows = _decoder.decode(payload)
             except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:

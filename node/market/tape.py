@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from heapq import merge
+from operator import itemgetter
 from typing import Final
 
 import msgspec
@@ -45,7 +47,8 @@ class Tape:
         for fill in (*self.fills(event.account_id), *self._public.get(name, ())):
             if (fill.trade.instrument_id, fill.trade.trade_id) == (name, number):
                 fill.busted = True
-        self._by_exchange[name.partition(".")[0]].mark_busted(name, number)
+        if (index := self._by_exchange.get(name.partition(".")[0])) is not None:
+            index.mark_busted(name, number)
 
     @property
     def count(self) -> int:
@@ -54,18 +57,19 @@ class Tape:
 
     def held(self) -> list[Fill]:
         """Return all recent trades in log order, as `restore` expects them."""
-        return msgspec.msgpack.decode(msgspec.msgpack.encode(self.encodable()), type=list[Fill])
+        return msgspec.msgpack.decode(msgspec.msgpack.encode(list(self.encodable())), type=list[Fill])
 
-    def encodable(self) -> list[Fill | msgspec.Raw]:
-        """Return all recent trades in log order, for a snapshot. Most of them are already encoded as MessagePack."""
-        kept: dict[int, Fill | msgspec.Raw] = {}
-        for index in self._by_exchange.values():
-            kept.update(index.items())
-        for queues in (self._public, self._accounts):
-            for fills in queues.values():
-                for fill in fills:
-                    kept[fill.number] = fill
-        return [kept[number] for number in sorted(kept)]
+    def encodable(self) -> Iterator[Fill | msgspec.Raw]:
+        """Yield all recent trades in log order, for a snapshot. Most of them are already encoded as MessagePack."""
+        first = {exchange: next(index.items())[0] for exchange, index in self._by_exchange.items()}
+        others = {
+            fill.number: fill
+            for fills in (*self._public.values(), *self._accounts.values())
+            for fill in fills
+            if fill.trade.trade_id < 0 or fill.number < first[fill.trade.instrument_id.partition(".")[0]]
+        }
+        indexed = [index.items() for index in self._by_exchange.values()]
+        return map(itemgetter(1), merge(sorted(others.items()), *indexed))
 
     def restore(self, fills: Iterable[Fill]) -> None:
         """Restore the recent trades of every instrument and account from a snapshot.

@@ -13,6 +13,7 @@ snapshot never sees the earlier log, so the snapshot must include them.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from itertools import islice
 from typing import Final
 
 import msgspec
@@ -63,8 +64,8 @@ def write(hub: Hub, tape: Tape, candles: Candles, quotes: Quotes) -> Iterator[by
     )
     yield _block(_encode(counters))
     fills = tape.encodable()
-    for first in range(0, len(fills), FILLS_BLOCK):
-        yield _block(_encode(fills[first : first + FILLS_BLOCK]))
+    while block := list(islice(fills, FILLS_BLOCK)):
+        yield _block(_encode(block))
     yield _block(b"")
     if hub.fix.count:
         yield from map(_block, hub.fix.blocks())

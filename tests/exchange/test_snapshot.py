@@ -37,6 +37,7 @@ NOT_STATE = {
     "queries.SideFigures", "queries.Totals", "quotas.Quota", "rejects.Reject", "rules.Rules", "settlement_prices.Price",
     "snapshot.Summary", "trade_bust.Plan", "trade_bust.Prices", "trade_bust.Reversal",
     "settlement_correction.Plan", "direct_orders.DirectOrders", "plain_reader.PlainReader",
+    "snapshot_frames._Tagged",
     "snapshot_frames.Reader", "snapshot_layouts.Layout", "snapshot_sections.Section", "snapshot_versions.Part",
     "snapshot_versions.Shape", "snapshot_versions.Since", "wording.Wording",
 }  # fmt: skip
@@ -357,6 +358,31 @@ def test_chunk_boundaries_do_not_matter(size: int) -> None:
     data = taken(machine)
     again = Machine.restore(data[at : at + size] for at in range(0, len(data), size))
     assert taken(again) == data
+
+
+def test_encoding_rows_in_batches_changes_no_byte(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(snapshot_frames, "FRAME_FULL", 1_500)
+    rows = [(1, n, 10**30 if n % 500 == 99 else "x" * (700 if n % 301 == 7 else n % 9)) for n in range(3_000)]
+    batched = list(snapshot_frames.write(rows))
+    monkeypatch.setattr(snapshot_frames, "SMALL_ROW_BYTES", 0)
+    assert batched == list(snapshot_frames.write(rows))
+    assert rows_of(batched) == [list(row) for row in rows]
+
+
+def test_verify_counts_the_rows_of_frames_that_it_does_not_decode(
+    busy: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(snapshot_frames, "FRAME_FULL", 200)
+    chunks = list(busy.snapshot())
+    assert snapshot.verify(chunks) == snapshot.restore(Machine(), chunks)
+    rows = rows_of(chunks)
+    orders = [place for place, row in enumerate(rows) if row[0] == tag_of("orders")]
+    middle = orders[len(orders) // 2]
+    with pytest.raises(SnapshotError, match="the trailer counts"):
+        snapshot.verify(sealed([*rows[:middle], *rows[middle + 1 :]]))
+    rows[middle][0] = 1
+    with pytest.raises(SnapshotError, match="a row with tag 1 after"):
+        snapshot.verify(sealed(rows))
 
 
 def test_an_oversized_row_is_an_error() -> None:

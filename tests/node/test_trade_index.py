@@ -9,12 +9,23 @@ import msgspec
 import pytest
 
 from node.exchange.events import TradeExecuted
+from node.market import tape
 from node.market.trade_index import BLOCK, Fill, TradeIndex
 
 
 def fill(trade_id: int, number: int) -> Fill:
     sides = ("ACC_1", 1, 0, 0, 0, 0), ("ACC_2", 2, 0, 0, 0, 0)
     return Fill(TradeExecuted(trade_id, "SHFE.cu2612", 7_000, 1, 1, *sides[0], *sides[1]), 10**18, number, number)
+
+
+def test_tape_saves_each_trade_once_and_in_log_order(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tape, "TRADES_BY_ID_MAX", BLOCK + 3)  # the accounts' lists keep older trades than that
+    fills = [fill(-number if number % 50 == 0 else number, number) for number in range(1, 4 * BLOCK)]
+    for one in fills[::3]:
+        one.trade = msgspec.structs.replace(one.trade, instrument_id="DCE.m2701")
+    recent = tape.Tape()
+    recent.restore(fills)
+    assert recent.held() == fills
 
 
 @pytest.mark.parametrize("length_max", [5, BLOCK, 2 * BLOCK + 7])
