@@ -72,8 +72,12 @@ _STALL_MARGIN_S = 0.065  # slightly above the delay that counts as a stall (`rep
 # commit notice.
 _LAZY_S = 0.025  # while entries keep arriving, a follower applies them at this interval...
 _LAZY_BYTES = 16_384  # ...or when this many bytes have arrived
-_GATHER_S = 0.002  # commands wait at most this long for the entry before them to commit...
+_GATHER_S = 0.002  # commands wait this long for the entry before them to commit...
+_GATHER_MAX_S = 0.012  # ...or up to this long on a busy leader...
 _GATHER_COMMANDS = 100  # ...unless there are this many
+_GATHER_FACTOR = 3  # the wait of a busy leader, as a multiple of the time that it last spent applying entries
+_BUSY_COMMANDS = 10  # while a leader applies this many commands, more have probably arrived...
+_READ_S = 0.001  # ...and it waits at most this long to read them
 _AHEAD_PACE = 0.1  # speed of log time while it is ahead of the clocks, so that they catch up and timers still fire
 _HELD_S = 0.5  # interval between broadcasts of the index that all members have on disk
 _NOT_DUE = float("inf")
@@ -167,6 +171,8 @@ class Core:
         self._held_at = started
         self._logged_time_ns = 0
         self._logged_at = started
+        self._gather_s = _GATHER_S
+        self._reads_first = False  # the next entry waits for the requests that arrived during this step
         self._leads_term: int | None = None
         self._role: tuple[Role, str | None, int] = ("follower", None, journal.getCurrentTerm())
         self._role_listeners: list[RoleListener] = []
@@ -202,8 +208,11 @@ class Core:
             if self._journal.last_index - self.raft.raftLastApplied > _REPLAY_ENTRIES and not self._applied_own_term():
                 raise NotLeader(None, self.raft.term)  # still replaying its log, so it could not answer in time
             self._may_propose, self._quiet_until = True, lease.NEVER
-        self.batch.admit(commands, done, now, timeout_s)
-        self._wake_driver()
+        batch = self.batch
+        is_first = not batch.queued
+        batch.admit(commands, done, now, timeout_s)
+        if is_first or self._reads_first or batch.queued >= _GATHER_COMMANDS:
+            self._wake_driver()  # otherwise these commands join others, for which a step is already due
 
     def read(self, done: ReadDone) -> None:
         """Call `done` with the applied index once a linearizable read may be served. Raises NotLeader, NoQuorum."""
@@ -389,7 +398,7 @@ class Core:
         stop.
         """
         now = self._now()
-        self._may_propose = False
+        self._may_propose = self._reads_first = False
         if self._heartbeat_at <= now < self._quiet_until and self._heartbeat_step(now):
             return
         if now >= self._fanout.hedge_at:
@@ -421,25 +430,42 @@ class Core:
         if self._lapse is not None or not raft.is_leader:
             return False
         if self._tick_wanted or raft.unfinished:
+            if self._replicate(now):  # first, so that it is synced while earlier entries are applied
+                self.send_early()
             self._tick_wanted = False
-            commit_index = raft.raftCommitIndex
+            commit_index, applied = raft.raftCommitIndex, self.commands_applied
             raft.doTick(0)
             if not raft.is_leader:
                 return False
             if raft.raftCommitIndex > commit_index:
                 self._committed(now)
-            now = self._now()
-        queued = batch.queued
-        if queued and now >= self._gathered_at() and self._log_entries():
-            chosen = self._fanout.choose(queued - batch.queued, now)
-            raft.send_now(None if chosen is None else {peer.node for peer in chosen})
-            if chosen is None:
-                self._notice_at = _NOT_DUE  # the entries carry the commit index
-            if batch.undelivered:
-                self.send_early()
+            now = self._note_applied(self.commands_applied - applied, now)
+        if self._replicate(now) and batch.undelivered:
+            self.send_early()
         self.admission.look(now, batch.oldest_s(now), batch.waiting, batch.admitted)
         batch.deliver()
         return True
+
+    def _replicate(self, now: float) -> bool:
+        """Append the queued commands to the log and send them, unless they should wait for more. Return True if an
+        entry was appended.
+        """
+        queued = self.batch.queued
+        if not (queued and self._is_gathered(now) and self._log_entries()):
+            return False
+        chosen = self._fanout.choose(queued - self.batch.queued, now)
+        self.raft.send_now(None if chosen is None else {peer.node for peer in chosen})
+        if chosen is None:
+            self._notice_at = _NOT_DUE  # the entries carry the commit index
+        return True
+
+    def _note_applied(self, commands: int, began: float) -> float:
+        """Adapt the gathering of the next entry to the `commands` that were applied since `began`. Return the time."""
+        now = self._now()
+        if commands:
+            self._gather_s = min(_GATHER_MAX_S, max(_GATHER_S, _GATHER_FACTOR * (now - began)))
+            self._reads_first = commands >= _BUSY_COMMANDS
+        return now
 
     def _committed(self, now: float) -> None:
         self._notice_at = min(self._notice_at, now + _COMMIT_NOTICE_S)
@@ -455,12 +481,20 @@ class Core:
         or if they must wait for an earlier entry to commit.
 
         An entry costs as much as a dozen commands, on every node. So a few commands wait briefly for more while an
-        earlier entry is in flight, as in Nagle's algorithm.
+        earlier entry is in flight, as in Nagle's algorithm. They also wait for the requests that arrived while the
+        leader was applying entries, which would otherwise need an entry of their own a moment later.
         """
         batch = self.batch
         if not batch.queued or batch.in_flight >= self._config.entries_in_flight_max:
             return _NOT_DUE
-        return self._logged_at + _GATHER_S if batch.in_flight and batch.queued < _GATHER_COMMANDS else lease.NEVER
+        if batch.queued >= _GATHER_COMMANDS:
+            return lease.NEVER
+        if self._reads_first:
+            return self._now() + _READ_S
+        return self._logged_at + self._gather_s if batch.in_flight else lease.NEVER
+
+    def _is_gathered(self, now: float) -> bool:
+        return now >= self._gathered_at()
 
     def _full_step(self, now: float) -> None:
         """Run a full iteration of the consensus loop: replication, plus elections, timers, reads and membership
@@ -474,8 +508,12 @@ class Core:
             self._led_at = now
         elif self.raft.is_leader and self._hears_majority(now):
             self._led_at = now
+        gathers = self._leads_steadily()  # short steps follow, which append the commands that this step leaves queued
         if self.raft.is_leader:
             self._lead(now)
+            if (not gathers or self._is_gathered(now)) and self._log_entries() and gathers:
+                self.raft.send_now()  # before earlier entries are applied
+                self.send_early()
             self.sending.lead(now)
         elif self._replaying(now) or not self.peer_set.may_campaign():
             self.elections.postpone(now)
@@ -486,6 +524,8 @@ class Core:
         applied = self.commands_applied
         for _ in range(_ROUNDS_MAX):
             self.raft.doTick(0)
+            if gathers and not self._is_gathered(self._note_applied(self.commands_applied - applied, now)):
+                break
             if not (self.raft.is_leader and self._log_entries()) or self.commands_applied - applied > _APPLIED_MAX:
                 break
         self.batch.deliver()  # first, because clients are waiting for it
@@ -500,6 +540,8 @@ class Core:
         self._journal.write()
         self._settle(now)
         self._full_step_at = min(self._full_step_at, self._heartbeat_at) if self._leads_steadily() else lease.NEVER
+        if gathers and self.batch.queued and not self.takes_short_steps:
+            self._wake_driver()
         if not (self.takes_short_steps and self._is_quiet()):
             self._quiet_until = lease.NEVER
         steady = self._caught_up_once and self.elections.hears_leader(now) and self.peer_set.settled()
@@ -568,7 +610,6 @@ class Core:
         if now >= self._held_at:
             self._held_at = now + _HELD_S
             self.transport.broadcast_held_index(now, self._patience_s)
-        self._log_entries()
 
     def _lead_members(self, now: float) -> None:
         if not self._applied_own_term() or self.transfers.holding or self._lapse is not None:

@@ -46,6 +46,7 @@ class Flusher:
         self._begin = begin
         self._finish = finish
         self._wake = wake
+        self.on_report: Callable[[], None] = lambda: None  # follows a sync that was reported through the event loop
         self._token = trio.lowlevel.current_trio_token()
         self._jobs: queue.SimpleQueue[SyncJob | None] = queue.SimpleQueue()  # holds one job at most
         self._ran: queue.SimpleQueue[_SyncResult] = queue.SimpleQueue()  # holds one result at most
@@ -77,7 +78,7 @@ class Flusher:
                 ran = self._ran.get(timeout=INLINE_WAIT_S)
             except queue.Empty:
                 self._awaited = False  # the sync thread may have finished before it saw the flag change
-                self._collect()
+                self.collect()
             else:
                 self._awaited = False
                 self._done(ran)
@@ -106,7 +107,7 @@ class Flusher:
                 failure = error
             self._ran.put(_SyncResult(job, failure, time.perf_counter() - began))
             if not self._awaited:
-                self._report(self._collect)
+                self._report(self._reported)
         self._report(self._stopped.set)
 
     def _report(self, function: Callable[[], object]) -> None:
@@ -115,13 +116,14 @@ class Flusher:
         except trio.RunFinishedError:
             pass  # the process is exiting
 
-    def _collect(self) -> None:
-        """Take the result of the finished sync from the sync thread, unless it has been taken already."""
-        try:
-            ran = self._ran.get_nowait()
-        except queue.Empty:
-            return
-        self._done(ran)
+    def _reported(self) -> None:
+        self.collect()
+        self.on_report()
+
+    def collect(self) -> None:
+        """Take the result of a finished sync from the sync thread, if there is one. Never blocks."""
+        if not self._ran.empty():
+            self._done(self._ran.get_nowait())
 
     def _done(self, ran: _SyncResult) -> None:
         self._busy = False

@@ -97,7 +97,7 @@ class Replica:
         self._due = inf  # latest time of its next step
         self._stepped = 0.0  # end of the last step
         self._reading = False  # a link reader is running, and will itself run any step requested meanwhile
-        self._failure: BaseException | None = None  # the exception from a step that a link reader ran
+        self._failure: BaseException | None = None  # the exception from a step, whichever task ran it
         self._now: Callable[[], float] = trio.current_time
         self._scheduler = Scheduler(trio.current_time, self._wake_up)
         self._pulse = trio.lowlevel.ParkingLot()
@@ -167,6 +167,7 @@ class Replica:
         self._links.on_reading = self._set_reading
         core.add_member_listener(self._links.members_changed)
         self._flusher = Flusher(journal.begin_sync, self._synced, self._wake_up)
+        self._flusher.on_report = self._commit_at_once
         core.unshipped_after = self._unshipped_after
         core.send_early = self._send_early
         self._core = core
@@ -604,15 +605,20 @@ class Replica:
         """Run one iteration of the consensus loop, and start the network and disk I/O that it produces. PySyncObj ticks
         only here.
         """
+        self._flusher.collect()  # a busy event loop would report the sync several milliseconds later
         now = self._now()
         wanted = min(due, now if self._woken is None else self._woken)
         if now - self._due > STALL_S:
             self._notice_stall(core)
         self._woken, self._due = None, inf  # callbacks during the step must not see it as a stall
         core.admission.unheard_s = self._scheduler.waiting_s
-        with self.around_steps:
-            core.step()
-            self._links.flush()  # send first, so that followers sync in parallel with this node
+        try:
+            with self.around_steps:
+                core.step()
+                self._links.flush()  # send first, so that followers sync in parallel with this node
+        except Exception as error:
+            self._failure = error  # no other task may run a step while this node stops
+            raise
         self._flusher.kick(patient=core.is_idle())
         self._note_delay(now - max(self._stepped, wanted), now)
         if core.disk_jobs:
@@ -719,6 +725,11 @@ class Replica:
         except Exception as error:  # the link reader would mistake an OSError for a broken link
             self._failure = error
             self._wake_up()
+
+    def _commit_at_once(self) -> None:
+        """Run a leader's consensus step right after its own sync, before the event loop reads more client requests."""
+        if self._core is not None and self._core.takes_short_steps:
+            self._arrived()
 
     def _synced(self, job: SyncJob) -> None:
         core = self._core

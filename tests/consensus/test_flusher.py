@@ -63,6 +63,20 @@ async def test_a_busy_caller_is_notified_later(patience: None) -> None:
     assert await syncs.stop()
 
 
+async def test_a_finished_sync_can_be_collected_before_the_event_loop_reports_it() -> None:
+    disk, reported = Disk(lambda: None), trio.Event()
+    syncs = disk.flusher()
+    syncs.on_report = reported.set
+    disk.wanted = 1
+    syncs.kick()
+    while not disk.synced:  # never yields to the event loop
+        syncs.collect()
+    assert not reported.is_set()
+    await reported.wait()
+    assert await syncs.stop()
+    assert disk.synced == 1
+
+
 async def test_a_disk_stall_does_not_block_the_event_loop() -> None:
     goes_on = threading.Event()
     disk = Disk(lambda: None if goes_on.wait(60) else pytest.fail("nobody went on"))

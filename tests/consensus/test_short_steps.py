@@ -120,6 +120,65 @@ def test_commands_behind_an_entry_in_flight_share_the_next_entry(steady: Steady)
     assert steady.leader.journal.last_index == before + 2
 
 
+@pytest.mark.parametrize("more_arrive", [True, False])
+@pytest.mark.parametrize("round_trip_s", [0.0005, HEARTBEAT_MS / 1000], ids=["short step", "full step"])
+def test_a_busy_leader_reads_new_requests_before_its_next_entry(
+    steady: Steady, more_arrive: bool, round_trip_s: float
+) -> None:
+    core, journal, clock = steady.leader.core, steady.leader.journal, steady.simulation.clock
+    steady.leader.core.propose([b"x"] * 20, lambda _: core.propose([b"y"], steady.outcomes.append, 5.0), 5.0)
+    steady.leader.step()
+    before = journal.last_index
+    clock.seconds += round_trip_s
+    with mock.patch.object(steady.leader, "step"):
+        steady.advance(0)
+    core.propose([b"z"], steady.outcomes.append, 5.0)
+    with mock.patch.object(core, "_logged_at", clock()):  # the entry was appended just now
+        steady.leader.step()
+    assert len(steady.leader.machine.commands) == 20
+    assert (journal.last_index, core.batch.queued) == (before, 2)
+    if more_arrive:
+        steady.propose()
+    else:
+        assert core.next_step() <= clock() + 0.001
+        clock.seconds = core.next_step()
+        steady.leader.step()
+    assert (journal.last_index, core.batch.queued) == (before + 1, 0)
+
+
+def test_a_slow_leader_gathers_longer_but_not_without_limit(steady: Steady) -> None:
+    journal, clock = steady.leader.journal, steady.simulation.clock
+    apply = steady.leader.machine.apply
+
+    def apply_slowly(*entry: Any) -> Any:
+        clock.seconds += 0.01
+        return apply(*entry)
+
+    with mock.patch.object(steady.leader.machine, "apply", apply_slowly):
+        steady.propose()
+        steady.advance(0.0005)
+    steady.propose()
+    before = journal.last_index
+    steady.propose()
+    clock.seconds += 0.011
+    steady.leader.step()
+    assert journal.last_index == before
+    clock.seconds += 0.002
+    steady.leader.step()
+    assert journal.last_index == before + 1
+
+
+def test_only_the_first_gathered_command_and_a_full_entry_wake_the_leader(steady: Steady) -> None:
+    core = steady.leader.core
+    steady.propose()
+    with mock.patch.object(core, "_wake_driver") as wake:
+        for _ in range(99):
+            core.propose([b"x"], steady.outcomes.append, 5.0)
+        assert wake.call_count == 1
+        core.propose([b"x"], steady.outcomes.append, 5.0)
+        assert wake.call_count == 2
+
+
 def test_commands_do_not_wait_for_a_distant_majority(steady: Steady) -> None:
     core: Core = steady.leader.core
     before = steady.leader.journal.last_index
