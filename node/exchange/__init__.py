@@ -19,7 +19,7 @@
 * Imported market history: `history_import` (handlers) and `imported_days` (data).
 * FIX: `fix_sessions`.
 * Limits: `quotas`, `work_budget`, `budget_checks`. Idempotency keys: `idempotency`, `idempotency_eviction`,
-  `sequenced_keys`.
+  `sequenced_keys`, `packed_results`.
 * Versioned behaviour: `rules`, `rules_upgrade`, `wording`, `frozen_texts`.
 * Data types: `commands`, `events`, `rejects`, `messages`, `types`, `texts`, `codec`.
 * Reading the state: `queries`, `returns`, `invariants`, `snapshot` and the `snapshot_*` modules.

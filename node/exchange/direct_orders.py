@@ -14,7 +14,7 @@ from zlib import crc32
 
 from node.exchange import clearing, quotas, risk
 from node.exchange.events import Event, OrderAccepted, TradeExecuted
-from node.exchange.idempotency import Request
+from node.exchange.idempotency import OrderOutcome
 from node.exchange.instruments import Instrument
 from node.exchange.ledger import Account
 from node.exchange.orders import Order
@@ -44,7 +44,6 @@ BY_CLIENT: Final = int(CancelReason.BY_CLIENT)
 # Compiled code looks up an imported name on every use, but not a final constant.
 _accepted: Final[Any] = OrderAccepted
 _traded: Final[Any] = TradeExecuted
-_request: Final[Any] = Request
 _crc32: Final[Any] = crc32
 
 
@@ -69,9 +68,6 @@ class DirectOrders:
 
     def __init__(self, state: State) -> None:
         self._state = state
-        # typed as objects, so that all stored results of the entry share them when compiled
-        self._index: object = state.index
-        self._time_ns: object = state.real_ns
         self._reader = PlainReader()
         self._limited: Instrument | None = None  # the instrument for which the limits below were read
         self._volume_min = 0
@@ -177,22 +173,20 @@ class DirectOrders:
         )  # fmt: skip
         matcher.trade_or_rest(order, time_ns, events)
         if client_order_id:
-            requests.remember(state, client_order_id, self._result(order, number, raw, events))
+            requests.remember_order(state, client_order_id, _crc32(raw), _outcome(order, events))
         return True
 
-    def _result(self, order: Order, number: object, raw: bytes, events: list[Any]) -> Any:
-        """Build the result that is stored under an order's idempotency key and returned if the client retries. It must
-        match `trading.first_result`.
-        """
-        first_trade: object = 0
-        trades = 0
-        if order.left != order.volume:
-            for event in events:
-                if type(event) is _traded:
-                    if not trades:
-                        first_trade = event.trade_id
-                    trades += 1
-        return _request(
-            _crc32(raw), self._index, self._time_ns, 0, "", "", number, order.state, order.volume - order.left,
-            order.filled_cost, first_trade, trades, order.cancel_reason,
-        )  # fmt: skip
+
+def _outcome(order: Order, events: list[Any]) -> OrderOutcome:
+    """Return the result that is stored under an order's idempotency key and returned if the client retries. It must
+    match `trading.first_result`.
+    """
+    first_trade = trades = 0
+    if order.left != order.volume:
+        for event in events:
+            if type(event) is _traded:
+                if not trades:
+                    first_trade = event.trade_id
+                trades += 1
+    filled = order.volume - order.left
+    return order.order_id, order.state, filled, order.filled_cost, first_trade, trades, order.cancel_reason

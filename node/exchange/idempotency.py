@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import ItemsView
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 from zlib import crc32
 
 import msgspec
@@ -20,7 +20,9 @@ import msgspec
 from node.exchange import idempotency_eviction, quotas, rejects, sequenced_keys
 from node.exchange.events import Event, RequestRepeated
 from node.exchange.messages import Message
+from node.exchange.packed_results import RECORD_BYTES
 from node.exchange.rejects import Refused, Reject
+from node.exchange.sequenced_keys import KeySequence
 from node.exchange.types import REQUEST_MEMORY_NS, REQUESTS_KEPT, REQUESTS_MAX, TEXT_MAX
 
 LOOKS_PER_ACCOUNT: Final = 8  # work budget charged for an eviction (see `work_budget`)
@@ -52,6 +54,11 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     trade_count: int = 0
     cancel_reason: int = 0
     kept_ns: int = 0  # when it was last spared from eviction because its order is live
+
+
+_request: Final[Any] = Request  # compiled code looks up a class on every use, but not a final constant
+# order_id, state, filled_volume, filled_cost_ticks, first_trade_id, trade_count, cancel_reason
+OrderOutcome = tuple[int, int, int, int, int, int, int]
 
 
 class IdempotencyKeys:
@@ -96,11 +103,24 @@ class IdempotencyKeys:
         return min(REQUESTS_MAX, quotas.REQUEST_IDS.of_one(state.ids.total, bool(self._user.roles & quotas.ADMIN)))
 
     def get(self, request_id: str) -> Request | None:
-        return self._by_id.get(request_id)
+        request = self._by_id.get(request_id)
+        if request is not None:
+            return request
+        sequence = sequenced_keys.sequence_of(self.sequences, request_id)
+        found = None if sequence is None else sequence.find(request_id)
+        if found is None:
+            return None
+        _, fingerprint, index, time_ns, order_id, state, filled, cost, first_trade, trades, reason = found
+        return Request(
+            fingerprint, index, time_ns, 0, "", "", order_id, state, filled, cost, first_trade, trades, reason
+        )
 
     def is_free(self, state: State, request_id: str) -> bool:
         """Return True if an idempotency key is unused and can be stored without evicting other keys first."""
-        return request_id not in self._by_id and self._has_room(state) and not self.is_outdated(request_id)
+        if request_id in self._by_id or not self._has_room(state):
+            return False
+        sequence = sequenced_keys.sequence_of(self.sequences, request_id)
+        return sequence is None or (request_id >= sequence.floor and sequence.find(request_id) is None)
 
     def is_outdated(self, request_id: str) -> bool:
         """Return True if an idempotency key contains a sequence number that is too far behind the client's latest one
@@ -137,19 +157,65 @@ class IdempotencyKeys:
         """Store a request's result under its idempotency key, and evict expired keys. The caller must have checked that
         there is room for the key.
         """
+        sequence = self._sequence_for(state, request_id)
+        if sequence is not None and request.order_id and not (request.code or request.ref):
+            outcome = (
+                request.order_id, request.state, request.filled_volume, request.filled_cost_ticks,
+                request.first_trade_id, request.trade_count, request.cancel_reason,
+            )  # fmt: skip
+            if self._pack(state, sequence, request_id, request.fingerprint, outcome):
+                return
+        self._store(state, sequence, request_id, request)
+
+    def remember_order(self, state: State, request_id: str, fingerprint: int, outcome: OrderOutcome) -> None:
+        """Do the same as `remember` for a successful order request, without a `Request` object if it can be avoided."""
+        sequence = self._sequence_for(state, request_id)
+        if sequence is None or not self._pack(state, sequence, request_id, fingerprint, outcome):
+            order_id, order_state, filled, cost, first_trade, trades, reason = outcome
+            request = _request(
+                fingerprint, state.index, state.real_ns, 0, "", "", order_id, order_state, filled, cost, first_trade,
+                trades, reason,
+            )  # fmt: skip
+            self._store(state, sequence, request_id, request)
+
+    def _sequence_for(self, state: State, request_id: str) -> KeySequence | None:
+        """Return the client session of a new sequenced key, and start tracking it if it is due. Return None if the key
+        is treated as an ordinary one.
+        """
+        sequence = sequenced_keys.sequence_of(self.sequences, request_id)
+        if (
+            sequence is None
+            and request_id.startswith(sequenced_keys.MARK)
+            and state.rules.sequences_keys
+            and self is not self._user.requests
+        ):
+            self._count(state, -sequenced_keys.start(self.sequences, request_id, state.real_ns))
+            return sequenced_keys.sequence_of(self.sequences, request_id)
+        return sequence
+
+    def _pack(
+        self, state: State, sequence: KeySequence, request_id: str, fingerprint: int, outcome: OrderOutcome
+    ) -> bool:
+        """Store a result with its client session and return True, unless its key is out of order."""
+        number = sequenced_keys.number_of(request_id)
+        if number < 0 or request_id <= sequence.newest_key:
+            return False
+        order_id, order_state, filled, cost, first_trade, trades, reason = outcome
+        now_ns = state.real_ns
+        sequence.results.append(
+            (number, fingerprint, state.index, now_ns, order_id, order_state, filled, cost, first_trade, trades, reason)
+        )
+        sequence.newest_key, sequence.used_ns = request_id, now_ns
+        self._count(state, 1 - sequence.advance(request_id, number, now_ns))
+        self._trim(state)
+        return True
+
+    def _store(self, state: State, sequence: KeySequence | None, request_id: str, request: Request) -> None:
         self._by_id[request_id] = request
         self._ages.append(request_id)
-        state.ids.total += 1
-        own = self._user.requests
-        own.total = total = own.total + 1
-        if not total & (total - 1):  # a power of two starts the next usage class
-            idempotency_eviction.classify(state, self._user)
-        if (
-            request_id.startswith(sequenced_keys.MARK)
-            and state.rules.sequences_keys
-            and self is not own
-            and sequenced_keys.advance(self.sequences, request_id, state.real_ns)
-        ):
+        self._count(state, 1)
+        if sequence is not None and (number := sequenced_keys.number_of(request_id)) >= 0:
+            self._count(state, -sequence.advance(request_id, number, state.real_ns))
             self._trim(state)
         elif len(self._by_id) > REQUESTS_KEPT:
             self.forget(state, REQUESTS_KEPT, len(self._ages))
@@ -160,6 +226,8 @@ class IdempotencyKeys:
         A key that must stay goes to the back of the queue, so that it does not hold up the eviction of later ones.
         """
         by_id, ages = self._by_id, self._ages
+        if len(by_id) <= REQUESTS_KEPT:
+            return
         evicted = 0
         for _ in range(min(TRIMMED_PER_KEY, len(by_id) - REQUESTS_KEPT)):
             request_id = ages.popleft()
@@ -180,6 +248,17 @@ class IdempotencyKeys:
         self._ages.append(request_id)
         state.ids.total += 1
         self._user.requests.total += 1
+
+    def restore_sequence(self, state: State, session: str, sequence: KeySequence) -> None:
+        """Load a client session from a snapshot, with its newest results. `restore_block` loads the others."""
+        self.sequences[session] = sequence
+        state.ids.total += len(sequence.results)
+        self._user.requests.total += len(sequence.results)
+
+    def restore_block(self, state: State, session: str, block: bytes) -> None:
+        self.sequences[session].results.blocks.append(block)
+        state.ids.total += len(block) // RECORD_BYTES
+        self._user.requests.total += len(block) // RECORD_BYTES
 
     def forget(self, state: State, kept: int, most: int) -> int:
         """Evict up to `most` expired idempotency keys, but keep at least `kept` keys. Return the number evicted."""
@@ -214,22 +293,25 @@ class IdempotencyKeys:
             if not too_old and orders_of is not None and idempotency_eviction.names_live_order(orders_of, request):
                 by_id[request_id] = msgspec.structs.replace(request, kept_ns=state.real_ns)
                 ages.append(request_id)
-        if done:
-            self._count(state, len(ages) - before)
-        return done
+        packed = 0
+        for sequence in self.sequences.values():
+            packed += sequence.evict_expired(state.real_ns, most - done - packed)
+        if done or packed:
+            self._count(state, len(ages) - before - packed)
+        return min(most, done + packed)
 
     def clear(self, state: State) -> None:
         """Discard all idempotency keys of a closed account that is being removed from memory."""
-        self._count(state, -len(self._by_id))
+        self._count(state, -len(self))
         self._by_id.clear()
         self._ages.clear()
         self.sequences.clear()
 
     def follow(self, state: State, user: User) -> None:
         """Count these idempotency keys against `user`, after their account was transferred to that user."""
-        self._count(state, -len(self._by_id))
+        self._count(state, -len(self))
         self._user = user
-        self._count(state, len(self._by_id))
+        self._count(state, len(self))
 
     def _count(self, state: State, change: int) -> None:
         own = self._user.requests
@@ -243,14 +325,15 @@ class IdempotencyKeys:
         """Replace the result stored under an idempotency key. The caller must keep the old result's `time_ns`, so that
         the key expires at the original time.
         """
-        self._by_id[request_id] = request
+        if request_id in self._by_id:  # a packed result belongs to a plain order, and never changes
+            self._by_id[request_id] = request
 
     def items(self) -> ItemsView[str, Request]:
-        """Return (idempotency key, stored result) pairs, oldest first."""
+        """Return (idempotency key, stored result) pairs, oldest first. They exclude the results in `sequences`."""
         return self._by_id.items()
 
     def __len__(self) -> int:
-        return len(self._by_id)
+        return len(self._by_id) + sum(len(sequence.results) for sequence in self.sequences.values())
 
 
 class IdempotentRequest:

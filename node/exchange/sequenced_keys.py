@@ -5,13 +5,17 @@ A sequenced key is `~`, a session name, and a number of `DIGITS` digits that the
 advanced by `WINDOW`, its older keys fall below a floor. A key below the floor is never accepted as new, so its stored
 result is not needed for safety. Ordinary keys have no such floor, and must all be kept for a minute.
 
-The numbers have a fixed width, so the keys of one session are compared as text.
+The numbers have a fixed width, so the keys of one session are compared as text. Once a session has a floor, the results
+of its successful order requests are stored with the session (`packed_results`).
 """
 
 from __future__ import annotations
 
 from typing import Final
 
+from mypy_extensions import i64
+
+from node.exchange.packed_results import PackedResults
 from node.exchange.types import REQUEST_MEMORY_NS
 
 MARK: Final = "~"
@@ -27,18 +31,54 @@ class KeySequence:
     advances when the session uses `next_key` or a later key.
     """
 
-    __slots__ = ("floor", "next_key", "raised_ns")
+    __slots__ = ("floor", "newest_key", "next_key", "results", "used_ns")
 
     def __init__(self) -> None:
         self.floor = ""  # the oldest key that is still accepted
         self.next_key = ""
-        self.raised_ns = 0
+        self.used_ns = 0  # when the floor was last raised or a result was added
+        self.results = PackedResults()
+        self.newest_key = ""  # of the last result that was added
+
+    def find(self, key: str) -> list[int] | None:
+        """Return the fields of the `packed_results.Result` that is stored for one of this session's keys, or None."""
+        return None if key > self.newest_key else self.results.find(number_of(key))
+
+    def advance(self, key: str, number: int, time_ns: int) -> int:
+        """Raise the floor if the session's key with `number` is far enough ahead. Return the number of results that
+        were evicted.
+        """
+        if key < self.next_key:
+            return 0
+        reached = number // STEP * STEP
+        self.floor = max(self.floor, _renumbered(key, reached - WINDOW))
+        self.next_key = _renumbered(key, min(reached + STEP, 10**DIGITS - 1))
+        self.used_ns = time_ns
+        evicted = 0
+        while len(self.results) and self.results.oldest_block()[0] < reached - WINDOW:
+            evicted += self.results.evict_block()
+        return evicted
+
+    def evict_expired(self, time_ns: int, most: int) -> int:
+        """Evict blocks of results that have expired at `time_ns`, until `most` results are gone. Return their number.
+
+        The floor moves above them, so their requests are never executed again, even if their orders are still live.
+        """
+        evicted = 0
+        while evicted < most and len(self.results):
+            number, stored_ns = self.results.oldest_block()
+            if stored_ns >= time_ns - REQUEST_MEMORY_NS or number + 1 == 10**DIGITS:
+                break
+            self.floor = max(self.floor, _renumbered(self.floor, number + 1))
+            evicted += self.results.evict_block()
+        return evicted
 
 
 Sequences = dict[str, KeySequence]  # by the text that a session's keys start with
 
 
-def _sequence_of(sequences: Sequences, key: str) -> KeySequence | None:
+def sequence_of(sequences: Sequences, key: str) -> KeySequence | None:
+    """Return the tracked client session that an idempotency key belongs to, or None."""
     if len(sequences) > SESSIONS_SCANNED:
         return sequences.get(key[:-DIGITS])
     for session, sequence in sequences.items():
@@ -47,45 +87,43 @@ def _sequence_of(sequences: Sequences, key: str) -> KeySequence | None:
     return None
 
 
+def number_of(key: str) -> int:
+    """Return the number at the end of a sequenced key, or -1 if the key has another form."""
+    end = len(key)
+    if end <= len(MARK) + DIGITS or not key.startswith(MARK):
+        return -1
+    number: i64 = 0  # compiled code multiplies a large `int` slowly
+    for place in range(end - DIGITS, end):
+        digit: i64 = ord(key[place]) - ord("0")
+        if not 0 <= digit <= 9:
+            return -1
+        number = number * 10 + digit
+    return number
+
+
 def is_below_floor(sequences: Sequences, key: str) -> bool:
     """Return True if an idempotency key contains a sequence number that is too far behind the client's latest one for
     the key to be accepted as new.
     """
-    sequence = _sequence_of(sequences, key)
+    sequence = sequence_of(sequences, key)
     return sequence is not None and key < sequence.floor
 
 
-def advance(sequences: Sequences, key: str, time_ns: int) -> bool:
-    """Record that a client session used a numbered idempotency key, and advance the oldest key number still accepted
-    from that session if necessary. Return True if the session has such a lower bound.
+def start(sequences: Sequences, key: str, time_ns: int) -> int:
+    """Start tracking the client session of a key whose number is past the first window, unless too many sessions are
+    tracked. Return the number of results that were evicted with idle sessions.
+
+    A session is idle after a minute. Its keys have expired by then, like ordinary idempotency keys.
     """
-    sequence = _sequence_of(sequences, key)
-    if sequence is not None and key < sequence.next_key:
-        return True
-    session, digits = key[:-DIGITS], key[-DIGITS:]
-    if len(session) <= len(MARK) or digits.strip("0123456789"):
-        return False
-    reached = int(digits) // STEP * STEP
-    if reached <= WINDOW:
-        return False
-    if sequence is None:
-        _drop_idle(sequences, time_ns)
-        if len(sequences) >= SESSIONS_MAX:
-            return False
-        sequence = sequences[session] = KeySequence()
-    sequence.floor = _key(session, reached - WINDOW)
-    sequence.next_key = _key(session, min(reached + STEP, 10**DIGITS - 1))
-    sequence.raised_ns = time_ns
-    return True
+    if number_of(key) // STEP * STEP <= WINDOW:
+        return 0
+    evicted = 0
+    for session in [name for name, one in sequences.items() if one.used_ns < time_ns - REQUEST_MEMORY_NS]:
+        evicted += len(sequences.pop(session).results)
+    if len(sequences) < SESSIONS_MAX:
+        sequences[key[:-DIGITS]] = KeySequence()
+    return evicted
 
 
-def _key(session: str, number: int) -> str:
-    return session + str(number).zfill(DIGITS)
-
-
-def _drop_idle(sequences: Sequences, time_ns: int) -> None:
-    """Stop tracking the idempotency key sequences that have not advanced for over a minute. Their older keys have
-    expired by now, like ordinary idempotency keys.
-    """
-    for session in [name for name, one in sequences.items() if one.raised_ns < time_ns - REQUEST_MEMORY_NS]:
-        del sequences[session]
+def _renumbered(key: str, number: int) -> str:
+    return key[:-DIGITS] + str(number).zfill(DIGITS)

@@ -36,6 +36,7 @@ from node.exchange.market_account import MarketAccount, MarketSide, Played
 from node.exchange.matching import Matcher
 from node.exchange.orders import Order
 from node.exchange.owner_index import OwnerIndex, UserOrders
+from node.exchange.packed_results import PackedResults
 from node.exchange.playback_state import Playback
 from node.exchange.positions import Position, PositionSide, ProductMargin
 from node.exchange.quotas import UsageRanking
@@ -109,7 +110,8 @@ LOGIN: Final = Layout(Login, stored="login_id began_ns origin client ended_ns ne
 KEY: Final = Layout(ApiKey, stored="key_id name digest scopes created_ns expires_ns addresses")
 FACTOR: Final = Layout(SecondFactor, stored="sealed step recovery set_ns")
 REQUESTS: Final = Layout(IdempotencyKeys, linked="_by_id sequences", derived="_ages _user total")
-KEY_SEQUENCE: Final = Layout(KeySequence, stored="floor next_key raised_ns")
+KEY_SEQUENCE: Final = Layout(KeySequence, stored="floor next_key used_ns newest_key", linked="results")
+PACKED_RESULTS: Final = Layout(PackedResults, linked="blocks newest")
 IDS: Final = Layout(KeyUsage, linked="keepers spared", derived="total")
 FORMER: Final = Layout(ClosedAccounts, stored="count let_go_index", linked="closing keepers")
 USAGE_RANKING: Final = Layout(UsageRanking, linked="counts classes")
@@ -253,6 +255,7 @@ LAYOUTS: Final[tuple[Layout[Any], ...]] = (
     FACTOR,
     REQUESTS,
     KEY_SEQUENCE,
+    PACKED_RESULTS,
     IDS,
     FORMER,
     USAGE_RANKING,

@@ -33,6 +33,7 @@ from node.exchange.positions import Position, ProductMargin
 from node.exchange.quotas import UsageRanking
 from node.exchange.risk import RiskParameters
 from node.exchange.risk_monitor import Alert, Announced
+from node.exchange.sequenced_keys import KeySequence
 from node.exchange.snapshot_frames import Row
 from node.exchange.snapshot_layouts import (
     ACCOUNT,
@@ -189,17 +190,39 @@ def _requests_of_each(
     return Section(name, (key_column, "request_id", *Request.__struct_fields__), rows, load)
 
 
-def _key_sequence_rows(machine: Machine) -> Rows:
+def _key_sequences(machine: Machine) -> Iterator[tuple[tuple[str, bool, str], KeySequence]]:
     for account_id, account in machine.accounts.items():
         for of_orders, keys in ((True, account.client_orders), (False, account.requests)):
             for session, sequence in keys.sequences.items():
-                yield account_id, of_orders, session, *KEY_SEQUENCE.values(sequence)
+                yield (account_id, of_orders, session), sequence
+
+
+def _keys_of(machine: Machine, account_id: str, of_orders: bool) -> IdempotencyKeys:
+    account = machine.accounts[account_id]
+    return account.client_orders if of_orders else account.requests
+
+
+def _key_sequence_rows(machine: Machine) -> Rows:
+    for names, sequence in _key_sequences(machine):
+        yield *names, sequence.results.newest, *KEY_SEQUENCE.values(sequence)
 
 
 def _load_key_sequence(machine: Machine, row: list[Any]) -> None:
-    account_id, of_orders, session, *stored = row
-    account = machine.accounts[account_id]
-    (account.client_orders if of_orders else account.requests).sequences[session] = KEY_SEQUENCE.make(stored)
+    account_id, of_orders, session, newest, *stored = row
+    sequence = KEY_SEQUENCE.make(stored)
+    sequence.results.newest = newest
+    _keys_of(machine, account_id, of_orders).restore_sequence(machine, session, sequence)
+
+
+def _packed_result_rows(machine: Machine) -> Rows:
+    for names, sequence in _key_sequences(machine):
+        for block in sequence.results.blocks:
+            yield *names, block
+
+
+def _load_packed_results(machine: Machine, row: list[Any]) -> None:
+    account_id, of_orders, session, block = row
+    _keys_of(machine, account_id, of_orders).restore_block(machine, session, block)
 
 
 def _users_by(name: str, column: str, find: Callable[[Machine], dict[str, User]]) -> Section:
@@ -892,9 +915,12 @@ SECTIONS: Final = (
     ),
     Section(
         "key_sequences",
-        ("account_id", "of_orders", "session", *KEY_SEQUENCE.stored),
+        ("account_id", "of_orders", "session", "newest_results", *KEY_SEQUENCE.stored),
         _key_sequence_rows,
         _load_key_sequence,
+    ),
+    Section(
+        "packed_results", ("account_id", "of_orders", "session", "block"), _packed_result_rows, _load_packed_results
     ),
     Section("products", ("account_id", "product", *PRODUCT_MARGIN.stored), _product_rows, _load_product),
     Section(

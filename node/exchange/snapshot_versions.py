@@ -35,7 +35,7 @@ SECTIONS_SINCE: Final[Mapping[str, int]] = {
     "imports": 7,
     **dict.fromkeys(("market", "playback", "played", "market_orders"), 7),
     **dict.fromkeys(("generator", "generator_profiles", "scenarios"), 7),
-    "key_sequences": 7,
+    **dict.fromkeys(("key_sequences", "packed_results"), 7),
 }
 COLUMNS_SINCE: Final[Mapping[tuple[str, str], Since]] = {  # by section and column
     ("state", "account_count"): Since(4, 0),  # derived from the account ids at earlier levels

@@ -33,7 +33,7 @@ PACKAGE: Final = "node.exchange"
 MODULES: Final = (
     "auction", "book", "clearing", "instruments", "ledger", "machine", "matching", "orders", "positions", "queries",
     "idempotency", "risk", "state", "trading", "types", "codec", "direct_orders", "idempotency_eviction",
-    "limit_priority", "plain_reader", "quotas", "sequenced_keys", "users", "work_budget",
+    "limit_priority", "packed_results", "plain_reader", "quotas", "sequenced_keys", "users", "work_budget",
 )  # fmt: skip
 # Loops over every order or event outside the exchange. The compiler sees the types of `node.exchange` and of these
 # modules, and treats all other imports as untyped. It checks annotated types at run time, and it drops the annotations

@@ -28,8 +28,8 @@ FORBIDDEN_ATTRIBUTES = {
 }  # fmt: skip
 MAY_QUOTE = {"snapshot_frames.py", "snapshot.py"}  # may use `!r`: their error messages never enter the state
 ALLOWED_MODULES = {
-    "__future__", "bisect", "collections", "collections.abc", "enum", "hashlib", "itertools", "math", "msgspec",
-    "msgspec.structs", "mypy_extensions", "operator", "sortedcontainers", "typing", "zlib",
+    "__future__", "bisect", "collections", "collections.abc", "enum", "hashlib", "itertools", "librt.strings", "math",
+    "msgspec", "msgspec.structs", "mypy_extensions", "operator", "sortedcontainers", "typing", "zlib",
 }  # fmt: skip
 ALLOWED_OF_MATH = {"comb", "gcd", "isqrt", "lcm", "prod"}  # the integer-only functions
 SET_OPERATORS = (ast.BitAnd, ast.BitOr, ast.BitXor, ast.Sub)

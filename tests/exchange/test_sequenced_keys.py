@@ -5,16 +5,28 @@ from __future__ import annotations
 import random
 from collections import Counter
 
+import msgspec
 import pytest
 
 from api.errors import Refused
 from api.queries.state import by_client_id
-from node.exchange import codec, commands, idempotency, idempotency_eviction, invariants, rejects, sequenced_keys
+from node.exchange import (
+    codec,
+    commands,
+    idempotency,
+    idempotency_eviction,
+    invariants,
+    packed_results,
+    rejects,
+    sequenced_keys,
+)
+from node.exchange.direct_orders import DirectOrders
 from node.exchange.events import CommandRejected, Event, OrderAccepted, RequestRepeated
 from node.exchange.machine import Machine
 from tests.exchange.driver import Driver, code, copper
+from tests.exchange.object_graph import differences
 
-WINDOW, STEP, KEPT = 16, 4, 32
+WINDOW, STEP, KEPT, BLOCK = 16, 4, 32, 3
 IOC = 1
 OUTDATED = rejects.REQUEST_ID_REUSED.code
 
@@ -24,6 +36,7 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sequenced_keys, "WINDOW", WINDOW)
     monkeypatch.setattr(sequenced_keys, "STEP", STEP)
     monkeypatch.setattr(idempotency, "REQUESTS_KEPT", KEPT)
+    monkeypatch.setattr(packed_results, "BLOCK_RESULTS", BLOCK)
 
 
 def key(number: int, session: str = "a") -> str:
@@ -44,8 +57,8 @@ def test_an_evicted_key_is_rejected_and_a_recent_one_repeats_its_result() -> Non
     exchange = Driver(copper())
     trader = exchange.account()
     send(exchange, trader, range(100))
-    assert len(exchange.machine.accounts[trader].client_orders) == KEPT
-    assert code(exchange.do(order(trader, key(3)))) == OUTDATED
+    assert len(exchange.machine.accounts[trader].client_orders) == 2 * (WINDOW + STEP), "the first and the last"
+    assert code(exchange.do(order(trader, key(30)))) == OUTDATED
     assert type(exchange.do(order(trader, key(99 - WINDOW)))[0]) is RequestRepeated
     assert exchange.machine.order_count == 100
 
@@ -57,7 +70,7 @@ def test_a_busy_session_evicts_neither_ordinary_keys_nor_those_of_a_stalled_sess
     exchange.do(order(trader, "mine"))
     send(exchange, trader, range(40), "stalled")
     send(exchange, trader, range(200))
-    assert len(exchange.machine.accounts[trader].client_orders) < 2 * KEPT + 2 * STEP
+    assert len(exchange.machine.accounts[trader].client_orders) <= KEPT + 2 * (WINDOW + STEP) + BLOCK
     for name in ("mine", key(39 - WINDOW, "stalled"), key(39, "stalled")):
         assert type(exchange.do(order(trader, name))[0]) is RequestRepeated
 
@@ -98,13 +111,74 @@ def test_other_keys_that_start_with_the_mark_are_ordinary(name: str) -> None:
 def test_a_lookup_by_an_evicted_key_finds_a_live_order_and_never_claims_that_there_was_none() -> None:
     exchange = Driver(copper())
     trader = exchange.account()
-    resting = exchange.order_id(exchange.place(trader, 1, 1, 6_990, client_order_id=key(0)))
-    send(exchange, trader, range(1, 100))
+    resting = exchange.order_id(exchange.place(trader, 1, 1, 6_990, client_order_id=key(30)))
+    send(exchange, trader, range(31, 100))
     account = exchange.machine.accounts[trader]
-    assert by_client_id(account, key(0), exchange.machine).order_id == resting
+    assert by_client_id(account, key(30), exchange.machine).order_id == resting
     with pytest.raises(Refused, match="behind the newest of its sequence") as refused:
-        by_client_id(account, key(1), exchange.machine)
+        by_client_id(account, key(31), exchange.machine)
     assert refused.value.body.code == OUTDATED
+
+
+@pytest.mark.usefixtures("small")
+@pytest.mark.parametrize("fast_path", [True, False])
+def test_packed_results_equal_those_of_ordinary_keys(fast_path: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Orders rest, fill, are cancelled or rejected, and arrive slightly out of order, under both kinds of key."""
+    if not fast_path:
+        monkeypatch.setattr(DirectOrders, "execute", lambda *_: False)
+    rng, repeats = random.Random(2), {}
+    numbers = sorted(range(100, 400, 2), key=lambda number: number + rng.choice((0, 0, 0, 5)))
+    terms = [(rng.choice((1, -1)), 0, rng.randint(0, 5), 0, 7_000 + rng.randint(-1, 1), n % 3 == 0) for n in numbers]
+    for mark in "~=":
+        exchange = Driver(copper())
+        traders = [exchange.account(), exchange.account()]
+        sent: list[commands.PlaceOrder] = []
+        answers = repeats[mark] = []
+        for number, (*fields, ioc) in zip(numbers, terms, strict=True):
+            name = mark + key(number)[1:]
+            sent.append(
+                commands.PlaceOrder(traders[number % 4 // 2], "SHFE.cu2701", *fields, int(ioc), 0, 0, False, 0, name)
+            )
+            exchange.do(sent[-1])
+            answers += [exchange.do(again)[0] for again in sent[-4:]]
+            assert code(exchange.do(msgspec.structs.replace(sent[-1], volume=9))) == rejects.REQUEST_ID_REUSED.code
+        invariants.check(exchange.machine)
+        sequences = exchange.machine.accounts[traders[0]].client_orders.sequences
+        assert any(one.results.blocks for one in sequences.values()) == (mark == "~")
+        assert differences(exchange.machine, Machine.restore(exchange.machine.snapshot())) == []
+    assert repeats["~"] == repeats["="]
+    assert {type(answer) for answer in repeats["~"]} == {RequestRepeated}
+    assert len({(one.code, one.state, one.cancel_reason, min(one.trade_count, 2)) for one in repeats["~"]}) >= 6
+
+
+@pytest.mark.usefixtures("small")
+def test_a_full_exchange_evicts_expired_results_and_rejects_their_keys(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(idempotency_eviction, "REQUESTS_OF_ALL_KEPT", 0)
+    monkeypatch.setattr(idempotency_eviction, "PROTECTED_KEYS", 0)
+    exchange = Driver(copper())
+    trader = exchange.account()
+    keys = exchange.machine.accounts[trader].client_orders
+    send(exchange, trader, range(100, 110))
+    exchange.let_pass(30)
+    assert len(keys) == 10
+    send(exchange, trader, range(110, 112))
+    exchange.let_pass(31)
+    assert type(exchange.do(order(trader, key(110)))[0]) is RequestRepeated
+    assert len(keys) == 3, "the block with the keys from 109 to 111 has not expired"
+    assert code(exchange.do(order(trader, key(108)))) == OUTDATED
+    invariants.check(exchange.machine)
+
+
+@pytest.mark.usefixtures("small")
+def test_a_slow_session_keeps_its_recent_results_when_another_starts() -> None:
+    exchange = Driver(copper())
+    trader = exchange.account()
+    send(exchange, trader, range(100, 101))
+    exchange.let_pass(50)
+    send(exchange, trader, range(101, 102))  # too close to move the floor
+    exchange.let_pass(50)
+    send(exchange, trader, range(100, 101), "b")
+    assert type(exchange.do(order(trader, key(101)))[0]) is RequestRepeated
 
 
 @pytest.mark.usefixtures("small")
