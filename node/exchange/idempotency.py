@@ -117,10 +117,14 @@ class IdempotencyKeys:
 
     def is_free(self, state: State, request_id: str) -> bool:
         """Return True if an idempotency key is unused and can be stored without evicting other keys first."""
-        if request_id in self._by_id or not self._has_room(state):
+        if not self._has_room(state):
             return False
         sequence = sequenced_keys.sequence_of(self.sequences, request_id)
-        return sequence is None or (request_id >= sequence.floor and sequence.find(request_id) is None)
+        if sequence is None:
+            return request_id not in self._by_id
+        if request_id <= sequence.unpacked_key and request_id in self._by_id:  # the comparison saves a cache miss
+            return False
+        return request_id >= sequence.floor and sequence.find(request_id) is None
 
     def is_outdated(self, request_id: str) -> bool:
         """Return True if an idempotency key contains a sequence number that is too far behind the client's latest one
@@ -190,7 +194,11 @@ class IdempotencyKeys:
             and self is not self._user.requests
         ):
             self._count(state, -sequenced_keys.start(self.sequences, request_id, state.real_ns))
-            return sequenced_keys.sequence_of(self.sequences, request_id)
+            sequence = sequenced_keys.sequence_of(self.sequences, request_id)
+            if sequence is not None and len(self._by_id) <= 2 * REQUESTS_KEPT:
+                state.work.walked(self._user, len(self._by_id))
+                session = request_id[: -sequenced_keys.DIGITS]
+                sequence.unpacked_key = max((key for key in self._by_id if key.startswith(session)), default="")
         return sequence
 
     def _pack(
@@ -214,6 +222,8 @@ class IdempotencyKeys:
         self._by_id[request_id] = request
         self._ages.append(request_id)
         self._count(state, 1)
+        if sequence is not None:
+            sequence.unpacked_key = max(sequence.unpacked_key, request_id)
         if sequence is not None and (number := sequenced_keys.number_of(request_id)) >= 0:
             self._count(state, -sequence.advance(request_id, number, state.real_ns))
             self._trim(state)

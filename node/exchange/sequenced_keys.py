@@ -23,6 +23,7 @@ DIGITS: Final = 12
 WINDOW: Final = 8_192  # a key this close to its session's newest is treated like an ordinary key
 STEP: Final = 1_024  # the oldest accepted key number advances by this much at a time
 SESSIONS_MAX: Final = 64  # per key store; the keys of further sessions are treated like ordinary keys
+LAST_TEXT: Final = "\x7f"  # greater than every key that starts with `MARK`
 SESSIONS_SCANNED: Final = 4  # comparing a key with this many sessions is faster than slicing and hashing it
 
 
@@ -31,7 +32,7 @@ class KeySequence:
     advances when the session uses `next_key` or a later key.
     """
 
-    __slots__ = ("floor", "newest_key", "next_key", "results", "used_ns")
+    __slots__ = ("floor", "newest_key", "next_key", "results", "unpacked_key", "used_ns")
 
     def __init__(self) -> None:
         self.floor = ""  # the oldest key that is still accepted
@@ -39,6 +40,7 @@ class KeySequence:
         self.used_ns = 0  # when the floor was last raised or a result was added
         self.results = PackedResults()
         self.newest_key = ""  # of the last result that was added
+        self.unpacked_key = LAST_TEXT  # no greater key of this session is stored outside `results`
 
     def find(self, key: str) -> list[int] | None:
         """Return the fields of the `packed_results.Result` that is stored for one of this session's keys, or None."""

@@ -110,7 +110,7 @@ LOGIN: Final = Layout(Login, stored="login_id began_ns origin client ended_ns ne
 KEY: Final = Layout(ApiKey, stored="key_id name digest scopes created_ns expires_ns addresses")
 FACTOR: Final = Layout(SecondFactor, stored="sealed step recovery set_ns")
 REQUESTS: Final = Layout(IdempotencyKeys, linked="_by_id sequences", derived="_ages _user total")
-KEY_SEQUENCE: Final = Layout(KeySequence, stored="floor next_key used_ns newest_key", linked="results")
+KEY_SEQUENCE: Final = Layout(KeySequence, stored="floor next_key used_ns newest_key unpacked_key", linked="results")
 PACKED_RESULTS: Final = Layout(PackedResults, linked="blocks newest")
 IDS: Final = Layout(KeyUsage, linked="keepers spared", derived="total")
 FORMER: Final = Layout(ClosedAccounts, stored="count let_go_index", linked="closing keepers")

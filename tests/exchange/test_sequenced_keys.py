@@ -170,6 +170,21 @@ def test_a_full_exchange_evicts_expired_results_and_rejects_their_keys(monkeypat
 
 
 @pytest.mark.usefixtures("small")
+@pytest.mark.parametrize("others", [0, 2 * KEPT])
+def test_a_key_from_before_its_session_was_tracked_is_not_executed_again(
+    others: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    exchange = Driver(copper())
+    trader = exchange.account()
+    with monkeypatch.context() as patch:
+        patch.setattr(sequenced_keys, "SESSIONS_MAX", 0)
+        send(exchange, trader, range(others), "other")
+        send(exchange, trader, range(105, 106))
+    send(exchange, trader, range(100, 105))
+    assert type(exchange.do(order(trader, key(105)))[0]) is RequestRepeated
+
+
+@pytest.mark.usefixtures("small")
 def test_a_slow_session_keeps_its_recent_results_when_another_starts() -> None:
     exchange = Driver(copper())
     trader = exchange.account()
