@@ -290,9 +290,11 @@ class Account:
         profit = 0
         for position in self.positions.values():
             long, short, instrument = position.long, position.short, position.instrument
-            lots = long.today + long.his - short.today - short.his
-            cost = long.today_cost + long.his_cost - short.today_cost - short.his_cost
-            profit += (instrument.last_ticks * lots - cost) * instrument.tick_value
+            # Compiled code multiplies much faster if no factor is negative.
+            last = instrument.last_ticks
+            ticks = last * (long.today + long.his) - long.today_cost - long.his_cost
+            ticks -= last * (short.today + short.his) - short.today_cost - short.his_cost
+            profit += ticks * instrument.tick_value if ticks >= 0 else -(-ticks * instrument.tick_value)
         return profit
 
     def booked(self) -> int:

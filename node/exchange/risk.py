@@ -439,7 +439,7 @@ def check_opening(
     if account.liquidating:
         raise Refused(rejects.RISK_RATIO_TOO_HIGH, Message("liquidating_close_only", account_id=account.account_id))
     balance = account.balance()
-    if account.margin and account.margin * 100 >= balance * parameters.critical_percent:
+    if account.margin and _ratio_reaches(account.margin, balance, parameters.critical_percent):
         words = instrument.rules.words
         raise Refused(
             rejects.RISK_RATIO_TOO_HIGH,
@@ -458,6 +458,13 @@ def check_opening(
             Message("insufficient_funds", available=words.money(available), needed=words.money(needed)),
         )
     return margin, fee
+
+
+def _ratio_reaches(margin: int, balance: int, percent: int) -> bool:
+    """Return True if a positive margin is at least `percent` percent of the balance."""
+    if percent >= 50 and margin + margin < balance:  # the usual case, without slow products of large numbers
+        return False
+    return margin * 100 >= balance * percent
 
 
 def check_closing(
