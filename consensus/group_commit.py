@@ -1,7 +1,8 @@
 """Group commit: queues submissions, packs them into log entries, and returns receipts when the entries are applied.
 
 A submission is a list of commands with one callback, and may span several entries. The callback is called exactly once,
-with one receipt per command or with an error. A submission passes through three stages:
+with one receipt per command (per entry, for an `EntryCallback`) or with an error. A submission passes through three
+stages:
 
     queued    nothing is logged: NotLeader, NoQuorum and Overloaded mean "not executed"
     logged    in one or more entries: any error is OutcomeUnknown from here on
@@ -24,7 +25,7 @@ from typing import Any, TypeAlias
 from consensus.config import ReplicaConfig
 from consensus.errors import CommandTooLarge, ConsensusError, OutcomeUnknown, Overloaded
 from consensus.latency import WAITS_S, Histogram, Latency
-from consensus.ports import Receipt
+from consensus.ports import EntryCallback, EntryReceipt, Receipt
 
 Outcome: TypeAlias = list[Receipt] | ConsensusError
 Done = Callable[[Outcome], None]
@@ -35,7 +36,7 @@ _deadline_of = attrgetter("deadline")
 class Submission:
     """The commands of one `propose` call, and the callback that receives their result."""
 
-    __slots__ = ("commands", "deadline", "done", "logged", "packed", "receipts", "resolved", "started")
+    __slots__ = ("applied", "commands", "deadline", "done", "logged", "packed", "receipts", "resolved", "started")
 
     def __init__(self, commands: Sequence[bytes], done: Done, started: float, deadline: float) -> None:
         self.commands = commands
@@ -44,6 +45,7 @@ class Submission:
         self.deadline = deadline
         self.packed = 0  # number of commands already packed into entries
         self.logged = False
+        self.applied = 0  # number of commands with a result
         self.receipts: list[Receipt] = []
         self.resolved = False
 
@@ -159,13 +161,16 @@ class Batch:
             self._fail(parts, OutcomeUnknown(f"entry {index} of term {logged_term} was replaced by one of term {term}"))
             return
         self.acknowledgements.add(now - logged_at)
-        issued = list(map(Receipt, repeat(index), repeat(term), repeat(time_ns), repeat(digest), results))
         start = 0
         for submission, count in parts:
             if not submission.resolved:
-                receipts = submission.receipts
-                receipts += issued[start : start + count]
-                if len(receipts) == len(submission.commands):
+                receipts, own = submission.receipts, results[start : start + count]
+                if type(submission.done) is EntryCallback:
+                    receipts.append(EntryReceipt(index, term, time_ns, digest, own))
+                else:
+                    receipts += map(Receipt, repeat(index), repeat(term), repeat(time_ns), repeat(digest), own)
+                submission.applied += count
+                if submission.applied == len(submission.commands):
                     self.latency.add(now - submission.started)
                     self.commits.add(now - submission.started)
                     self._resolve(submission, receipts)

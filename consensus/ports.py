@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Literal, Protocol
 
 import msgspec
@@ -64,6 +65,14 @@ class Receipt(msgspec.Struct, gc=False):
     time_ns: int
     digest: bytes  # the chained hash after the whole entry
     result: Any  # return value of `StateMachine.apply` for this command
+
+
+class EntryReceipt(Receipt, gc=False):
+    """The receipt of consecutive commands in one log entry. `result` is the list of their results."""
+
+
+class EntryCallback(partial[None]):
+    """A callback for `propose` that also accepts one `EntryReceipt` in place of the receipts of several commands."""
 
 
 @dataclass(frozen=True, slots=True)

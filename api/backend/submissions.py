@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
-from functools import partial
 from typing import Any, Final
 
 from api.backend import handlers, plain_commands
@@ -22,7 +21,7 @@ from api.limits import request_cost
 from api.limits.rate import Rates
 from api.ports import Outcome
 from consensus.errors import ConsensusError
-from consensus.ports import Receipt
+from consensus.ports import EntryCallback, EntryReceipt, Receipt
 from node.exchange.codec import decode_command, encode_command
 from node.exchange.commands import CancelAll, Command
 from node.exchange.events import OrderAccepted, OrderCancelled
@@ -42,6 +41,7 @@ _ACCEPTED: Final[Any] = OrderAccepted
 _CANCELLED: Final[Any] = OrderCancelled
 _ORDER_ROW: Final[Any] = OrderRow
 _CANCEL_ROW: Final[Any] = CancelRow
+_ENTRY_RECEIPT: Final[Any] = EntryReceipt
 _response: Final[Any] = OrderResponse
 AS_ROW: Final[Any] = object()  # replaces the message id of a request that came as a row of a packed frame
 _ROW: Final[Any] = (AS_ROW, None)  # a pending row
@@ -94,7 +94,7 @@ class Submissions:
             pending.append(_ROW if kind is _ORDER_ROW or kind is _CANCEL_ROW else (order.id, None))
         if commands:
             try:
-                self._replica.propose(commands, partial(self._committed, principal, pending, commands, done))
+                self._replica.propose(commands, EntryCallback(self._committed, principal, pending, commands, done))
             except ConsensusError as error:
                 why = self._leadership.error(error)
                 return {place: refused(order.id, why) for place, order in enumerate(orders)} | refusals
@@ -144,41 +144,45 @@ def replies(
     """Build the WebSocket replies to executed commands.
 
     `pending` pairs each message id with its command, or with None if the command must be decoded from `encoded`. If
-    neither has the command, the reply to a duplicate request has fewer details.
+    neither has the command, the reply to a duplicate request has fewer details. An `EntryReceipt` among `receipts`
+    covers several commands.
     """
     replied: list[Any] = []
     machine: Any = answers.machine
     digest: object = None
     body: object = None
     asked: list[Any] = list(pending)
-    applied: list[Any] = list(receipts)
-    assert len(asked) == len(applied)
-    for place, receipt in enumerate(applied):
-        pair: tuple[Any, Any] = asked[place]
-        message_id, command = pair
-        events: list[Any] = receipt.result
-        kind: Any = type(events[0])
-        if kind is _ACCEPTED or kind is _CANCELLED:  # the same as `answers.of`, without its intermediate objects
-            if receipt.digest is not digest:
-                digest, body = receipt.digest, answers.receipt_of(receipt)
-            result = raw_accepted(machine, events) if kind is _ACCEPTED else raw_cancelled(machine, events)
-            if message_id is AS_ROW:
-                result.receipt = body
-                replied.append(result)
-            else:
-                replied.append(_response(id=message_id, success=True, data=result.formatted(), receipt=body))
-            continue
-        answer = answers.of(decode_command(encoded[place]) if command is None and encoded else command, receipt)
-        error = answer.error
-        replied.append(
-            OrderResponse(
-                id=None if message_id is AS_ROW else message_id,
-                success=error is None,
-                data=answer.data,
-                error=None if error is None else error.body,
-                receipt=answer.receipt,
+    for receipt in receipts:
+        if receipt.digest is not digest:
+            digest, body = receipt.digest, answers.receipt_of(receipt)
+        results: list[Any] = list(receipt.result) if type(receipt) is _ENTRY_RECEIPT else [receipt.result]
+        for one in results:
+            events: list[Any] = one
+            pair: tuple[Any, Any] = asked[len(replied)]
+            message_id, command = pair
+            kind: Any = type(events[0])
+            if kind is _ACCEPTED or kind is _CANCELLED:  # the same as `answers.of`, without its intermediate objects
+                result = raw_accepted(machine, events) if kind is _ACCEPTED else raw_cancelled(machine, events)
+                if message_id is AS_ROW:
+                    result.receipt = body
+                    replied.append(result)
+                else:
+                    replied.append(_response(id=message_id, success=True, data=result.formatted(), receipt=body))
+                continue
+            if command is None and encoded:
+                command = decode_command(encoded[len(replied)])
+            answer = answers.of(command, Receipt(receipt.index, receipt.term, receipt.time_ns, receipt.digest, events))
+            error = answer.error
+            replied.append(
+                OrderResponse(
+                    id=None if message_id is AS_ROW else message_id,
+                    success=error is None,
+                    data=answer.data,
+                    error=None if error is None else error.body,
+                    receipt=answer.receipt,
+                )
             )
-        )
+    assert len(replied) == len(asked)
     return replied
 
 

@@ -8,7 +8,7 @@ import pytest
 from consensus.config import ReplicaConfig
 from consensus.errors import NotLeader, OutcomeUnknown, Overloaded
 from consensus.group_commit import Batch
-from consensus.ports import Member
+from consensus.ports import EntryCallback, EntryReceipt, Member
 
 NOT_LOGGED = NotLeader("b", 2)
 
@@ -43,6 +43,17 @@ def test_waiting_submissions_share_an_entry_and_get_their_own_receipts() -> None
     assert [receipt.result for receipt in first[0]] == ["A", "B"]
     assert [receipt.result for receipt in second[0]] == ["C"]
     assert waiting.waiting == 0
+
+
+def test_an_entry_callback_gets_one_receipt_per_entry() -> None:
+    waiting, outcomes = batch(entry_commands_max=3), list[Any]()
+    admit(waiting, b"a")
+    waiting.admit([b"b", b"c", b"d"], EntryCallback(outcomes.append), 0.0, 1.0)
+    assert (log(waiting, 5), log(waiting, 6)) == ([b"a", b"b", b"c"], [b"d"])
+    apply(waiting, 5, ["A", "B", "C"])
+    assert not outcomes
+    apply(waiting, 6, ["D"])
+    assert outcomes == [[EntryReceipt(5, 1, 7, bytes(32), ["B", "C"]), EntryReceipt(6, 1, 7, bytes(32), ["D"])]]
 
 
 def test_a_lone_command_does_not_wait() -> None:
