@@ -16,7 +16,15 @@ from api.backend.changes import Changes
 from api.backend.disconnects import SessionRegistry
 from api.backend.fix_streams import FixStreams
 from api.backend.private import PrivateStreams
-from node.exchange.events import Event, KeyEnded, LoginEnded, RolesChanged, TokensRevoked, UserStatusChanged
+from node.exchange.events import (
+    Event,
+    FixSessionOpened,
+    KeyEnded,
+    LoginEnded,
+    RolesChanged,
+    TokensRevoked,
+    UserStatusChanged,
+)
 from node.exchange.machine import Machine
 from node.market.candles import Candles
 from node.market.quotes import Quotes
@@ -95,7 +103,8 @@ class Hub:
             digests.popitem(last=False)
         events, notable = summary.events, summary.notable
         try:
-            self.fix.observe(index, time_ns, commands, summary.results)
+            if self.fix.count or FixSessionOpened in map(type, notable):
+                self.fix.observe(index, time_ns, commands, summary.results)
             self.private.observe(index, time_ns, events)
             self.market.observe(index, time_ns, notable)
             self.changes.observe(index, events, notable)

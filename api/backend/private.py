@@ -83,22 +83,18 @@ class NewEvents:
     def __init__(self, stream: UserStream, index: int) -> None:
         self.stream = stream
         self.events: list[Any] = []
+        self.orders: list[Order] = []  # touched, and not in `events` yet
         self._index = index
-        self._orders: OrderSaver | None = None  # the orders that are not in `events` yet
-
-    def add_order(self, order: Order) -> None:
-        orders = self._orders
-        if orders is None:
-            orders = self._orders = OrderSaver()
-        orders.add_order(order)
-        if orders.count == ORDERS_MAX:
-            self.save_orders()
 
     def save_orders(self) -> None:
-        """Append the orders added so far to `events`."""
-        orders, self._orders = self._orders, None
-        if orders is not None:
-            self.events += [orders.saved(self.stream.seq + len(self.events) + 1, self._index)] * orders.count
+        """Move the touched orders to `events`, in their current state."""
+        orders = self.orders
+        for first in range(0, len(orders), ORDERS_MAX):
+            saver = OrderSaver()
+            for place in range(first, min(first + ORDERS_MAX, len(orders))):
+                saver.add_order(orders[place])
+            self.events += [saver.saved(self.stream.seq + len(self.events) + 1, self._index)] * saver.count
+        orders.clear()
 
 
 class TouchedAccount:
@@ -149,10 +145,11 @@ class PrivateStreams:
     def __init__(self, machine: Machine, kept_max: int = EVENTS_KEPT_MAX) -> None:
         self._machine = machine
         self._contracts = Contracts(machine)
-        self._accounts: dict[str, TouchedAccount] = {}  # this and the next four belong to the current entry
+        self._accounts: dict[str, TouchedAccount] = {}  # this and the next five belong to the current entry
         self._entry_contracts: dict[str, object] = {}
         self._held: dict[str, dict[str, None]] = {}
-        self._orders: dict[Any, TouchedAccount] = {}
+        self._seen: dict[object, None] = {}  # ids of the older orders that have been traded or modified
+        self._first_order = 0  # the lowest id of an order accepted so far, or 0
         self._new: dict[UserStream, NewEvents] = {}
         self._index = 0
         self._streams: dict[str, UserStream] = {}
@@ -211,29 +208,36 @@ class PrivateStreams:
         """Add the trades, order changes and account changes of a just-applied log entry to the users' event streams,
         and notify the listeners.
         """
-        self._accounts, self._entry_contracts, self._held, self._orders, self._new = {}, {}, {}, {}, {}
-        self._index = index
+        self._accounts, self._entry_contracts, self._held, self._seen, self._new = {}, {}, {}, {}, {}
+        self._index, self._first_order = index, 0
         builds = index >= self._count_before
         boxed_index: object = index  # boxed once, so that all events of the entry share the same int objects
         boxed_ns: object = time_ns
+        orders: dict[Any, Order] = self._machine.orders
         touched: TouchedAccount | None = None
         for event in events:
             kind: Any = type(event)
             if kind is _ACCEPTED or kind is _CANCELLED or kind is _MODIFIED:
-                account_id: str = event.account_id
-                if touched is None or touched.account.account_id is not account_id:
-                    touched = self._touch(account_id)
-                self._orders[event.order_id] = touched
+                number = event.order_id
+                order = orders.get(number)
+                if order is None:  # the same entry evicted it (only below rules level 4)
+                    self._touch(event.account_id)
+                    continue
+                if touched is None or touched.account is not order.account:
+                    touched = self._touch(order.account.account_id)
+                if kind is _ACCEPTED:
+                    if not 0 < self._first_order < order.order_id:
+                        self._first_order = order.order_id
+                    touched.new.orders.append(order)
+                elif self._is_untouched(order, number):
+                    touched.new.orders.append(order)
+                    if kind is _MODIFIED:  # no event follows a cancellation
+                        self._seen[number] = None
             elif kind is _TRADED:
                 self._trade(event, 1, event.buy_order_id, event.buy_account_id, boxed_index, boxed_ns)
                 self._trade(event, -1, event.sell_order_id, event.sell_account_id, boxed_index, boxed_ns)
             else:
                 self._other(event)
-        orders: dict[Any, Order] = self._machine.orders
-        for number, owner in self._orders.items():
-            order = orders.get(number)
-            if order is not None:  # None: the same entry evicted it (only below rules level 4)
-                owner.new.add_order(order)
         for changed in self._accounts.values():
             changed.new.save_orders()
             changed.new.events.append(self._account_change(changed, boxed_index) if builds else None)
@@ -242,6 +246,10 @@ class PrivateStreams:
                 self._publish(stream, new.events)
             else:
                 stream.seq += len(new.events)
+
+    def _is_untouched(self, order: Order, number: object) -> bool:
+        """Return True if no earlier event of the current entry concerned the order, whose id is `number`."""
+        return not 0 < self._first_order <= order.order_id and number not in self._seen
 
     def _touch(self, account_id: str) -> TouchedAccount:
         touched = self._accounts.get(account_id)
@@ -260,7 +268,12 @@ class PrivateStreams:
         """
         if number:
             instrument_id: str = trade.instrument_id
-            touched = self._orders[number] = self._touch(account_id)
+            touched = self._touch(account_id)
+            orders: dict[Any, Order] = self._machine.orders
+            order = orders.get(number)
+            if order is not None and self._is_untouched(order, number):
+                touched.new.orders.append(order)
+                self._seen[number] = None
             touched.held[instrument_id] = None
             touched.new.events.append(_trade_side(trade, direction, self._contract(instrument_id), time_ns, index))
 
