@@ -46,7 +46,8 @@ from api.sockets.connection import BaseConnection
 from api.sockets.encoding import Broadcast, Update
 from api.ws import messages as ms
 from api.ws import requests as rq
-from api.ws.codec import Codec, Payload
+from api.ws.codec import JSON, Codec, Payload
+from api.ws.json_events import IS_COMPILED, to_json_array
 from api.ws.pipeline import Pipeline, failed
 from api.ws.private_events import to_broadcast, to_packed_broadcast
 from api.ws.reading import Unreadable, id_of, read
@@ -384,9 +385,14 @@ class Session:
 
         A client that sends its requests in arrays gets the events of each log entry in one array.
         """
-        render = to_packed_broadcast if self._pipeline.uses_packing else to_broadcast
-        codec, broadcast = self._connection.codec, update.to_broadcast(render)
-        self._connection.send_frame(broadcast.array(codec) if self._pipeline.uses_arrays else broadcast.frames(codec))
+        codec, pipeline = self._connection.codec, self._pipeline
+        if pipeline.uses_packing:
+            broadcast = update.to_broadcast(to_packed_broadcast)
+        elif pipeline.uses_arrays and codec is JSON and IS_COMPILED:
+            broadcast = update.to_broadcast(to_json_array)
+        else:
+            broadcast = update.to_broadcast(to_broadcast)
+        self._connection.send_frame(broadcast.array(codec) if pipeline.uses_arrays else broadcast.frames(codec))
 
     async def _resume(self, seq: int) -> None:
         """Resend the user's events after sequence number `seq`, as fast as the client reads.

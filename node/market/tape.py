@@ -1,4 +1,7 @@
-"""Keeps a limited number of recent trades in memory, by instrument and by account. They are rebuilt from the log."""
+"""Keeps a limited number of recent trades in memory, by instrument and by account. They are rebuilt from the log.
+
+This module is compiled (`node.native`).
+"""
 
 from __future__ import annotations
 
@@ -6,18 +9,21 @@ from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Sequence
 from heapq import merge
 from operator import itemgetter
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
 from node.exchange.events import Event, ExpiryClosed, FillReversed, TradeExecuted
 from node.exchange.types import MARKET_ACCOUNT, Offset
-from node.market.trade_index import Fill as Fill
+from node.market.fill import Fill as Fill
 from node.market.trade_index import TradeIndex
 
 PUBLIC_TRADES_MAX: Final = 1_000  # per instrument; older ones are in the history store
 ACCOUNT_FILLS_MAX: Final = 1_000  # kept per account
 TRADES_BY_ID_MAX: Final = 100_000  # kept per exchange, to answer repeated requests with their trades
+
+_TRADED: Final[Any] = TradeExecuted
+_fill: Final[Any] = Fill
 
 
 class Tape:
@@ -26,18 +32,22 @@ class Tape:
     def __init__(self) -> None:
         self._public = _queues(PUBLIC_TRADES_MAX)
         self._accounts = _queues(ACCOUNT_FILLS_MAX)
-        self._by_exchange = defaultdict[str, TradeIndex](lambda: TradeIndex(TRADES_BY_ID_MAX))
+        self._by_exchange: dict[str, TradeIndex] = {}
+        self._indexes: dict[str, TradeIndex] = {}  # the same, by instrument
         self._count = 0
 
     def observe(self, index: int, time_ns: int, results: Sequence[Sequence[Event]]) -> None:
+        boxed_index: object = index  # boxed once, so that all trades of the entry share the same int objects
+        boxed_ns: object = time_ns
         for events in results:
             for event in events:
-                if type(event) is TradeExecuted:
+                if type(event) is _TRADED:
                     self._count += 1
-                    self._record(Fill(event, time_ns, index, self._count))
+                    self._record(_fill(event, boxed_ns, boxed_index, self._count), event)
                 elif type(event) is ExpiryClosed:
                     self._count += 1
-                    self._record(Fill(expiry_trade(event), time_ns, index, self._count))
+                    trade = expiry_trade(event)
+                    self._record(Fill(trade, time_ns, index, self._count), trade)
                 elif type(event) is FillReversed:
                     self._mark_busted(event)
 
@@ -77,21 +87,30 @@ class Tape:
         This instance must be empty.
         """
         for fill in fills:
-            self._record(fill)
+            self._record(fill, fill.trade)
             self._count = fill.number
 
-    def _record(self, fill: Fill) -> None:
-        trade, accounts = fill.trade, self._accounts
-        buyer, seller = trade.buy_account_id, trade.sell_account_id
-        if trade.trade_id < 0:  # not a market trade
-            accounts[buyer or seller].append(fill)
+    def _record(self, fill: Fill, trade: Any) -> None:
+        trade_id: int = trade.trade_id
+        buyer: str = trade.buy_account_id
+        seller: str = trade.sell_account_id
+        if trade_id < 0:  # not a market trade
+            self._accounts[buyer or seller].append(fill)
             return
-        self._public[trade.instrument_id].append(fill)
-        self._by_exchange[trade.instrument_id.partition(".")[0]].append(fill)
+        instrument_id: str = trade.instrument_id
+        self._public[instrument_id].append(fill)
+        self._index_of(instrument_id).append(fill)
         if buyer != MARKET_ACCOUNT:
-            accounts[buyer].append(fill)
+            self._accounts[buyer].append(fill)
         if seller not in (buyer, MARKET_ACCOUNT):
-            accounts[seller].append(fill)
+            self._accounts[seller].append(fill)
+
+    def _index_of(self, instrument_id: str) -> TradeIndex:
+        index = self._indexes.get(instrument_id)
+        if index is None:
+            index = self._by_exchange.setdefault(instrument_id.partition(".")[0], TradeIndex(TRADES_BY_ID_MAX))
+            self._indexes[instrument_id] = index
+        return index
 
     def public(self, instrument_id: str, limit: int) -> list[Fill]:
         """Return an instrument's latest trades, newest first."""

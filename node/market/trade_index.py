@@ -1,7 +1,7 @@
 """Keeps the recent trades of one exchange for lookups by trade id.
 
 All but the newest are stored encoded, in blocks. As objects they would take four times the memory, and every snapshot
-would have to visit and encode them again.
+would have to visit and encode them again. This module is compiled (`node.native`).
 """
 
 from __future__ import annotations
@@ -9,35 +9,19 @@ from __future__ import annotations
 from array import array
 from bisect import bisect_left
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from itertools import chain, islice
-from operator import attrgetter
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
-from node.exchange.events import TradeExecuted
+from node.market.fill import Fill as Fill
 
 BLOCK: Final = 128  # trades per block
-
-
-class Fill(msgspec.Struct, gc=False, omit_defaults=True):
-    """A trade with its log index and time. Closing an expired position is also recorded as a trade, with no
-    counterparty.
-    """
-
-    trade: TradeExecuted
-    time_ns: int
-    log_index: int
-    number: int = 0  # sequence number across all exchanges
-    busted: bool = False  # an administrator has cancelled the trade
-
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(Fill).decode
 _split: Final = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
-_trade_id: Final = attrgetter("trade.trade_id")
-_number: Final = attrgetter("number")
 
 
 class _Block:
@@ -45,10 +29,10 @@ class _Block:
 
     __slots__ = ("data", "numbers", "trade_ids")
 
-    def __init__(self, fills: Sequence[Fill]) -> None:
+    def __init__(self, fills: list[Fill], trade_ids: list[Any], numbers: list[Any]) -> None:
         self.data = _encode(fills)
-        self.trade_ids = array("q", map(_trade_id, fills))
-        self.numbers = array("q", map(_number, fills))
+        self.trade_ids = array("q", trade_ids)
+        self.numbers = array("q", numbers)
 
 
 class TradeIndex:
@@ -58,12 +42,16 @@ class TradeIndex:
         self._length_max = length_max
         self._blocks: deque[_Block] = deque()
         self._newest: list[Fill] = []  # not in a block yet
+        self._newest_ids: list[Any] = []  # the trade id of each
+        self._newest_numbers: list[Any] = []
 
     def append(self, fill: Fill) -> None:
         self._newest.append(fill)
+        self._newest_ids.append(fill.trade.trade_id)
+        self._newest_numbers.append(fill.number)
         if len(self._newest) == BLOCK:
-            self._blocks.append(_Block(self._newest))
-            self._newest = []
+            self._blocks.append(_Block(self._newest, self._newest_ids, self._newest_numbers))
+            self._newest, self._newest_ids, self._newest_numbers = [], [], []
             if self._evicted() >= BLOCK:
                 self._blocks.popleft()
 
@@ -85,8 +73,12 @@ class TradeIndex:
 
     def items(self) -> Iterator[tuple[int, Fill | msgspec.Raw]]:
         """Yield each trade's sequence number with the trade, which may already be encoded, oldest first."""
-        encoded = chain.from_iterable(zip(block.numbers, _split(block.data), strict=True) for block in self._blocks)
-        return islice(chain(encoded, ((fill.number, fill) for fill in self._newest)), self._evicted(), None)
+        return islice(chain.from_iterable(self._items_by_block()), self._evicted(), None)
+
+    def _items_by_block(self) -> Iterator[Iterator[tuple[int, Fill | msgspec.Raw]]]:
+        for block in self._blocks:
+            yield zip(block.numbers, _split(block.data), strict=True)
+        yield zip(self._newest_numbers, self._newest, strict=True)
 
     def _evicted(self) -> int:
         """Return how many of the stored trades exceed the limit. They are ignored until their whole block can go, so
@@ -98,7 +90,7 @@ class TradeIndex:
         """Return the block that holds a trade (None for the newest trades) and its position there, or None."""
         number = bisect_left(self._blocks, trade_id, key=lambda block: block.trade_ids[-1])
         block = self._blocks[number] if number < len(self._blocks) else None
-        trade_ids = list(map(_trade_id, self._newest)) if block is None else block.trade_ids
+        trade_ids = self._newest_ids if block is None else block.trade_ids
         if trade_id not in trade_ids:
             return None
         place = trade_ids.index(trade_id)

@@ -41,9 +41,10 @@ MODULES: Final = (
 OTHER_MODULES: Final = (
     "api.backend.fix_executions", "api.backend.plain_commands", "api.backend.plain_encoding", "api.backend.private",
     "api.backend.saved_orders", "api.backend.submissions", "api.commands.order_results", "api.fix.framing",
-    "api.fix.plain_orders", "api.fix.reports", "api.render.fields", "api.ws.packed_events", "api.ws.packing",
-    "api.ws.pipeline", "api.ws.private_events", "api.ws.throttle", "consensus.group_commit", "consensus.latency",
-    "node.history.row_writer", "node.market.summary",
+    "api.fix.plain_orders", "api.fix.reports", "api.render.fields", "api.ws.json_events", "api.ws.packed_events",
+    "api.ws.packing", "api.ws.pipeline", "api.ws.private_events", "api.ws.throttle", "consensus.group_commit",
+    "consensus.latency", "node.history.row_writer", "node.market.summary", "node.market.tape",
+    "node.market.trade_index",
 )  # fmt: skip
 ALL_MODULES: Final = (*(f"{PACKAGE}.{name}" for name in MODULES), *OTHER_MODULES)
 SOURCES: Final = Path(__file__).parent.with_name("exchange")

@@ -29,6 +29,7 @@ from api.schemas.encoding import encode
 from api.schemas.trading import Units
 from api.sockets.encoding import Update
 from api.ws import packing
+from api.ws.json_events import to_json_array
 from api.ws.private_events import to_broadcast, to_packed_broadcast
 from consensus.ports import Receipt
 from node.exchange.codec import decode_command, encode_command
@@ -56,10 +57,10 @@ class Outputs:
     """A test exchange that hashes all of its output, so that compiled and interpreted code can be compared."""
 
     def __init__(self) -> None:
-        self.machine, self._quotes = Machine(), Quotes()
+        self.machine, self._quotes, self._tape = Machine(), Quotes(), Tape()
         self._hub = Hub(self.machine, Candles(), self._quotes)
         self._recorder = Recorder(Candles())
-        context: Any = SimpleNamespace(machine=self.machine, hub=self._hub, tape=Tape())
+        context: Any = SimpleNamespace(machine=self.machine, hub=self._hub, tape=self._tape)
         self._answers = ResultBuilder(context)
         self._hash = blake2b(digest_size=32)
 
@@ -70,6 +71,7 @@ class Outputs:
         for user_id in list(machine.users)[::2]:  # the events of the others are built only by `digest`
             self._hub.private.listen(self, user_id)
         summary = EntrySummary(results)
+        self._tape.observe(index, machine.time_ns, [summary.notable])
         self._hub.fix.observe(index, machine.time_ns, raws, results)
         self._hub.private.observe(index, machine.time_ns, summary.events)
         quotes = self._quotes.observe(machine, machine.time_ns, [summary.notable])
@@ -86,9 +88,8 @@ class Outputs:
                 )
 
     def private(self, update: Update[PrivateEvents]) -> None:
-        self._hash.update(
-            encode([update.to_broadcast(render).messages for render in (to_packed_broadcast, to_broadcast)])
-        )
+        for render in (to_packed_broadcast, to_broadcast, to_json_array):
+            self._hash.update(encode(update.to_broadcast(render).messages))
 
     def digest(self) -> str:
         """Return the hash of the test exchange's output, its state, and the events that a reconnecting client would
@@ -103,6 +104,7 @@ class Outputs:
                 reports = session.numbered + session.waiting
                 numbers = list(range(len(reports)))
                 whole.update(b"".join(frame_consecutive(reports, numbers, 0, "", bool(session.scope), 2**30)))
+        whole.update(encode(self._tape.held()))
         whole.update(self.machine.digest())
         return whole.hexdigest()
 

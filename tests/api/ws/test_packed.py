@@ -31,6 +31,7 @@ from api.render.objects import OrderView
 from api.schemas.encoding import encode
 from api.workers import pool as workers_pool
 from api.ws import codec, messages, pipeline
+from api.ws.json_events import to_json_array
 from api.ws.packing import packed_replies
 from api.ws.private_events import to_broadcast, to_packed_broadcast
 from consensus.errors import Overloaded
@@ -91,7 +92,7 @@ def test_any_order_and_trade_survives_packing(seed: int) -> None:
         range(len(VolumeCondition)), (0, 2), (False, True), (0, 20270104), range(len(OrderSource)),
         range(len(OrderState)), (0, *map(int, CancelReason)), (5, 2**62), (7, 2**62),
     ]  # fmt: skip
-    side_choices = [("A", "B"), (4, 5), range(len(Offset)), (0,), (0, 15), (-7, 0)]
+    side_choices = [("A", "B"), (4, 5), range(len(Offset)), (0,), (0, 15, 10_500), (-7, 0, -(2**63))]
     trade_choices = [(1, 9), ("X.a",), (1, 333), (1, 2), (1, -1), *side_choices, *side_choices]
     terms = [SimpleNamespace(tick_units=units) for units in (1, 125)]
     contracts = [Contract("X.a", "X", "a", 1, one) for one in terms]
@@ -103,7 +104,7 @@ def test_any_order_and_trade_survives_packing(seed: int) -> None:
             values[at] = rng.choice(choices[at])
             yield values
 
-    events = [
+    events: list[Any] = [
         TradeSide(TradeExecuted(*values), rng.choice((1, -1)), contracts[place // 50 % 2], 7, 9)
         for place, values in enumerate(drift(trade_choices))
     ]
@@ -111,6 +112,14 @@ def test_any_order_and_trade_survives_packing(seed: int) -> None:
     update = PrivateEvents(11, events)
     (message,) = to_packed_broadcast(update).messages
     assert unpacked(msgspec.json.decode(encode(message))) == msgspec.json.decode(encode(to_broadcast(update).messages))
+
+    saver = saved_orders.OrderSaver()
+    for change in events[2_000:]:
+        saver.add_view(change.view)
+    saved = PrivateEvents(11, events[:2_000] + [saver.saved(2_011, 9)] * 2_000)
+    written = to_json_array(saved)
+    assert len(written.messages) == 2
+    assert written.array(codec.JSON) == to_broadcast(update).array(codec.JSON)
 
 
 @pytest.mark.parametrize("form", [codec.JSON, codec.JSON_BIG_AS_TEXT, codec.MSGPACK], ids=lambda form: form.name)
