@@ -214,7 +214,7 @@ class IdempotencyKeys:
             (number, fingerprint, state.index, now_ns, order_id, order_state, filled, cost, first_trade, trades, reason)
         )
         sequence.newest_key, sequence.used_ns = request_id, now_ns
-        self._count(state, 1 - sequence.advance(request_id, number, now_ns))
+        self._count(state, 1 - sequence.advance(request_id, number))
         self._trim(state)
         return True
 
@@ -223,9 +223,9 @@ class IdempotencyKeys:
         self._ages.append(request_id)
         self._count(state, 1)
         if sequence is not None:
-            sequence.unpacked_key = max(sequence.unpacked_key, request_id)
+            sequence.unpacked_key, sequence.used_ns = max(sequence.unpacked_key, request_id), state.real_ns
         if sequence is not None and (number := sequenced_keys.number_of(request_id)) >= 0:
-            self._count(state, -sequence.advance(request_id, number, state.real_ns))
+            self._count(state, -sequence.advance(request_id, number))
             self._trim(state)
         elif len(self._by_id) > REQUESTS_KEPT:
             self.forget(state, REQUESTS_KEPT, len(self._ages))

@@ -37,7 +37,7 @@ class KeySequence:
     def __init__(self) -> None:
         self.floor = ""  # the oldest key that is still accepted
         self.next_key = ""
-        self.used_ns = 0  # when the floor was last raised or a result was added
+        self.used_ns = 0  # when a result of this session was last stored, in `results` or outside
         self.results = PackedResults()
         self.newest_key = ""  # of the last result that was added
         self.unpacked_key = LAST_TEXT  # no greater key of this session is stored outside `results`
@@ -46,7 +46,7 @@ class KeySequence:
         """Return the fields of the `packed_results.Result` that is stored for one of this session's keys, or None."""
         return None if key > self.newest_key else self.results.find(number_of(key))
 
-    def advance(self, key: str, number: int, time_ns: int) -> int:
+    def advance(self, key: str, number: int) -> int:
         """Raise the floor if the session's key with `number` is far enough ahead. Return the number of results that
         were evicted.
         """
@@ -55,7 +55,6 @@ class KeySequence:
         reached = number // STEP * STEP
         self.floor = max(self.floor, _renumbered(key, reached - WINDOW))
         self.next_key = _renumbered(key, min(reached + STEP, 10**DIGITS - 1))
-        self.used_ns = time_ns
         evicted = 0
         while len(self.results) and self.results.oldest_block()[0] < reached - WINDOW:
             evicted += self.results.evict_block()

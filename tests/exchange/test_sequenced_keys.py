@@ -197,6 +197,22 @@ def test_a_slow_session_keeps_its_recent_results_when_another_starts() -> None:
 
 
 @pytest.mark.usefixtures("small")
+def test_a_late_key_keeps_its_session_from_being_dropped_as_idle(monkeypatch: pytest.MonkeyPatch) -> None:
+    exchange = Driver(copper())
+    trader = exchange.account()
+    send(exchange, trader, range(102, 103))
+    exchange.let_pass(61)
+    send(exchange, trader, range(101, 102))  # out of order, so it is not packed
+    with monkeypatch.context() as patch:  # the exchange is full: the floor passes 102, and 101 is evicted
+        patch.setattr(idempotency_eviction, "REQUESTS_OF_ALL_KEPT", 0)
+        patch.setattr(idempotency_eviction, "PROTECTED_KEYS", 0)
+        exchange.let_pass(11)
+        exchange.let_pass(11)
+    send(exchange, trader, range(100, 101), "b")
+    assert code(exchange.do(order(trader, key(101)))) == OUTDATED
+
+
+@pytest.mark.usefixtures("small")
 def test_random_retries_never_execute_twice_and_a_restored_node_agrees(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(idempotency_eviction, "REQUESTS_OF_ALL_KEPT", 40)
     monkeypatch.setattr(idempotency_eviction, "PROTECTED_KEYS", 3)
