@@ -17,7 +17,7 @@ ApiError, which is how `api.workers` runs the interface across processes. Only b
 The per-order and per-event paths cost no more than reading the live objects would:
 
 * Requests and replies are the messages of `/ws` itself, so they need no conversion.
-* All orders from one socket read form one submission (`submissions`, `plain_commands`, `plain_encoding`).
+* All orders from one socket read form one submission (`submissions`, `plain_commands`, `records`, `plain_encoding`).
 * An event is built once for all listeners, and each protocol encodes it once (`api.sockets.encoding.Update`).
 * A market snapshot is built only for instruments with subscribers, and only to the depth that they need.
 

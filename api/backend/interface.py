@@ -24,8 +24,8 @@ class Backend(Protocol):
 
     @property
     def takes_rows(self) -> bool:
-        """True if `submit` also accepts packed orders: the compact arrays of field values ("rows") in a `packed_orders`
-        message.
+        """True if `submit` also accepts packed orders: the rows of a `packed_orders` message, and the records
+        of a `packed_records` message.
 
         The reply to a packed order has no message id, and may be a `RawOutcome`.
         """

@@ -12,29 +12,27 @@ from typing import Any, Final
 from msgspec.structs import asdict, astuple
 
 from api.backend import requests as rq
-from api.backend.plain_encoding import encode_cancel, encode_order
-from api.commands.trading import DIRECTION, OFFSET, SELF_TRADE
+from api.backend.plain_encoding import DIRECTION_CODES, OFFSET_CODES, TIME_CONDITION_CODES, encode_cancel, encode_order
+from api.backend.records import Record
+from api.commands.trading import SELF_TRADE
 from api.render.fields import ID_DIGITS
 from node.exchange.commands import PlaceOrder
 from node.exchange.state import State
-from node.exchange.types import PRICE_TICKS_MAX, TEXT_MAX, VOLUME_MAX, TimeCondition
+from node.exchange.types import PRICE_TICKS_MAX, TEXT_MAX, VOLUME_MAX
 from node.exchange.users import User
 
-_DIRECTION: Final[dict[str, Any]] = dict(DIRECTION)
-_OFFSET: Final[dict[str, Any]] = dict(OFFSET)
 _SELF_TRADE: Final[dict[str, Any]] = dict(SELF_TRADE)
-_TIME_CONDITION: Final[dict[str, Any]] = {
-    one.name: int(one) for one in (TimeCondition.GFD, TimeCondition.IOC, TimeCondition.GTC)
-}
 _place_order: Final[Any] = PlaceOrder
 _astuple: Final[Any] = astuple
 _ROW_REQUESTS: Final[dict[Any, Any]] = rq.ROW_REQUESTS
 
 
 def request_of(row: Any) -> Any:
-    """Convert a packed order (an array of field values from a `packed_orders` message) to the equivalent ordinary
+    """Convert a packed order (a row of `packed_orders` or a record of `packed_records`) to the equivalent ordinary
     request, without a message id.
     """
+    if isinstance(row, Record):
+        row = row.row()
     kind: Any = type(row)
     if kind is not rq.OrderRow:
         return _ROW_REQUESTS[kind](**asdict(row))
@@ -97,7 +95,7 @@ def _limit_order(
     encoded: bool,
 ) -> Any:
     account, instrument = user.accounts.get(account_id), state.resolve(instrument_id)
-    lasts = _TIME_CONDITION.get(time_condition)
+    lasts = TIME_CONDITION_CODES.get(time_condition)
     if account is None or instrument is None or lasts is None or len(client_order_id) > TEXT_MAX or deadline_ns < 0:
         return None
     tick = instrument.tick_units
@@ -105,7 +103,7 @@ def _limit_order(
     if ticks * tick != units or not (1 <= ticks <= PRICE_TICKS_MAX and 1 <= volume <= VOLUME_MAX):
         return None
     account_id, instrument_id = account.account_id, instrument.instrument_id
-    sign, code = _DIRECTION[direction], _OFFSET[offset]
+    sign, code = DIRECTION_CODES[direction], OFFSET_CODES[offset]
     if encoded:
         return encode_order(
             account_id, instrument_id, sign, code, volume, ticks, lasts, self_trade, client_order_id, deadline_ns

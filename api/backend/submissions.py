@@ -8,8 +8,9 @@ from typing import Any, Final
 
 from api.backend import handlers, plain_commands
 from api.backend.interface import Done
+from api.backend.records import PACKED_REQUESTS, CancelRecord, OrderRecord, Record
 from api.backend.replies import OrderResponse
-from api.backend.requests import ROW_REQUESTS, CancelOrder, CancelRow, MessageId, Order, OrderRow, SubmitOrder
+from api.backend.requests import CancelOrder, CancelRow, MessageId, Order, OrderRow, SubmitOrder
 from api.commands.order_results import raw_accepted, raw_cancelled
 from api.commands.results import ResultBuilder
 from api.commands.trading import require_disk_space
@@ -75,7 +76,11 @@ class Submissions:
         for place, order in enumerate(requests):
             kind: Any = type(order)
             command: Any = None
-            if kind is _ORDER_ROW and may_place:
+            if isinstance(order, OrderRecord) and may_place:
+                command = order.command(machine, user)
+            elif isinstance(order, CancelRecord) and may_cancel:
+                command = order.command(user)
+            elif kind is _ORDER_ROW and may_place:
                 command = plain_commands.place_row(machine, user, order)
             elif kind is _CANCEL_ROW and may_cancel:
                 command = plain_commands.cancel_row(user, order)
@@ -85,13 +90,14 @@ class Submissions:
                 command = plain_commands.cancel_order(user, order)
             if command is None:
                 try:
-                    request = plain_commands.request_of(order) if kind in ROW_REQUESTS else order
+                    request = plain_commands.request_of(order) if kind in PACKED_REQUESTS else order
                     command = encode_command(self._command_of(principal, request))
                 except ApiError as error:
                     refusals[place] = refused(order.id, error)
                     continue
             commands.append(command)
-            pending.append(_ROW if kind is _ORDER_ROW or kind is _CANCEL_ROW else (order.id, None))
+            is_packed = isinstance(order, Record) or kind is _ORDER_ROW or kind is _CANCEL_ROW
+            pending.append(_ROW if is_packed else (order.id, None))
         if commands:
             try:
                 self._replica.propose(commands, EntryCallback(self._committed, principal, pending, commands, done))

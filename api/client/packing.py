@@ -1,22 +1,35 @@
-"""The compact WebSocket format for batches of orders and events, as rows of values without field names.
+"""The compact WebSocket format for batches of orders and events, as rows of values or as binary records.
 
 It takes less CPU on the client and the server than one message per order. See api/ws/PROTOCOL.md.
 """
 
 from __future__ import annotations
 
+import re
 import struct
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from decimal import Context, Decimal
-from itertools import islice
+from functools import cached_property, lru_cache
+from itertools import count, islice
 from typing import Any, Final
 
-from msgspec import UNSET, Raw
+from msgspec import UNSET, Raw, ValidationError, convert
 from msgspec.structs import astuple
 
 from api.bodies.events import OrderEvent, TradeEvent
 from api.bodies.orders import Fill
-from api.bodies.packed import FILL, ORDER, RESULT, TRADE, UNITS_PER_ONE, PackedEvents, PackedResults
+from api.bodies.packed import (
+    FILL,
+    ORDER,
+    REQUEST,
+    RESULT,
+    TRADE,
+    UNITS_PER_ONE,
+    PackedEvents,
+    PackedRecords,
+    PackedResults,
+)
 from api.client import wire
 from api.client.codec import Form
 from api.client.link import LinkLost
@@ -24,9 +37,13 @@ from api.client.models import Cancel, Modify, NewOrder, OrderResult
 
 FIELD_NAMES_BYTES: Final = 200  # an ordinary message is longer than its row by at most this much
 HEAD_BYTES_MAX: Final = 80  # size of a packed frame without its rows
+NUMBERS_BYTES: Final = 32  # a request's volume and price as text are longer than its record by at most this much
+RECORDS_MIN: Final = 32  # fewer requests are cheaper as rows
 ID_DIGITS: Final = 10  # order and trade numbers are padded to this length
 DECIMALS_CACHED: Final = 4_096
 MALFORMED: Final = (IndexError, ValueError, struct.error)  # records that do not fit their message
+# Prices that a row carries unchanged in every format. MessagePack keeps 15 digits.
+_PLAIN_PRICE: Final = re.compile(r"[0-9]{1,11}(\.[0-9]{1,4}0{0,20})?")
 _EXACT: Final = Context(prec=40)  # independent of the precision that the program has set
 
 
@@ -49,7 +66,7 @@ class PackedRequests(Sequence[bytes]):
     @property
     def unpacked_bytes(self) -> int:
         """An upper bound on the frame's size if its requests were sent as ordinary, unpacked messages."""
-        return self.rows_bytes + HEAD_BYTES_MAX + len(self.rows) * FIELD_NAMES_BYTES
+        return self.rows_bytes + HEAD_BYTES_MAX + len(self) * FIELD_NAMES_BYTES
 
     def frame(self, indexes: Sequence[int], request_ids: Mapping[int, str]) -> bytes:
         """Encode the requests at `indexes` as one WebSocket frame in the compact format without field names.
@@ -63,11 +80,34 @@ class PackedRequests(Sequence[bytes]):
         return frame_of(self._number + indexes[0], chosen, self._form)
 
     def __len__(self) -> int:
-        return len(self.rows)
+        return len(self._requests)
 
     def __getitem__(self, index: Any) -> Any:
         request = self._requests[index]
         return wire.order_message(request, self._number + index, lambda: self.rows[index][-1], self._form)
+
+
+class RecordRequests(PackedRequests):
+    """The limit orders and cancels of one WebSocket frame, packed as binary records, which a node reads fastest.
+
+    If only some of them have to be resent, they are sent as rows.
+    """
+
+    def __init__(self, requests: Sequence[Any], message: PackedRecords, form: Form) -> None:
+        self._requests = requests
+        self._number = message.id
+        self._form = form
+        self._keys = message.keys
+        self._frame = form.encode(message)
+        group_bytes = max(map(len, map(form.encode, message.groups)))
+        self.rows_bytes = len(self._frame) + len(requests) * (group_bytes + NUMBERS_BYTES)  # an upper bound
+
+    @cached_property
+    def rows(self) -> list[Any]:  # type: ignore[override]
+        return _rows_with_keys(self._requests, self._keys)
+
+    def frame(self, indexes: Sequence[int], request_ids: Mapping[int, str]) -> bytes:
+        return self._frame if len(indexes) == len(self) else super().frame(indexes, request_ids)
 
 
 def frame_of(number: int, rows: list[Any] | Raw, form: Form, *, separate: bool = False) -> bytes:
@@ -87,6 +127,85 @@ def pack(requests: Iterable[Any], number: int, new_id: Callable[[], str], form: 
     Return None if any request is of another kind.
     """
     requests = tuple(requests)  # the caller may reuse its list
+    if len(requests) >= RECORDS_MIN and (parts := _records_of(requests)):
+        groups, keys, records = parts
+        keys = [new_id() if key is None else key for key in keys]
+        try:
+            message = convert({"id": number, "groups": groups, "keys": keys, "records": records}, PackedRecords)
+        except ValidationError:  # as rows, only the invalid requests fail
+            return PackedRequests(requests, _rows_with_keys(requests, keys), number, form)
+        return RecordRequests(requests, message, form)
+    rows = _rows_of(requests, new_id)
+    return None if rows is None else PackedRequests(requests, rows, number, form)
+
+
+@lru_cache(DECIMALS_CACHED)
+def _units_of(price: str) -> int:
+    """Convert a price to units of 0.0001. Raises ValueError if it must be sent in a row."""
+    if not _PLAIN_PRICE.fullmatch(price):
+        raise ValueError(price)
+    return int(_EXACT.multiply(Decimal(price), UNITS_PER_ONE))
+
+
+def _records_of(requests: Sequence[Any]) -> tuple[list[Any], list[Any], bytes] | None:
+    """Return the groups, keys and records of a `packed_records` message. A key that must be generated is None.
+
+    Return None unless all requests are simple limit orders and cancels whose numbers convert exactly.
+    """
+    groups: defaultdict[Any, int] = defaultdict(count().__next__)
+    keys: list[Any] = []
+    values: list[int] = []
+    order_ids: list[str] = []
+    try:
+        for one in requests:
+            if type(one) is NewOrder:
+                (
+                    account_id, instrument_id, direction, offset, volume, price, price_type, time_condition,
+                    volume_condition, name, min_volume, post_only, self_trade, gtd_day, deadline_ns,
+                ) = astuple(one)  # fmt: skip
+                if not (
+                    type(volume) is int
+                    and (type(price) is Decimal or type(price) is int)
+                    and price_type == "LIMIT"
+                    and volume_condition == "ANY"
+                    and min_volume is post_only is self_trade is gtd_day is deadline_ns is UNSET
+                ):
+                    return None
+                group = groups["O", account_id, instrument_id, direction, offset, time_condition]
+                values += group, volume, _units_of(f"{price!s}")
+                keys.append(name or None)
+            elif type(one) is Cancel:
+                order_ids.append(order_id := one.order_id)
+                values += groups["C", one.account_id], 0, int(order_id[1:])
+                keys.append(one.request_id or "")
+            else:
+                return None
+        if order_ids and not _are_order_ids(order_ids):
+            return None
+        return list(groups), keys, struct.pack("<" + REQUEST.format[1:] * len(keys), *values)
+    except (TypeError, ValueError, LookupError, struct.error):
+        return None
+
+
+def _are_order_ids(texts: list[str]) -> bool:
+    """Return True if each text is an `O` followed by exactly `ID_DIGITS` ASCII digits."""
+    joined, length = "".join(texts), 1 + ID_DIGITS
+    digits = joined.replace("O", "").encode()
+    return (
+        set(map(len, texts)) == {length}
+        and joined[::length] == "O" * len(texts)
+        and len(digits) == ID_DIGITS * len(texts)
+        and digits.isdigit()
+    )
+
+
+def _rows_with_keys(requests: Sequence[Any], keys: list[str]) -> list[Any]:
+    """Return the rows of simple limit orders and cancels whose idempotency keys are already chosen."""
+    return [(*row[:-1], key) for row, key in zip(_rows_of(requests, str) or (), keys, strict=True)]
+
+
+def _rows_of(requests: Sequence[Any], new_id: Callable[[], str]) -> list[Any] | None:
+    """Return the rows of a `packed_orders` message, or None if a request cannot be written as a row."""
     rows: list[Any] = []
     unnamed: list[list[Any]] = []
     for request in requests:
@@ -117,7 +236,7 @@ def pack(requests: Iterable[Any], number: int, new_id: Callable[[], str], form: 
     # Generate the idempotency keys last, so that a frame that cannot be packed leaves no gap in their sequence.
     for row in unnamed:
         row[-1] = new_id()
-    return PackedRequests(requests, rows, number, form)
+    return rows
 
 
 class _Decimals(dict[int, Decimal]):

@@ -15,6 +15,7 @@ from api.client.random_pool import random_id, random_piece
 
 WINDOW: Final = 8_192
 SESSION_BYTES: Final = 8
+_LAST_DIGITS: Final = [f"{number:02d}" for number in range(100)]  # appending them is faster than formatting a number
 
 
 class SequencedIds:
@@ -33,7 +34,8 @@ class SequencedIds:
         """
         if self._sequenced:
             self._first = number
-            self._next = map(f"~{random_piece()[:SESSION_BYTES].hex()}-%012d".__mod__, count()).__next__
+            heads = map(f"~{random_piece()[:SESSION_BYTES].hex()}-%010d".__mod__, count())
+            self._next = (head + digits for head in heads for digits in _LAST_DIGITS).__next__
 
     def for_frame(self, number: int, requests: int, unanswered: Iterable[int]) -> Callable[[], str]:
         """Return the function that generates idempotency keys for the frame whose first message id is `number`.

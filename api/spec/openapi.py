@@ -343,7 +343,8 @@ def _request(kind: Any) -> dict[str, Any]:
 
 
 def _replies_to(kind: Any) -> tuple[Any, ...]:
-    return (messages.PackedResults, messages.OrderResponse) if kind is requests.PackedOrders else (_reply_to(kind),)
+    is_packed = kind in (requests.PackedOrders, requests.PackedRecords)
+    return (messages.PackedResults, messages.OrderResponse) if is_packed else (_reply_to(kind),)
 
 
 def _reply_to(kind: Any) -> Any:

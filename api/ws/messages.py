@@ -42,7 +42,7 @@ class AuthResponse(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_fiel
 
     `event_seq` is the newest private event. `cancel_on_disconnect_ms` is 0 if the feature is off. `traces` means that
     this node reads `traceparent` in orders, which releases before 0.5.0 reject. `request_ids` means that it reads
-    `request_id` in cancels and modifications, and `packed` that it reads `packed_orders`; releases before 0.10.0
+    `request_id` in cancels and modifications, and `packed` that it reads packed orders; releases before 0.10.0
     reject both.
     """
 

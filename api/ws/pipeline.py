@@ -18,7 +18,8 @@ import trio
 
 from api.backend.plain_commands import request_of
 from api.backend.queries import ClientQuery, HoldsLease, ReadNow
-from api.backend.requests import CANCELS, ORDERS, QUERIES, ROW_REQUESTS, CancelRow, Order
+from api.backend.records import PACKED_REQUESTS, CancelRecord
+from api.backend.requests import CANCELS, ORDERS, QUERIES, CancelRow, Order
 from api.backend.values import Caller
 from api.errors import OVERLOADED, ApiError, Internal, Malformed, Unavailable
 from api.services import Services
@@ -44,8 +45,8 @@ REPLIES_FEW: Final = 500  # above this, the read size is not increased: all repl
 QUERIES_MAX: Final = 10  # per array, and between yields: one query can take milliseconds
 OVERLOAD_RETRY_MS: Final = 20
 ADMITTED_TOGETHER: Final = 128  # orders of one frame for which admission control is asked once
-_ORDERS_AND_ROWS: Final = ORDERS.union(ROW_REQUESTS)
-_CANCELS_AND_ROWS: Final = frozenset((*CANCELS, CancelRow))
+_ORDERS_AND_ROWS: Final = ORDERS.union(PACKED_REQUESTS)
+_CANCELS_AND_ROWS: Final = frozenset((*CANCELS, CancelRow, CancelRecord))
 
 R = TypeVar("R", bound=ms.Reply)
 
@@ -65,7 +66,7 @@ class Frame:
         self.queries = 0
         self.confirmed = False  # leadership was confirmed after the frame arrived
         self.is_array = is_array
-        self.packed_id: int | None = None  # the id of a `packed_orders` message
+        self.packed_id: int | None = None  # the id of a `packed_orders` or `packed_records` message
         self.only_orders = False  # the frame has only order requests, so every slot will hold a reply
 
 
@@ -408,7 +409,7 @@ class Pipeline:
                 raise request.error
             if kind is rq.Ping:
                 return ms.Pong(id=message_id)
-            if kind is rq.Auth or kind is rq.PackedOrders:
+            if kind is rq.Auth or kind is rq.PackedOrders or kind is rq.PackedRecords:
                 raise Malformed(
                     f"{kind.__struct_config__.tag} must be sent in its own frame, not in an array of requests"
                 )
@@ -426,6 +427,7 @@ _REPLY_TO: Final[dict[type, type[ms.Reply]]] = {
     Unreadable: ms.ErrorMessage,
     rq.Auth: ms.ErrorMessage,
     rq.PackedOrders: ms.ErrorMessage,
+    rq.PackedRecords: ms.ErrorMessage,
     rq.Ping: ms.ErrorMessage,
     **dict.fromkeys(ORDERS, ms.OrderResponse),
     rq.Subscribe: ms.SubscribeResponse,
@@ -438,7 +440,7 @@ def _expanded(request: Any) -> Any:
 
     Any other request is returned unchanged.
     """
-    return request_of(request) if type(request) in ROW_REQUESTS else request
+    return request_of(request) if type(request) in PACKED_REQUESTS else request
 
 
 def _fill(places: Iterable[Slots], replies: Sequence[ms.Reply]) -> None:

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
+from api.backend.records import records_of
 from api.backend.requests import ROW_REQUESTS
 from api.errors import ApiError, Malformed
 from api.ws import requests as rq
@@ -23,7 +24,7 @@ class Unreadable(msgspec.Struct):
 
 
 class Packed(msgspec.Struct):
-    """A batch of order requests (`packed_orders`) that failed to parse as a whole and was parsed request by request."""
+    """The requests of a `packed_records` message, or of a `packed_orders` message that had to be parsed row by row."""
 
     id: int
     rows: list[Any]
@@ -41,7 +42,8 @@ def read(codec: Codec, payload: Payload) -> Any:
     """Parse a WebSocket frame into one message or a list of requests. A malformed request becomes an `Unreadable`."""
     is_array = codec.is_array(payload)
     try:
-        return codec.read_many(payload) if is_array else codec.read_one(payload)
+        message = codec.read_many(payload) if is_array else codec.read_one(payload)
+        return _read_records(message) if type(message) is rq.PackedRecords else message
     except Malformed as error:
         if not is_array:
             return _read_rows(codec, payload) or Unreadable(_read_id(codec, payload), error)
@@ -58,6 +60,13 @@ def read_single(codec: Codec, payload: Payload) -> Any:
         return codec.read_one(payload)
     except Malformed as error:
         return Unreadable(_read_id(codec, payload), error)
+
+
+def _read_records(message: rq.PackedRecords) -> Packed | Unreadable:
+    try:
+        return Packed(message.id, records_of(message), False)
+    except Malformed as error:
+        return Unreadable(message.id, error)
 
 
 def _too_many(count: int, message_id: rq.MessageId) -> Unreadable | None:

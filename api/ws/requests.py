@@ -19,6 +19,8 @@ from api.backend.requests import QueryOrders as QueryOrders
 from api.backend.requests import QueryPosition as QueryPosition
 from api.backend.requests import QueryTrades as QueryTrades
 from api.backend.requests import SubmitOrder as SubmitOrder
+from api.bodies.packed import PackedId
+from api.bodies.packed import PackedRecords as PackedRecords
 from api.render.book import Depth
 from api.schemas.trading import Id, Period, Text
 
@@ -83,9 +85,6 @@ class Ping(Request, frozen=True, kw_only=True, tag="ping"):
     """A ping. Requests are answered in order, so the `pong` means that all earlier ones have been answered."""
 
 
-PackedId = Annotated[int, Meta(ge=0, le=2**52)]
-
-
 class PackedOrders(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_field="type", tag="packed_orders"):
     """A batch of limit orders, cancels and modifications as rows of values. Their request ids count up from `id`."""
 
@@ -105,7 +104,7 @@ class PackedParts(msgspec.Struct, forbid_unknown_fields=True):
     separate: bool = False
 
 
-AnyRequest = Auth | Subscribe | Unsubscribe | Ping | Order | PackedOrders | AnyQuery
+AnyRequest = Auth | Subscribe | Unsubscribe | Ping | Order | PackedOrders | PackedRecords | AnyQuery
 
 
 class OrderSummary(msgspec.Struct, gc=False):

@@ -11,7 +11,8 @@ from collections.abc import Callable
 from operator import attrgetter
 from typing import Any, Final
 
-from api.backend.requests import QUERIES, ROW_REQUESTS
+from api.backend.records import PACKED_REQUESTS
+from api.backend.requests import QUERIES
 from api.errors import ApiError
 from api.limits.rate import Buckets, Rates
 from api.ws import requests as rq
@@ -35,7 +36,7 @@ def charge_counts(rates: Rates, user_id: str, counts: dict[type, int]) -> dict[t
     """Do the same as `charge`, given the number of requests of each type."""
     refusals: dict[type, ApiError] = {}
     for row_kind, count in counts.items():
-        kind = ROW_REQUESTS.get(row_kind, row_kind)
+        kind = PACKED_REQUESTS.get(row_kind, row_kind)
         buckets = _BUCKETS.get(kind)
         if buckets is not None:
             try:

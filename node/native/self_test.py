@@ -15,8 +15,10 @@ from api.backend import plain_commands
 from api.backend import requests as rq
 from api.backend.fix_streams import Scope, claim_of
 from api.backend.hub import Hub
+from api.backend.records import records_of
 from api.backend.submissions import AS_ROW, replies
 from api.backend.values import PrivateEvents
+from api.bodies import packed
 from api.commands.results import ResultBuilder
 from api.commands.trading import CANCELS
 from api.commands.trading import ORDERS as ORDER_COMMANDS
@@ -141,6 +143,11 @@ def _fix_order(order: rq.OrderRow, number: int) -> bytes:
     return frame_message(compose("D", *fields, (60, now)), f"49=a\x0156=b\x0152={now}\x01", number)
 
 
+def _record(fields: Any, volume: int, value: int, key: str) -> Any:
+    """Return the only request of a `packed_records` message with one group."""
+    return records_of(packed.PackedRecords(0, [fields], [key], packed.REQUEST.pack(0, volume, value)))[0]
+
+
 def _trade(machine: Machine, rng: Random) -> Iterator[Command]:
     tick = machine.instruments[INSTRUMENT_ID].terms.tick_units
     framer, plain = Framer(1_000), PlainOrders()
@@ -158,6 +165,12 @@ def _trade(machine: Machine, rng: Random) -> Iterator[Command]:
         )
         past = rng.choice([0, *account.orders])
         cancel = rq.CancelRow(account.account_id, order_id(past))
+        terms = order.account_id, order.instrument_id, order.direction, order.offset, order.time_condition
+        record = _record(packed.OrderRequestGroup(*terms), order.volume, order.price, order.client_order_id)
+        cancel_record = _record(packed.CancelRequestGroup(account.account_id), 0, past, "")
+        assert (record.row(), cancel_record.row()) == (order, cancel), "a record differs from its row"
+        assert record.command(machine, account.user) == plain_commands.place_row(machine, account.user, order)
+        assert cancel_record.command(account.user) == plain_commands.cancel_row(account.user, cancel)
         if number % 10 == 1 and order.offset != "CLOSETODAY":
             (body,) = framer.feed(b"noise" + _fix_order(order, number))
             plain.learn(parse(body))
