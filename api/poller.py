@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import trio
 
-AVAILABLE: Final = hasattr(select, "epoll")  # the client also runs on systems other than Linux
+AVAILABLE: Final = hasattr(select, "epoll") and hasattr(select, "EPOLLRDHUP")
 _ENDED: Final = select.EPOLLRDHUP | select.EPOLLHUP | select.EPOLLERR if AVAILABLE else 0
 
 
