@@ -230,16 +230,24 @@ def _per_lot(units: int, lots: int, floats: bool) -> Any:
     return _amount(half_even(units, lots), floats) if lots else None
 
 
+def own_side(trade: TradeExecuted, direction: int) -> tuple[int, str, int, int, int]:
+    """Return the order id, account id, offset, fee and close profit of a trade's buyer (+1) or seller (-1)."""
+    if direction > 0:
+        return (
+            trade.buy_order_id, trade.buy_account_id, trade.buy_offset, trade.buy_fee_units,
+            trade.buy_close_profit_units,
+        )  # fmt: skip
+    return (
+        trade.sell_order_id, trade.sell_account_id, trade.sell_offset, trade.sell_fee_units,
+        trade.sell_close_profit_units,
+    )  # fmt: skip
+
+
 def own_trade_fields(
     trade: TradeExecuted, direction: int, instrument: Listed, time_ns: int, log_index: int
 ) -> tuple[Any, ...]:
     """Return a trade's values as shown to its buyer (+1) or its seller (-1), in the field order of `OwnTrade`."""
-    if direction > 0:
-        number, account_id, offset = trade.buy_order_id, trade.buy_account_id, trade.buy_offset
-        fee, profit = trade.buy_fee_units, trade.buy_close_profit_units
-    else:
-        number, account_id, offset = trade.sell_order_id, trade.sell_account_id, trade.sell_offset
-        fee, profit = trade.sell_fee_units, trade.sell_close_profit_units
+    number, account_id, offset, fee, profit = own_side(trade, direction)
     return (
         trade_id(trade.trade_id),
         instrument.exchange,

@@ -144,13 +144,7 @@ class EventWriter:
     def add_trade(self, side: Any, seq: int) -> None:
         trade, contract = side.trade, side.contract
         direction: int = side.direction
-        offset: int
-        if direction > 0:
-            number, account_id, offset = trade.buy_order_id, trade.buy_account_id, trade.buy_offset
-            fee, profit = trade.buy_fee_units, trade.buy_close_profit_units
-        else:
-            number, account_id, offset = trade.sell_order_id, trade.sell_account_id, trade.sell_offset
-            fee, profit = trade.sell_fee_units, trade.sell_close_profit_units
+        number, account_id, offset, fee, profit = fields.own_side(trade, direction)
         if contract is not self._contract:
             self._contract, self._tick_units = contract, contract.terms.tick_units
         taker: int = trade.taker_direction

@@ -76,14 +76,7 @@ class TradeRecords:
 
     def add(self, trade: Any, direction: int, contract: Any, time_ns: object) -> None:
         """Add a trade from the point of view of its buyer (+1) or its seller (-1)."""
-        account_id: str
-        offset: int
-        if direction > 0:
-            number, account_id, offset = trade.buy_order_id, trade.buy_account_id, trade.buy_offset
-            fee, profit = trade.buy_fee_units, trade.buy_close_profit_units
-        else:
-            number, account_id, offset = trade.sell_order_id, trade.sell_account_id, trade.sell_offset
-            fee, profit = trade.sell_fee_units, trade.sell_close_profit_units
+        number, account_id, offset, fee, profit = fields.own_side(trade, direction)
         if contract is not self._contract or account_id != self._account_id:
             self._account_id, self._contract, self._indexes = account_id, contract, {}
             self._tick_units = contract.terms.tick_units
