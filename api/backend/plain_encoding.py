@@ -1,7 +1,7 @@
 """Encodes plain limit orders and cancels without building a command object first.
 
-The bytes equal those of `codec.encode_command`, which takes three times as long. `node.exchange.plain_reader` is the
-counterpart. This module is compiled (`node.native`).
+The bytes equal those of `codec.encode_command`, and `node.exchange.plain_reader` reads them.
+This module is compiled (`node.native`).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Stores the results of one client session's sequenced idempotency keys as blocks of bytes.
 
-A busy session replaces thousands of results a second. As objects in a dictionary, they took a third of the state
-machine's time, mostly in cache misses. Here a result is appended, and a whole block is evicted at once.
+A busy session replaces thousands of results a second. Inserting and evicting each in a dictionary would cost several
+cache misses, so results are appended to a block, and a whole block is evicted at once.
 """
 
 from __future__ import annotations
