@@ -450,10 +450,10 @@ class Core:
         """Append the queued commands to the log and send them, unless they should wait for more. Return True if an
         entry was appended.
         """
-        queued = self.batch.queued
+        queued, to_all = self.batch.queued, self.raft.send_wanted
         if not (queued and self._is_gathered(now) and self._log_entries()):
             return False
-        chosen = self._fanout.choose(queued - self.batch.queued, now)
+        chosen = None if to_all else self._fanout.choose(queued - self.batch.queued, now)
         self.raft.send_now(None if chosen is None else {peer.node for peer in chosen})
         if chosen is None:
             self._notice_at = _NOT_DUE  # the entries carry the commit index

@@ -172,6 +172,11 @@ class Raft(SyncObj):  # type: ignore[misc]
         """True if PySyncObj has pending work, so that its next tick should run at once."""
         return self._apply_backlog or (self._send_wanted and self.is_leader)
 
+    @property
+    def send_wanted(self) -> bool:
+        """True if the next tick will send AppendEntries to all followers. Sending to any of them resets this."""
+        return self._send_wanted
+
     def append(self, command: bytes) -> int:
         """Append an entry to the leader's log and return its index."""
         assert self.is_leader

@@ -111,6 +111,17 @@ def test_a_stalled_follower_delays_one_commit_briefly_and_is_then_replaced(stead
     assert len(steady.outcomes) == 3
 
 
+def test_new_commands_do_not_postpone_the_fallback_to_all_followers(steady: Steady) -> None:
+    steady.propose()
+    steady.advance(0.001)
+    (chosen,) = steady.holders()
+    for _ in range(6):  # a little longer than `fanout.HEDGE_S`
+        steady.leader.core.propose([b"x"], steady.outcomes.append, 5.0)
+        steady.advance(0, stalled=chosen)
+        steady.simulation.clock.seconds += 0.001001
+    assert len(steady.outcomes) > 1
+
+
 def test_commands_behind_an_entry_in_flight_share_the_next_entry(steady: Steady) -> None:
     before = steady.leader.journal.last_index
     for _ in range(10):
