@@ -29,7 +29,7 @@ class Backlog:
         self._start = start
         self._resting = False  # True while a timer task is waiting to send the next ticket
         self.window = SendWindow()
-        self.held: list[int] = []  # heap of the numbers of the waiting tickets
+        self.held: list[int] = []  # heap of the numbers of the waiting tickets; a number may occur twice
 
     def hold(self, ticket: Ticket) -> None:
         heappush(self.held, ticket.number)
@@ -54,7 +54,7 @@ class Backlog:
         Otherwise the orders would be submitted after it. Orders that may already have reached the node are left alone.
         """
         why = "the order was not submitted: a cancel_all was issued while it waited for an overloaded node"
-        tickets = [self._tickets[number] for number in self.held if number in self._tickets]
+        tickets = [self._tickets[number] for number in set(self.held) if number in self._tickets]
         for ticket in tickets:
             for index in ticket.todo if ticket.sent_at is None else ():
                 if index not in ticket.unknown and _is_covered_by(cancel, ticket.requests[index]):

@@ -221,7 +221,9 @@ async def test_cancel_all_drops_orders_held_under_overload(node: Node, monkeypat
             while not trader._pending._backlog.held:  # noqa: ASYNC110 (no event tells it)
                 await trio.sleep(0.01)
             late = await trader.begin([buy(account)])
+            trader._pending._backlog.hold(late)  # again, as when a retry timer fires after a reconnect
             assert (await trader.cancel_all(account, "CU2701")).count == 0
         results = [*await batch.wait(), *await late.wait()]
         assert [isinstance(result, Unavailable) for result in results] == [True, True, False, True]
+        assert trader.in_flight == 0
     assert len(node.machine.orders) == 1
