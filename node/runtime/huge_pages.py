@@ -12,6 +12,7 @@ harmless.
 from __future__ import annotations
 
 import ctypes
+import mmap
 import re
 import time
 from collections.abc import Iterator
@@ -29,6 +30,7 @@ STEP_BYTES: Final = 8 * PAGE_BYTES  # per system call
 RESIDENT_MIN: Final = 0.8  # share of a mapping that must be in use, because a huge page also allocates the unused parts
 POLL_S: Final = 2.0
 BUSY_CORES: Final = 0.2  # a node that uses less CPU gains too little
+HEAP_BYTES_MIN: Final = 256 * 1024 * 1024  # a smaller heap is not scattered yet, so merging costs more than it saves
 PASS_CPU_S: Final = 0.1  # a pass stops after this much CPU time, and the next one continues
 PAUSE_FACTOR: Final = 20  # the pause after a pass is at least this multiple of its CPU time
 
@@ -60,6 +62,11 @@ def mergeable(smaps: str) -> Iterator[range]:
             yield aligned
 
 
+def resident_bytes() -> int:
+    """Return the size of this process's memory that is in RAM."""
+    return int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1]) * mmap.PAGESIZE
+
+
 def merge() -> float:
     """Merge this process's heap into huge pages, for at most about `PASS_CPU_S`. Return the CPU time used. Blocks."""
     began = time.thread_time()
@@ -71,13 +78,13 @@ def merge() -> float:
 
 
 async def run() -> None:
-    """Keep the heap in huge pages whenever this process is busy. Returns at once if the system has none."""
+    """Keep the heap in huge pages whenever this process is busy and large. Returns at once if the system has none."""
     if not is_supported():
         return
     while True:
         used = time.process_time()
         await trio.sleep_until(next_tick(POLL_S))
-        if time.process_time() - used >= BUSY_CORES * POLL_S:
+        if time.process_time() - used >= BUSY_CORES * POLL_S and resident_bytes() >= HEAP_BYTES_MIN:
             await trio.sleep(max(0.0, PAUSE_FACTOR * await trio.to_thread.run_sync(merge) - POLL_S))
 
 

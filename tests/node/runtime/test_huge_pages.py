@@ -89,9 +89,25 @@ async def test_task_ends_if_huge_pages_are_disabled_too_large_or_missing(
     await huge_pages.run()
 
 
-@pytest.mark.parametrize(("cores", "pass_s", "passes"), [(0.05, 0.0, 0), (0.5, 0.0, 20), (0.5, 0.5, 4)])
-async def test_only_a_busy_node_merges_and_expensive_passes_are_rarer(
-    cores: float, pass_s: float, passes: int, autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
+@needs_huge_pages
+def test_resident_memory_counts_only_the_pages_in_use() -> None:
+    with mmap.mmap(-1, 200 * MB, mmap.MAP_PRIVATE) as mapped:
+        mapped.write(b"x" * (40 * MB))
+        in_use = huge_pages.resident_bytes()
+    assert 30 * MB < in_use - huge_pages.resident_bytes() < 100 * MB
+
+
+@pytest.mark.parametrize(
+    ("cores", "megabytes", "pass_s", "passes"),
+    [(0.05, 500, 0.0, 0), (0.5, 100, 0.0, 0), (0.5, 500, 0.0, 20), (0.5, 500, 0.5, 4)],
+)
+async def test_only_a_busy_and_large_node_merges_and_expensive_passes_are_rarer(
+    cores: float,
+    megabytes: int,
+    pass_s: float,
+    passes: int,
+    autojump_clock: trio.testing.MockClock,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     count = 0
 
@@ -101,6 +117,7 @@ async def test_only_a_busy_node_merges_and_expensive_passes_are_rarer(
         return pass_s
 
     monkeypatch.setattr(huge_pages, "is_supported", lambda: True)
+    monkeypatch.setattr(huge_pages, "resident_bytes", lambda: megabytes * MB)
     monkeypatch.setattr(trio.to_thread, "run_sync", in_thread)
     with monkeypatch.context() as patch, trio.move_on_after(20.25 * POLL_S):
         patch.setattr(time, "process_time", lambda: cores * autojump_clock.current_time())
