@@ -60,7 +60,7 @@ from node.history.query_pool import QueryPool
 from node.history.repair import HistoryRepairer
 from node.history.repair_source import RepairSource
 from node.history.store import DIRECTORY as HISTORY_DIRECTORY
-from node.history.store import History
+from node.history.store import History, staggered_options
 from node.local import demo_lock
 from node.market.candles import Candles
 from node.market.quotes import Quotes
@@ -216,7 +216,9 @@ class Node:
         entries = EntryMeter(clock)
         history_config = config.history
         rows = history_pipeline.create_row_builder(config, name, candles)
-        self.history = History(config.node_dir(name) / HISTORY_DIRECTORY, self.machine, candles, quotes, rows=rows)
+        options = staggered_options(config.nodes.index(self._node))
+        directory = config.node_dir(name) / HISTORY_DIRECTORY
+        self.history = History(directory, self.machine, candles, quotes, rows=rows, options=options)
         self.queries = QueryPool(
             self.machine,
             self.history,

@@ -45,8 +45,8 @@ from storage.view import View
 
 log = logging.getLogger(__name__)
 
-# Trading has priority, but at the lowest priority a compaction would starve on busy cores until level 0 is full.
-COMPACTION_NICENESS = 5
+# Trading has priority, but at the lowest priority a flush or compaction would starve on busy cores.
+WORKER_NICENESS = 5
 
 
 class Lsm:
@@ -80,8 +80,8 @@ class Lsm:
             level0_tables=max(options.level0_tables, options.level0_tables_max // 4),
             zstd_levels=options.zstd_levels[:2],  # so that no table is rewritten just to compress it a little better
         )
-        self._flush_worker = TableWorker(directory, 0)
-        self._compaction_worker = TableWorker(directory, COMPACTION_NICENESS)
+        self._flush_worker = TableWorker(directory, WORKER_NICENESS)
+        self._compaction_worker = TableWorker(directory, WORKER_NICENESS)
         self._closed = False
         self.on_frozen: Callable[[], None] = _noop  # called by `apply` when a memtable needs flushing
 

@@ -6,9 +6,8 @@ one lets go of it after `_HOLD_S`, and sleeps as long as its rate limit requires
 the middle of a compaction.
 
 Under heavy writes, scrubbing pauses, and level 0 is compacted only when a quarter of its space is used. That saves
-work, because each such compaction rewrites nearly all of level 1 however little it adds. All nodes of a cluster reach
-that point together, so the compaction starts slowly and speeds up as level 0 fills. At full speed it would take a large
-share of the CPU from trading for several seconds.
+work, because each such compaction rewrites nearly all of level 1 however little it adds. The compaction starts slowly
+and speeds up as level 0 fills. At full speed it would take a large share of the CPU from trading for several seconds.
 """
 
 from __future__ import annotations

@@ -21,6 +21,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from operator import itemgetter
 from pathlib import Path
 from typing import Final
@@ -180,7 +181,7 @@ class TableWorker:
 
     def _start(self) -> None:
         ours, theirs = socket.socketpair()
-        command = [sys.executable, "-P", "-m", __name__, RELEASE, str(self._directory), str(self._niceness)]
+        command = [sys.executable, "-P", "-m", __name__, RELEASE, str(self._directory)]
         with theirs:
             try:
                 self._process = subprocess.Popen(  # noqa: S603 (our own interpreter and module)
@@ -190,6 +191,8 @@ class TableWorker:
                 ours.close()
                 raise
         self._socket = ours
+        with suppress(OSError):  # set by the parent, because starting Python costs the child more than a flush
+            os.setpriority(os.PRIO_PROCESS, self._process.pid, os.nice(0) + self._niceness)
 
     def _stop(self) -> None:
         if self._process is not None:
@@ -264,11 +267,10 @@ def _serve(sock: socket.socket, directory: Path, parent: _Parent) -> None:
     _send(sock, JobDone())
 
 
-def main(release: str, directory: str, niceness: str) -> None:
+def main(release: str, directory: str) -> None:
     if release != RELEASE:  # the package was upgraded under the running node, which may not read this release's tables
         raise SystemExit(1)
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C reaches the whole process group; the parent ends this child
-    os.nice(int(niceness))
     gc.disable()  # rows hold no cycles, and there are millions of them
     sock = socket.socket(fileno=0)
     parent = _Parent(sock)

@@ -55,11 +55,23 @@ GATHERED_COMMANDS: Final = 250  # enough to fill a time slice, so batching ends 
 RETRY_MS: Final = 50
 DISK_RETRY_MS: Final = 500
 FLUSH_THREADS: Final = 1
+STAGGER_BYTES: Final = 3 * 1024 * 1024  # difference between the memtable sizes of two nodes
+STAGGERED_SIZES: Final = 3
 DIRECTORY: Final = "history"  # in the node's data directory
 ARCHIVE: Final = "archive"  # in the node's data directory
 QUARANTINE_SUFFIX: Final = ".damaged"  # appended to the names of these directories when they are quarantined
 
 log = logging.getLogger(__name__)
+
+
+def staggered_options(position: int) -> Options:
+    """Return the storage options for the node at `position` in the cluster configuration.
+
+    All nodes store the same rows. With equal memtables they would flush and compact at the same moments, and no
+    majority would be free of that work.
+    """
+    usual = Options().memtable_bytes
+    return Options(memtable_bytes=usual + position % STAGGERED_SIZES * STAGGER_BYTES)
 
 
 def quarantine(directory: Path) -> list[Path]:

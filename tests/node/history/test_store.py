@@ -14,7 +14,7 @@ import trio
 from consensus.errors import Overloaded
 from node.exchange.machine import Machine
 from node.history.pipeline import HistoryWorkerKilled, WorkerRowBuilder
-from node.history.store import History
+from node.history.store import History, staggered_options
 from node.market.candles import Candles
 from node.market.quotes import Quotes
 from storage import history, keys
@@ -270,3 +270,10 @@ def test_backlog_rejects_commands_and_builds_rows_inline_at_twice_the_limit(
         pass
     assert site.history.overload() is None
     assert site.history.index == log[-1][0]
+
+
+def test_neighbouring_nodes_flush_at_different_sizes() -> None:
+    sizes = [staggered_options(position).memtable_bytes for position in range(7)]
+    assert sizes[0] == Options().memtable_bytes
+    assert all(len(set(sizes[first : first + 3])) == 3 for first in range(5))
+    assert max(sizes) < 2 * sizes[0]
