@@ -59,7 +59,7 @@ class Backlog:
             for index in ticket.todo if ticket.sent_at is None else ():
                 if index not in ticket.unknown and _is_covered_by(cancel, ticket.requests[index]):
                     ticket.resolve(index, ticket.failure(index, errors.Unavailable, why))
-            ticket.todo = [index for index in ticket.todo if index in ticket.open]
+            ticket.todo = [index for index in ticket.todo if ticket.results[index] is None]
         return [ticket for ticket in tickets if not ticket.open]
 
     def clear(self) -> None:

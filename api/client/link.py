@@ -84,9 +84,10 @@ class Link:
             self._run_deferred()
         data = masked(self._opcode, message)
         if at_once and not (self._outbox or self._writing):
-            data = data[self._write(data) :]
-            if not data:
+            written = self._write(data)
+            if written == len(data):
                 return
+            data = data[written:]
         self._outbox.append(data)
         self._wake.set()
 

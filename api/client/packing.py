@@ -14,7 +14,7 @@ from functools import cached_property, lru_cache
 from itertools import count, islice
 from typing import Any, Final
 
-from msgspec import UNSET, Raw, ValidationError, convert
+from msgspec import UNSET, Struct, ValidationError, convert
 from msgspec.structs import astuple
 
 from api.bodies.events import OrderEvent, TradeEvent
@@ -36,7 +36,8 @@ from api.client.link import LinkLost
 from api.client.models import Cancel, Modify, NewOrder, OrderResult
 
 FIELD_NAMES_BYTES: Final = 200  # an ordinary message is longer than its row by at most this much
-HEAD_BYTES_MAX: Final = 80  # size of a packed frame without its rows
+HEAD_BYTES_MIN: Final = 29  # size of a packed frame without its rows, at least...
+HEAD_BYTES_MAX: Final = 80  # ...and at most
 NUMBERS_BYTES: Final = 32  # a request's volume and price as text are longer than its record by at most this much
 RECORDS_MIN: Final = 32  # fewer requests are cheaper as rows
 ID_DIGITS: Final = 10  # order and trade numbers are padded to this length
@@ -45,6 +46,12 @@ MALFORMED: Final = (IndexError, ValueError, struct.error)  # records that do not
 # Prices that a row carries unchanged in every format. MessagePack keeps 15 digits.
 _PLAIN_PRICE: Final = re.compile(r"[0-9]{1,11}(\.[0-9]{1,4}0{0,20})?")
 _EXACT: Final = Context(prec=40)  # independent of the precision that the program has set
+
+
+class _PackedOrders(Struct, gc=False, omit_defaults=True, tag_field="type", tag="packed_orders"):
+    id: int
+    rows: list[Any]
+    separate: bool = False
 
 
 class PackedRequests(Sequence[bytes]):
@@ -59,23 +66,20 @@ class PackedRequests(Sequence[bytes]):
         self.rows = rows
         self._number = number
         self._form = form
-        self._encoded_rows = form.encode(rows)
-        wire.check_finite(self._encoded_rows, requests)
-        self.rows_bytes = len(self._encoded_rows)
-
-    @property
-    def unpacked_bytes(self) -> int:
-        """An upper bound on the frame's size if its requests were sent as ordinary, unpacked messages."""
-        return self.rows_bytes + HEAD_BYTES_MAX + len(self) * FIELD_NAMES_BYTES
+        self.whole_frame = frame = form.encode(_PackedOrders(number, rows))
+        wire.check_finite(frame, requests)
+        # Upper bounds on the size of the rows, and of a frame with the same requests as ordinary messages.
+        self.rows_bytes = len(frame) - HEAD_BYTES_MIN
+        self.unpacked_bytes = self.rows_bytes + HEAD_BYTES_MAX + len(requests) * FIELD_NAMES_BYTES
 
     def frame(self, indexes: Sequence[int], request_ids: Mapping[int, str]) -> bytes:
         """Encode the requests at `indexes` as one WebSocket frame in the compact format without field names.
 
         `request_ids` holds the idempotency keys generated for order modifications, by index.
         """
+        if len(indexes) == len(self._requests) and not request_ids:
+            return self.whole_frame
         rows = self.rows
-        if len(indexes) == len(rows) and not request_ids:
-            return frame_of(self._number, Raw(self._encoded_rows), self._form)
         chosen = [(*rows[at][:-1], request_ids[at]) if at in request_ids else rows[at] for at in indexes]
         return frame_of(self._number + indexes[0], chosen, self._form)
 
@@ -98,27 +102,22 @@ class RecordRequests(PackedRequests):
         self._number = message.id
         self._form = form
         self._keys = message.keys
-        self._frame = form.encode(message)
+        self.whole_frame = form.encode(message)
         group_bytes = max(map(len, map(form.encode, message.groups)))
-        self.rows_bytes = len(self._frame) + len(requests) * (group_bytes + NUMBERS_BYTES)  # an upper bound
+        self.rows_bytes = len(self.whole_frame) + len(requests) * (group_bytes + NUMBERS_BYTES)
+        self.unpacked_bytes = self.rows_bytes + HEAD_BYTES_MAX + len(requests) * FIELD_NAMES_BYTES
 
     @cached_property
     def rows(self) -> list[Any]:  # type: ignore[override]
         return _rows_with_keys(self._requests, self._keys)
 
-    def frame(self, indexes: Sequence[int], request_ids: Mapping[int, str]) -> bytes:
-        return self._frame if len(indexes) == len(self) else super().frame(indexes, request_ids)
 
-
-def frame_of(number: int, rows: list[Any] | Raw, form: Form, *, separate: bool = False) -> bytes:
+def frame_of(number: int, rows: list[Any], form: Form, *, separate: bool = False) -> bytes:
     """Encode a `packed_orders` message whose first row has the message id `number`.
 
     With `separate`, the node's rate limit treats each row as a message of its own.
     """
-    message: dict[str, Any] = {"type": "packed_orders", "id": number, "rows": rows}
-    if separate:
-        message["separate"] = True
-    return form.encode(message)
+    return form.encode(_PackedOrders(number, rows, separate))
 
 
 def pack(requests: Iterable[Any], number: int, new_id: Callable[[], str], form: Form) -> PackedRequests | None:
@@ -254,28 +253,25 @@ _decimals: Final = _Decimals()
 
 def results_of(message: PackedResults) -> list[OrderResult]:
     """Return the results in a `packed_results` message. Raises LinkLost if it is invalid."""
+    results: list[OrderResult] = []
+    groups, receipt, decimals = message.groups, message.receipt, _decimals
     try:
-        return _results_of(message)
+        fills = FILL.iter_unpack(message.fills)
+        records = zip(RESULT.iter_unpack(message.results), message.client_order_ids, strict=True)
+        for (group, order, filled, left, average, trade_count), client_order_id in records:
+            account_id, instrument_id, exchange_id, status, cancel_reason = groups[group]
+            trades: list[Fill] = []
+            if trade_count:
+                for trade, price, volume in islice(fills, trade_count):
+                    trades.append(Fill("T" + str(trade).zfill(ID_DIGITS), exchange_id, decimals[price], volume))
+            results.append(
+                OrderResult(
+                    "O" + str(order).zfill(ID_DIGITS), account_id, instrument_id, client_order_id, status, filled, left,
+                    decimals[average] if average else None, cancel_reason, trades, False, 0, receipt,
+                )
+            )  # fmt: skip
     except MALFORMED as error:
         raise LinkLost(f"the node sent invalid packed results: {error}") from None
-
-
-def _results_of(message: PackedResults) -> list[OrderResult]:
-    results: list[OrderResult] = []
-    groups, receipt, decimals, fills = message.groups, message.receipt, _decimals, FILL.iter_unpack(message.fills)
-    records = zip(RESULT.iter_unpack(message.results), message.client_order_ids, strict=True)
-    for (group, order, filled, left, average, trade_count), client_order_id in records:
-        account_id, instrument_id, exchange_id, status, cancel_reason = groups[group]
-        trades: list[Fill] = []
-        if trade_count:
-            for trade, price, volume in islice(fills, trade_count):
-                trades.append(Fill("T" + str(trade).zfill(ID_DIGITS), exchange_id, decimals[price], volume))
-        results.append(
-            OrderResult(
-                "O" + str(order).zfill(ID_DIGITS), account_id, instrument_id, client_order_id, status, filled, left,
-                decimals[average] if average else None, cancel_reason, trades, False, 0, receipt,
-            )
-        )  # fmt: skip
     return results
 
 

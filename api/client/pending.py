@@ -17,12 +17,13 @@ from api.client.backlog import Backlog
 from api.client.codec import Form
 from api.client.link import Link, LinkLost
 from api.client.merging import FrameMerger
-from api.client.models import Cancel, CancelAll, Modify, Order, OrderRequest
+from api.client.models import Cancel, CancelAll, Modify, Order, OrderRequest, OrderResult
 from api.client.session import Session
 from api.client.ticket import Query, Ticket
 from api.client.ticket_factory import REQUEST_BYTES_MAX, TicketFactory
 
 CLOSE_NOT_LEADER: Final = 4421
+BURST_GAP_S: Final = 0.005  # single requests that are further apart would not have shared a write
 _REPLIES: Final = (wire.Response, wire.PackedResults)
 
 
@@ -63,7 +64,7 @@ class PendingRequests:
         # True if the last frame was part of a burst. More frames will then probably follow the next one, so it waits
         # for the writer task, and the node reads and commits them all together.
         self._is_pipelining = False
-        self._replied = False  # a reply has arrived since the last frame was sent
+        self._burst_ends = 0.0  # a single request sent before this time continues a burst; a reply ends it early
         self._backlog = Backlog(self._tickets, self._send, self._start)
         self._window = self._backlog.window
         self._space = trio.lowlevel.ParkingLot()
@@ -91,14 +92,17 @@ class PendingRequests:
         now = self._now()
         deadline = now + (self._session.timeout_s if timeout_s is None else timeout_s)
         packs = self._merger is not None and (is_array or self._is_pipelining or bool(self._sent))
-        ticket = self._factory.create(requests, self._tickets, now, deadline, is_array=is_array, packs=packs)
+        ticket = self._factory.create(requests, self._tickets, now, deadline, is_array, packs)
         if self._backlog.held:
             for request in requests:
                 for withdrawn in self._backlog.withdraw(request) if type(request) is CancelAll else ():
                     self._finish(withdrawn)
         self._tickets[ticket.number] = ticket
         self.load += count
-        self._post(ticket, now)
+        if self._link is None or self._backlog.held or self._window.is_limited:
+            self._post(ticket, now)
+        else:
+            self._send(ticket, now)
         return ticket
 
     def split(self, requests: Sequence[OrderRequest]) -> list[Sequence[OrderRequest]]:
@@ -179,15 +183,19 @@ class PendingRequests:
         first = responses[0]
         if not isinstance(first, _REPLIES) or first.id is None:
             return False
-        self._replied = True
+        self._burst_ends = 0.0
         if self._merger is not None and (merged := self._merger.in_flight.pop(first.id, None)):
             self._answered_merged(merged, responses)
             return True
         ticket = self._sent.pop(first.id, None)
         if ticket is None:
             return False
-        if type(first) is wire.PackedResults and len(responses) == 1 and ticket.resolve_whole(first):
-            self._succeeded(ticket, self._now())
+        if (
+            type(first) is wire.PackedResults
+            and len(responses) == 1
+            and len(first.client_order_ids) == len(ticket.todo) == len(ticket.results)
+        ):
+            self._succeeded(ticket, packing.results_of(first), self._now())
         else:
             self._answered_each(ticket, responses)
         if self._backlog.held:
@@ -254,16 +262,15 @@ class PendingRequests:
                 continue
             for result, ticket in zip(packing.results_of(response), unanswered, strict=False):
                 if self._sent.pop(ticket.number, None) is not None:  # otherwise its deadline has passed
-                    ticket.resolve(0, result)
-                    self._succeeded(ticket, now)
+                    self._succeeded(ticket, [result], now)
         if self._backlog.held:
             self._backlog.release()
 
-    def _succeeded(self, ticket: Ticket, now: float) -> None:
+    def _succeeded(self, ticket: Ticket, results: list[OrderResult], now: float) -> None:
         """Finish a ticket whose requests all succeeded in one reply."""
-        ticket.sent_at, ticket.todo = None, ()
+        ticket.results[:], ticket.sent_at, ticket.todo = results, None, ()
         if ticket.paced:
-            count = len(ticket.results)
+            count = len(results)
             self._window.answered(count, count, now)
         self._finish(ticket, now)
 
@@ -335,29 +342,24 @@ class PendingRequests:
         link, messages = self._link, ticket.messages
         assert link is not None
         is_single = len(ticket.results) == 1
-        # A steady stream of single requests, with a reply between any two, has nothing to merge.
-        in_burst = bool(self._sent) and not (is_single and self._replied)
+        in_burst = bool(self._sent) and (not is_single or now < self._burst_ends)
         is_alone = not (in_burst or self._is_pipelining)
-        if (
-            self._merger is not None
-            and not is_alone
-            and type(messages) is packing.PackedRequests
-            and is_single
-            and not (ticket.traceparent or ticket.request_ids)
-            and not ticket.unknown  # send it alone: it may have made the node drop the last connection
-        ):
-            self._merger.add(ticket, messages)
-        else:
-            frame = ticket.frame(traced=link.traces, with_ids=link.request_ids, packed=link.packed)
-            try:
+        merger, is_plain = self._merger, is_single and not (ticket.traceparent or ticket.request_ids)
+        try:
+            if not (merger and is_plain and type(messages) is packing.PackedRequests):
+                frame = ticket.frame(traced=link.traces, with_ids=link.request_ids, packed=link.packed)
                 link.send(frame, at_once=is_alone)
-            except LinkLost:
-                return  # the reader task will notice the lost connection
+            elif is_alone or ticket.unknown:  # a resent request may have made the node drop the last connection
+                link.send(messages.whole_frame, at_once=is_alone)
+            else:
+                merger.add(ticket, messages)
+        except LinkLost:
+            return  # the reader task will notice the lost connection
         if ticket.unknown:
             self.resent += 1
         ticket.sent_at = now
-        self._is_pipelining, self._replied = in_burst, False
-        self._sent[ticket.key] = ticket
+        self._is_pipelining, self._burst_ends = in_burst, now + BURST_GAP_S
+        self._sent[ticket.number if is_single else ticket.key] = ticket
         if ticket.paced:
             self._window.sent(len(ticket.todo))
 

@@ -24,6 +24,7 @@ class SendWindow:
 
     def __init__(self) -> None:
         self.under_way = 0
+        self.is_limited = False  # if False, every request fits
         self._window = inf
         self._refused_at = -inf
         self._rest_until = -inf  # only one frame may be in flight until this time
@@ -48,16 +49,16 @@ class SendWindow:
         `taken` is the number of those requests that the node accepted without an overload error.
         """
         self.under_way -= count
-        if self._window < inf:
+        if self.is_limited:
             self._window += taken if now - self._refused_at > CALM_S else taken / self._window
             if self._window >= MANY:
-                self._window = inf
+                self._window, self.is_limited = inf, now < self._rest_until
 
     def refused(self, sent_at: float, now: float, pause_s: float) -> None:
         """Halve the congestion window after an overload error, unless the request was sent before the last halving."""
         if sent_at >= self._refused_at:
             self._window = max(1.0, min(self._window, self.under_way) / 2)
-            self._refused_at, self._rest_until = now, now + pause_s
+            self._refused_at, self._rest_until, self.is_limited = now, now + pause_s, True
 
     def interrupted(self) -> None:
         """Reset the count of unanswered requests after the connection was lost."""

@@ -43,7 +43,6 @@ class Ticket:
         "latency_s",
         "messages",
         "number",
-        "open",
         "paced",
         "request_ids",
         "requests",
@@ -59,7 +58,6 @@ class Ticket:
         requests: Sequence[Any],
         messages: Sequence[bytes],
         number: int,
-        *,
         is_array: bool,
         asked_at: float,
         deadline: float,
@@ -78,9 +76,8 @@ class Ticket:
         self.deadline = deadline
         self.sent_at: float | None = None  # send time on the current connection
         self.todo: Sequence[int] = range(len(requests))  # indexes that are unsent or unanswered
-        self.open = set(self.todo)  # indexes without a result
         self.unknown: set[int] = set()  # indexes with an unanswered attempt
-        self.results: list[Any] = [None] * len(requests)
+        self.results: list[Any] = [None] * len(requests)  # None until the request has a result
         self.latency_s: float | None = None
         self._done: trio.Event | None = None
 
@@ -105,6 +102,11 @@ class Ticket:
     @property
     def finished(self) -> bool:
         return self.latency_s is not None
+
+    @property
+    def open(self) -> set[int]:
+        """The indexes of the requests that have no result yet."""
+        return {index for index, result in enumerate(self.results) if result is None}
 
     @property
     def key(self) -> int:
@@ -144,15 +146,6 @@ class Ticket:
 
     def resolve(self, index: int, result: Any) -> None:
         self.results[index] = result
-        self.open.discard(index)
-
-    def resolve_whole(self, response: PackedResults) -> bool:
-        """Store the results of a compact reply if it answers every request of the batch. Otherwise return False."""
-        if not response.count == len(self.todo) == len(self.results):
-            return False
-        self.results[:] = results_of(response)
-        self.open.clear()
-        return True
 
     def resolve_packed(self, responses: Sequence[Incoming]) -> list[tuple[int, Incoming]]:
         """Store the results that arrived in the compact batch format.
@@ -169,7 +162,6 @@ class Ticket:
             indexes = self.todo[place : place + response.count]
             for index, result in zip(indexes, results_of(response), strict=True):
                 self.results[index] = result
-            self.open.difference_update(indexes)
             place += len(indexes)
         return others
 

@@ -34,7 +34,6 @@ class TicketFactory:
         unanswered: Iterable[int],
         now: float,
         deadline: float,
-        *,
         is_array: bool,
         packs: bool,
     ) -> Ticket:
@@ -46,7 +45,7 @@ class TicketFactory:
         count, number, limit = len(requests), self.next_number, self._frame_bytes_max
         self.next_number += count
         new_id = self._ids.for_frame(number, count, unanswered)
-        needs_ids = not _NEED_IDS.isdisjoint(map(type, requests))
+        needs_ids = type(requests[0]) in _NEED_IDS if count == 1 else not _NEED_IDS.isdisjoint(map(type, requests))
         messages: Sequence[bytes]
         packed = packing.pack(requests, number, new_id, self._form) if packs else None
         if packed is None:
@@ -58,7 +57,7 @@ class TicketFactory:
             if size + modifications * ID_BYTES_MAX > limit:  # `size` is only an upper bound, so measure
                 messages = list(packed)
                 size = _array_bytes(messages)
-        ticket = Ticket(requests, messages, number, is_array=is_array, asked_at=now, deadline=deadline, form=self._form)
+        ticket = Ticket(requests, messages, number, is_array, now, deadline, self._form)
         if needs_ids:
             size = self._add_request_ids(ticket, size, new_id)
         if size + count * TRACE_BYTES <= limit:

@@ -10,10 +10,16 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from api.client import BadRequest, Cancel, CancelAll, Modify, NewOrder, NotFound, Rejected, merging
+from api.client import BadRequest, Cancel, CancelAll, Modify, NewOrder, NotFound, Rejected, merging, pending
 from api.client.link import Link
 from tests.api.client.test_socket import buy, socket
 from tests.api.exchange import COPPER, Node, exchange
+
+
+@pytest.fixture(autouse=True)
+def _long_bursts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep a pause of this process from ending a burst."""
+    monkeypatch.setattr(pending, "BURST_GAP_S", 60.0)
 
 
 @pytest.fixture
@@ -48,6 +54,17 @@ async def test_each_merged_request_gets_its_own_result(node: Node, frames: list[
         ("O0000000001", "Cancelled"),
     ]
     assert [type(error) for error in (off_tick, bad, unknown)] == [Rejected, BadRequest, NotFound]
+
+
+async def test_requests_that_are_not_in_a_burst_are_written_at_once(
+    node: Node, frames: list[bytes], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(pending, "BURST_GAP_S", 0.0)
+    alice, ours = await node.add_trader("alice")
+    async with socket(node, alice) as hers:
+        tickets = [await hers.begin([buy(ours)]) for _ in range(5)]
+        assert (len(frames), hers.in_flight) == (5, 5)
+        assert [(await ticket.one()).status for ticket in tickets] == ["Accepted"] * 5
 
 
 async def test_concurrent_submits_share_frames_that_any_node_accepts(node: Node, frames: list[bytes]) -> None:
