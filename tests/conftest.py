@@ -18,6 +18,7 @@ import pytest
 
 from node.history import query_pool
 from node.local import cluster as local_cluster
+from node.native import loader as native_loader
 from tests.cli_server import forked_cli
 from tests.fork_server import ForkServerPool, quick_salt
 from tests.shared_fork_servers import SharedForkServers
@@ -31,7 +32,8 @@ LONG_S = 600  # a test with at least this timeout counts as long
 # Without bytecode caching, every node process would recompile our packages, which dominates its start time.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 # Run the exchange interpreted: tests patch its functions, and a native build takes a minute.
-os.environ["QAEXCHANGE_COMPILED"] = "no"
+if native_loader.why_not():  # unless `tests.compiled` has loaded a build
+    os.environ["QAEXCHANGE_COMPILED"] = "no"
 # A script that starts pytest with `&` makes it ignore SIGINT. The commands under test would inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -188,7 +188,8 @@ def order_command(account: Account, terms: trading_schemas.OrderTerms, instrumen
         day_number(terms.gtd_day) if terms.gtd_day else 0,
     )
     try:
-        risk.check_format(command, instrument)
+        # An API worker passes a `Contract`, and leaves the wording of errors to the node (`api.workers.prepare`).
+        risk.check_format(command, instrument if isinstance(instrument, Instrument) else None)
     except rejects.Refused as refused:
         raise Refused(refused.reject, refused.detail) from None
     return command

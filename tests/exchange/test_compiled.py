@@ -16,6 +16,12 @@ from node.native import hatch_build
 from node.native import loader as native_loader
 
 ROOT = native_loader.SOURCES.parents[1]
+ON_THE_BUILD = (  # tests that pass through the compiled parts of the API, in a node and in an API worker
+    "tests/api/backend/test_backend.py",
+    "tests/api/client/test_merging.py",
+    "tests/api/transport/test_frame_reader.py",
+    "tests/api/workers/test_workers.py::test_a_worker_serves_every_socket_feature",
+)
 SCRIPT = """
 from node.native import loader
 loader.use()
@@ -63,11 +69,23 @@ def digests(build: str) -> list[str]:
 
 
 @pytest.mark.timeout(900)
-def test_compiled_and_interpreted_machines_give_equal_digests(tmp_path: Path) -> None:
-    machine_code, interpreted = digests(str(native_build.compile_into(tmp_path, optimised=False))), digests("no")
+def test_compiled_code_gives_equal_digests_and_serves_every_protocol(tmp_path: Path) -> None:
+    build = str(native_build.compile_into(tmp_path, optimised=False))
+    machine_code, interpreted = digests(build), digests("no")
     assert machine_code[0].count("'so'") == 3, machine_code
     assert interpreted[0].count("'py'") == 3, interpreted
     assert machine_code[1] == interpreted[1]
+    command = [sys.executable, "-m", "pytest", "-q", "-n0", "-p", "tests.compiled", "-p", "no:cacheprovider"]
+    environ = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
+    done = subprocess.run(
+        [*command, f"--basetemp={tmp_path / 'tests'}", *ON_THE_BUILD],
+        env=environ | {native_loader.SWITCH: build},
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 def test_a_build_is_tied_to_its_source_text(tmp_path: Path) -> None:

@@ -48,6 +48,7 @@ async def trade(node: Node, api_node: Any) -> None:
         assert placed["data"]["status"] == "Accepted" and placed["receipt"]["log_index"] == node.machine.index
         refused = await hers.ask(type="submit_order", **order(ours, price=70_003))
         assert "the nearest valid prices are 70000 and 70010" in refused["error"]["message"]
+        assert (await hers.ask(type="submit_order", **order(ours, price=0)))["error"]["name"] == "PRICE_OUTSIDE_LIMITS"
         assert (await hers.ask(type="submit_order", **order("ACC_00000001")))["error"]["code"] == 1006
         number = placed["data"]["order_id"]
         assert (await hers.ask(type="modify_order", account_id=ours, order_id=number, price=69_990))["success"]
