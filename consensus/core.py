@@ -182,7 +182,7 @@ class Core:
         self._replay_patience_ends = started + _REPLAY_PATIENCE_S
         self._caught_up_once = False
         self._led_at = started  # when this node last heard a leader, or heard a majority as the leader
-        self._may_propose = False  # cached for this step: this node leads and hears a majority
+        self.may_propose = False  # cached for this step: this node leads and hears a majority
         self._lapse: lease.LeaseLapse | None = None
         self._slow_warning_term = 0  # the term in which the slow round trip was last logged
         self.commands_applied = 0
@@ -203,11 +203,11 @@ class Core:
         nothing was logged.
         """
         now = self._now()
-        if not (self._may_propose and self.raft.is_leader):
+        if not (self.may_propose and self.raft.is_leader):
             self._check_leads(now)
             if self._journal.last_index - self.raft.raftLastApplied > _REPLAY_ENTRIES and not self._applied_own_term():
                 raise NotLeader(None, self.raft.term)  # still replaying its log, so it could not answer in time
-            self._may_propose, self._quiet_until = True, lease.NEVER
+            self.may_propose, self._quiet_until = True, lease.NEVER
         batch = self.batch
         is_first = not batch.queued
         batch.admit(commands, done, now, timeout_s)
@@ -398,7 +398,7 @@ class Core:
         stop.
         """
         now = self._now()
-        self._may_propose = self._reads_first = False
+        self.may_propose = self._reads_first = False
         if self._heartbeat_at <= now < self._quiet_until and self._heartbeat_step(now):
             return
         if now >= self._fanout.hedge_at:

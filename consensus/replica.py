@@ -141,7 +141,8 @@ class Replica:
 
     async def _run_with(self, opened: Opened, listener: socket.socket, task_status: trio.TaskStatus[None]) -> None:
         journal = opened.journal
-        self._now = trio.lowlevel.current_clock().current_time  # the same time, in one call instead of three
+        # The same time as `trio.current_time`, in one call instead of three.
+        self._now = self._scheduler.now = trio.lowlevel.current_clock().current_time
         try:
             core = Core(
                 self._config,
@@ -221,14 +222,14 @@ class Replica:
         Otherwise calls `done` exactly once, later, on the trio thread, with one Receipt per command or an error (see
         `submit`). An exception from `done` stops the node.
         """
-        if self._core is None:
+        core = self._core
+        if core is None:
             raise NotLeader(None, 0)
-        if timeout_s is None:
-            timeout_s = self._config.submit_timeout_ms / 1000
-        if self._core.raft.is_leader and (refusal := self._pressed()) is not None:
-            raise refusal
-        self._notice_stall(self._core)
-        self._core.propose(commands, done, timeout_s)
+        if not core.may_propose:  # otherwise these checks have passed since the last step
+            if core.raft.is_leader and (refusal := self._pressed()) is not None:
+                raise refusal
+            self._notice_stall(core)
+        core.propose(commands, done, self._config.submit_timeout_ms / 1000 if timeout_s is None else timeout_s)
 
     def check_admission(self, count: int = 1, *, relief: bool = False, insists: bool = False) -> Overloaded | None:
         """Ask admission control about `count` client commands. Return the error to reject them with, or None.

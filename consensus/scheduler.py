@@ -32,7 +32,7 @@ class Scheduler:
         """Create the scheduler. `hurry` is called when a client task is waiting, so that consensus runs its next step
         as soon as possible.
         """
-        self._now = now
+        self.now = now
         self._hurry = hurry
         self._waiting: deque[tuple[trio.lowlevel.Task, float]] = deque()  # (task, waiting since)
         self._called: dict[trio.lowlevel.Task, float] = {}  # woken, but not yet run by trio
@@ -47,8 +47,8 @@ class Scheduler:
     def waiting_s(self) -> float:
         """The number of seconds that the oldest waiting client task has waited for its time slice."""
         if self._called:
-            return self._now() - next(iter(self._called.values()))
-        return self._now() - self._waiting[0][1] if self._waiting else 0.0
+            return self.now() - next(iter(self._called.values()))
+        return self.now() - self._waiting[0][1] if self._waiting else 0.0
 
     def at_once(self) -> bool:
         """Return True if a client task may run right now, because the time budget since the last consensus step is not
@@ -60,7 +60,7 @@ class Scheduler:
         """Wait until a client task may run. Usually it may at once, and this returns without a trio checkpoint."""
         if self.at_once():
             return
-        since = self._now()
+        since = self.now()
         self._waiting.append((trio.lowlevel.current_task(), since))
         self._hurry()
         await self._wait_for_slice()
@@ -73,7 +73,7 @@ class Scheduler:
         """
         if self._ended:
             return
-        self._resting.append((trio.lowlevel.current_task(), self._now() + REST_S))
+        self._resting.append((trio.lowlevel.current_task(), self.now() + REST_S))
         await self._wait_for_slice()
 
     def renew(self) -> None:
@@ -87,7 +87,7 @@ class Scheduler:
         self._until, self._worked, self._sent_back = None, 0, 0
         if not (self._resting or self._waiting):
             return
-        now = self._now()
+        now = self.now()
         while self._resting and self._resting[0][1] <= now:
             self._waiting.append((self._resting.popleft()[0], now))
         self._wake_waiters(self._at_a_time)
@@ -102,7 +102,7 @@ class Scheduler:
         self._wake_waiters(len(self._waiting))
 
     def _may_work(self) -> bool:
-        now = self._now()
+        now = self.now()
         if self._until is None:
             self._until = now + BUDGET_S
         elif now >= self._until and not self._ended:

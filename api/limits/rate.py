@@ -50,14 +50,15 @@ class Bucket:
         if not rate:
             return 0.0
         now_s = self._now_s()
-        tokens = min(self.size, self._tokens + (now_s - self._at_s) * rate)
+        tokens = self._tokens + (now_s - self._at_s) * rate
+        if tokens > self.size:
+            tokens = self.size
         self._at_s = now_s
-        self._tokens = tokens
-        needed = min(count, self.size)
-        if tokens >= needed:
+        if tokens >= count or tokens == self.size:
             self._tokens = tokens - count
             return 0.0
-        return (needed - tokens) / rate
+        self._tokens = tokens
+        return (min(count, self.size) - tokens) / rate
 
     def spend(self, count: int) -> None:
         """Deduct tokens that were already used, even if that makes the bucket's balance negative."""
