@@ -2,12 +2,13 @@
 
 Nearly every frame is one complete message. This module extracts those much faster than `websockets` does. It passes all
 other frames (control frames, fragments, malformed ones) to the library, which reports any errors.
+
+This module is compiled in a node (`node.native`).
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from struct import Struct
 from typing import Final
 
 from websockets.frames import Frame, Opcode, apply_mask  # type: ignore[attr-defined]
@@ -17,7 +18,6 @@ FIN: Final = 0x80  # in the first byte: the frame ends a message
 MASKED: Final = 0x80  # in the second byte
 MASK_BYTES: Final = 4
 _LONG: Final = 126  # a 2-byte length follows; 127 means an 8-byte length
-_read_head: Final = Struct(">BBH").unpack_from  # the first byte, the short length, and the 2-byte length if any
 
 
 class FrameReader:
@@ -29,7 +29,7 @@ class FrameReader:
     def __init__(self, protocol: Protocol, opcode: Opcode, message_bytes_max: int, *, masked: bool) -> None:
         """Create a reader for messages of type `opcode` (text or binary). `masked` is true if a client sends them."""
         self._protocol = protocol
-        self._whole = FIN | opcode
+        self._whole: int = FIN | opcode
         self._message_bytes_max = message_bytes_max
         self._masked, self._mask_bytes = (MASKED, MASK_BYTES) if masked else (0, 0)
         self._head_bytes = 2 + self._mask_bytes  # of a frame with a short length
@@ -46,20 +46,19 @@ class FrameReader:
         kept = self._buffer
         if kept or self._fragments:
             if self._fragments or len(kept) > len(data):  # inside a long message: do not copy the buffer on every read
-                kept += data
+                kept.extend(data)
                 return []
             data = bytes(kept) + data
             kept.clear()
         messages: list[bytes] = []
         position, end, masked = 0, len(data), self._masked
         while end - position >= 4:
-            first, length, long_length = _read_head(data, position)
-            length ^= masked
-            if first != self._whole or length > _LONG:
+            length = data[position + 1] ^ masked
+            if data[position] != self._whole or length > _LONG:
                 break
             start = position + self._head_bytes
             if length == _LONG:
-                length, start = long_length, start + 2
+                length, start = data[position + 2] << 8 | data[position + 3], start + 2
             stop = start + length
             if stop > end or length > self._message_bytes_max:
                 break
@@ -67,7 +66,7 @@ class FrameReader:
             messages.append(apply_mask(message, data[start - MASK_BYTES : start]) if masked else message)
             position = stop
         if position < end:
-            kept += data[position:]
+            kept.extend(data[position:])
         return messages
 
     def receive(self) -> Iterator[bytes | Frame]:

@@ -37,7 +37,7 @@ from api.identity.seals import Seals
 from api.identity.tokens import KeysError, TokenKeys
 from api.ports import QueryLimits
 from api.server import serve_api
-from api.sockets.outbox import CORK
+from api.sockets.cork import CORK
 from api.supervisor import Supervisor
 from consensus.errors import ConsensusError, Fatal
 from consensus.ports import Member, Role
@@ -78,6 +78,7 @@ from node.runtime import entropy, huge_pages, sd_notify
 from node.runtime.clock import Clock, CorrectedClock, SystemClock
 from node.runtime.gc import Collector, free_garbage
 from node.runtime.logs import RoleLog, fields
+from node.runtime.loop_clock import LoopClock
 from node.security import api_tls, certificates, client_tls, disk_identity, sealing, token_key
 from node.security.secrets import Administrator, load_administrator, load_signing_keys
 from node.snapshots import views as snapshots_views
@@ -634,7 +635,7 @@ def run_node(config: ClusterConfig, name: str) -> int:
     """Run node `name` until SIGTERM or SIGINT and return the exit status. Raises SecretsError, IdentityError."""
     clock, rng = SystemClock(), random.SystemRandom()
     try:
-        trio.run(_until_signalled, lambda: Node(config, name, clock=clock, rng=rng))
+        trio.run(_until_signalled, lambda: Node(config, name, clock=clock, rng=rng), clock=LoopClock())
     except BaseException as error:
         unusable = _first(error, SecretsError) or _first(error, IdentityError)
         if unusable is not None:

@@ -11,9 +11,9 @@ The newest `EVENTS_KEPT_MAX` events across all users are kept for clients that r
 few events per user are spared from eviction, so that one busy user cannot push out everyone else's. During log replay,
 older events are only counted (`count_before`), which saves a third of the startup work.
 
-Order events are kept as `SavedOrders`, and are built only when a client reads them. A stream without listeners, as on
-every follower, therefore costs little more than counting, and can still be resumed after a failover. This module is
-compiled (`node.native`).
+Order and account events are kept as `SavedOrders` and `SavedAccount`, and are built only when a client reads them. A
+stream without listeners, as on every follower, therefore costs little more than counting, and can still be resumed
+after a failover. This module is compiled (`node.native`).
 """
 
 from __future__ import annotations
@@ -27,8 +27,9 @@ from mypy_extensions import mypyc_attr
 
 from api.backend.contracts import Contracts
 from api.backend.private_update import PrivateUpdate
+from api.backend.saved_accounts import SavedAccount, SavedPosition
 from api.backend.saved_orders import ORDERS_MAX, OrderSaver, SavedOrders, plain_events
-from api.backend.values import AccountChange, PositionChange, PrivateEvent, PrivateEvents, TradeSide
+from api.backend.values import PrivateEvent, PrivateEvents, TradeSide
 from api.sockets.encoding import Update
 from node.exchange.events import (
     AccountBound,
@@ -49,7 +50,7 @@ from node.exchange.events import (
 from node.exchange.ledger import Account
 from node.exchange.machine import Machine
 from node.exchange.orders import Order
-from node.exchange.queries import Lots, account_figures, lots
+from node.exchange.queries import Lots, account_values, lot_values
 
 # Events other than orders and trades that change an account's balances or status.
 ACCOUNT_EVENTS: Final = frozenset(
@@ -65,8 +66,6 @@ _CANCELLED: Final[Any] = OrderCancelled
 _MODIFIED: Final[Any] = OrderModified
 _TRADED: Final[Any] = TradeExecuted
 _trade_side: Final[Any] = TradeSide
-_position_change: Final[Any] = PositionChange
-_account_change: Final[Any] = AccountChange
 
 
 class Listener(Protocol):
@@ -115,7 +114,7 @@ class UserStream:
 
     def __init__(self) -> None:
         self.seq = 0
-        self.kept: deque[PrivateEvent | SavedOrders] = deque()
+        self.kept: deque[PrivateEvent | SavedOrders | SavedAccount] = deque()
         self.listeners: list[Listener] = []
         self.spared = 0  # how many of `kept` are protected from eviction
 
@@ -240,7 +239,7 @@ class PrivateStreams:
                 self._other(event)
         for changed in self._accounts.values():
             changed.new.save_orders()
-            changed.new.events.append(self._account_change(changed, boxed_index) if builds else None)
+            changed.new.events.append(self._saved_account(changed) if builds else None)
         for stream, new in self._new.items():
             if builds:
                 self._publish(stream, new.events)
@@ -292,27 +291,21 @@ class PrivateStreams:
         elif kind in ACCOUNT_EVENTS:
             self._touch(event.account_id)
 
-    def _account_change(self, touched: TouchedAccount, index: object) -> object:
+    def _saved_account(self, touched: TouchedAccount) -> SavedAccount:
         account = touched.account
-        positions: list[object] = []
-        for instrument_id in touched.held:
-            contract = self._contract(instrument_id)
-            last_ticks = self._machine.instruments[instrument_id].last_ticks
-            position = account.positions.get(instrument_id)
-            if position is None:  # removed by its final settlement
-                positions.append(_position_change(contract, last_ticks, NO_LOTS, NO_LOTS))
-            else:
-                positions.append(_position_change(contract, last_ticks, lots(position.long), lots(position.short)))
-        return _account_change(
-            account.account_id,
-            account.user.user_id,
-            account.account_name,
-            account.account_type,
-            account.created_ns,
-            account_figures(account),
-            positions or (),
-            index,
-        )
+        positions = [self._saved_position(account, name) for name in touched.held] if touched.held else None
+        return SavedAccount(
+            account.account_id, account.user.user_id, account.account_name, account.account_type, account.created_ns,
+            account_values(account), positions, self._index,
+        )  # fmt: skip
+
+    def _saved_position(self, account: Account, instrument_id: str) -> SavedPosition:
+        contract = self._contract(instrument_id)
+        last_ticks = self._machine.instruments[instrument_id].last_ticks
+        position = account.positions.get(instrument_id)
+        if position is None:  # removed by its final settlement
+            return SavedPosition(contract, last_ticks, NO_LOTS, NO_LOTS)
+        return SavedPosition(contract, last_ticks, lot_values(position.long), lot_values(position.short))
 
     def _stream(self, user_id: str) -> UserStream:
         stream = self._streams.get(user_id)

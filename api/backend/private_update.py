@@ -1,38 +1,33 @@
-"""One user's private events from one log entry, as listeners receive them."""
+"""One user's private events from one log entry, as listeners receive them. This module is compiled
+(`node.native`).
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from api.backend.saved_orders import plain_events
 from api.backend.values import PrivateEvents
-from api.sockets.encoding import Broadcast, Update
+from api.sockets.encoding import Update
 
 
 class PrivateUpdate(Update[PrivateEvents]):
     """One user's trade, order and account events from one log entry.
 
-    Order events are stored as cheap copies of the orders (`SavedOrders`). Reading the `fact` property converts them to
-    full events, while a render function passed to `to_broadcast` gets the copies.
+    Orders and accounts are stored as cheap copies (`SavedOrders`, `SavedAccount`). Reading the `fact` property converts
+    them to full events, while a render function passed to `to_broadcast` gets the copies.
     """
 
-    __slots__ = ("_plain", "_saved")
+    __slots__ = ("_plain",)
 
     def __init__(self, first: int, events: Sequence[Any]) -> None:
-        self._saved = PrivateEvents(first, events)
+        super().__init__(PrivateEvents(first, events))
         self._plain: PrivateEvents | None = None
-        self._broadcasts = {}
 
     @property
-    def fact(self) -> PrivateEvents:  # type: ignore[override]
+    def fact(self) -> PrivateEvents:
         if self._plain is None:
-            first = self._saved.first
-            self._plain = PrivateEvents(first, plain_events(first, self._saved.events))
+            first = self._fact.first
+            self._plain = PrivateEvents(first, plain_events(first, self._fact.events))
         return self._plain
-
-    def to_broadcast(self, render: Callable[[PrivateEvents], Broadcast]) -> Broadcast:
-        broadcast = self._broadcasts.get(render)
-        if broadcast is None:
-            broadcast = self._broadcasts[render] = render(self._saved)
-        return broadcast

@@ -14,6 +14,7 @@ from librt.strings import BytesWriter, read_i32_le, read_i64_le, write_i32_le, w
 from msgspec.structs import astuple
 from mypy_extensions import mypyc_attr
 
+from api.backend.saved_accounts import SavedAccount
 from api.backend.values import OrderChange
 from api.render import fields
 from api.render.fields import OrderFields
@@ -154,7 +155,13 @@ class OrderSaver:
 
 
 def plain_events(first: int, events: Iterable[Any]) -> list[Any]:
-    """Replace the `SavedOrders` among consecutive private events with ordinary events. `first` is the sequence number
-    of the first event.
+    """Replace the saved orders and accounts among consecutive private events with ordinary events. `first` is the
+    sequence number of the first event.
     """
-    return [one.change(seq) if isinstance(one, SavedOrders) else one for seq, one in enumerate(events, first)]
+    return [_plain_event(one, seq) for seq, one in enumerate(events, first)]
+
+
+def _plain_event(event: object, seq: int) -> object:
+    if isinstance(event, SavedOrders):
+        return event.change(seq)
+    return event.change() if isinstance(event, SavedAccount) else event

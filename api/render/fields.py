@@ -12,7 +12,7 @@ from msgspec.structs import astuple
 
 from api.bodies.positions import Position
 from node.exchange.events import TradeExecuted
-from node.exchange.queries import AccountFigures, PositionFigures
+from node.exchange.queries import AccountValues, PositionFigures
 from node.exchange.types import (
     MONEY_SCALE,
     AccountType,
@@ -163,18 +163,24 @@ def order_values(order: OrderFields) -> Any:
 
 
 def account_fields(
-    account_id: str, user_id: str, name: str, kind: int, created_ns: int, figures: AccountFigures, floats: bool = False
+    account_id: str, user_id: str, name: str, kind: int, created_ns: int, figures: AccountValues, floats: bool = False
 ) -> tuple[Any, ...]:
     """Return an account's funds for an API response, in the field order of `AccountBody`. Set `floats` if the values
     will only be encoded.
     """
-    values: list[Any] = [account_id, user_id, name, ACCOUNT_TYPES[kind], CURRENCY]
-    amounts: Any = figures
-    for units in amounts:
-        values.append(_amount(units, floats))  # noqa: PERF401 (compiled, this is the fastest form)
-    values.append(risk_ratio(figures.margin, figures.balance))
-    values.append(created_ns)
-    return tuple(values)
+    (
+        pre_balance, deposit, withdraw, static_balance, close_profit, position_profit, float_profit, commission,
+        premium, balance, margin, frozen_margin, frozen_commission, frozen_premium, available, withdraw_quota,
+    ) = figures  # fmt: skip
+    return (
+        account_id, user_id, name, ACCOUNT_TYPES[kind], CURRENCY,
+        _amount(pre_balance, floats), _amount(deposit, floats), _amount(withdraw, floats),
+        _amount(static_balance, floats), _amount(close_profit, floats), _amount(position_profit, floats),
+        _amount(float_profit, floats), _amount(commission, floats), _amount(premium, floats), _amount(balance, floats),
+        _amount(margin, floats), _amount(frozen_margin, floats), _amount(frozen_commission, floats),
+        _amount(frozen_premium, floats), _amount(available, floats), _amount(withdraw_quota, floats),
+        risk_ratio(margin, balance), created_ns,
+    )  # fmt: skip
 
 
 def risk_ratio(margin: int, balance: int) -> Number | None:

@@ -1,15 +1,20 @@
-"""Encodes outgoing messages as WebSocket frames, once for all subscribers."""
+"""Encodes outgoing messages as WebSocket frames, once for all subscribers.
+
+This module is compiled (`node.native`).
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from typing import Any, Generic, TypeVar
 
+from mypy_extensions import mypyc_attr
 from websockets.frames import Opcode
 
 from api.frame_reader import FIN
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class Encoding:
     """A wire format for messages. A client selects one through its subprotocol."""
 
@@ -79,14 +84,18 @@ class Update(Generic[ValueT]):
     receive it.
     """
 
-    __slots__ = ("_broadcasts", "fact")
+    __slots__ = ("_broadcasts", "_fact")
 
     def __init__(self, fact: ValueT) -> None:
-        self.fact = fact
+        self._fact = fact
         self._broadcasts: dict[Callable[[ValueT], Broadcast], Broadcast] = {}
+
+    @property
+    def fact(self) -> ValueT:
+        return self._fact
 
     def to_broadcast(self, render: Callable[[ValueT], Broadcast]) -> Broadcast:
         broadcast = self._broadcasts.get(render)
         if broadcast is None:
-            broadcast = self._broadcasts[render] = render(self.fact)
+            broadcast = self._broadcasts[render] = render(self._fact)
         return broadcast

@@ -2,22 +2,22 @@
 
 `write` never blocks a publisher. The queue is limited, and a client that does not read is disconnected.
 
-Under the `CORK`, small writes are held and then sent together. A node sets it around each consensus step, in which a
-socket typically gets its private events, market data and responses one after the other.
+Under the `CORK`, small writes are held and then sent together. This module is compiled (`node.native`).
 """
 
 from __future__ import annotations
 
 import os
-import threading
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable
 from typing import Final
 
 import trio
+from mypy_extensions import mypyc_attr
 
 from api.http.tls import ClientStream, TlsStream
+from api.sockets.cork import CORK
 
 OUTBOX_BYTES_MAX: Final = 1_048_576
 WRITE_MAX: Final = 262_144  # bytes joined into one system call
@@ -26,6 +26,7 @@ HELD_BYTES_MAX: Final = 16_384  # per socket; with more, a system call is cheap 
 Data = bytes | memoryview  # remainders are views, because hundreds of sockets may share the same megabytes
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class BaseOutbox(ABC):
     """A WebSocket's size-limited send queue. `run` must be running while the socket is open. When the queue overflows,
     `on_overflow` is called once.
@@ -69,25 +70,6 @@ class BaseOutbox(ABC):
         if self._drained is not None:
             self._drained.set()
             self._drained = None
-
-
-class _Cork(threading.local):
-    """A context manager that buffers this thread's small socket writes and sends them together on exit, like TCP_CORK.
-    Do not await inside it.
-    """
-
-    holders: list[Outbox] | None = None
-
-    def __enter__(self) -> None:
-        self.holders = []
-
-    def __exit__(self, *_: object) -> None:
-        holders, self.holders = self.holders, None
-        for outbox in holders or ():
-            outbox.release()
-
-
-CORK: Final = _Cork()
 
 
 class Outbox(BaseOutbox):

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from api.backend.saved_accounts import SavedAccount, saved_account
 from api.backend.saved_orders import SavedOrders
 from api.backend.values import OrderChange, PrivateEvent, PrivateEvents, TradeSide
 from api.bodies.events import AccountEvent, OrderEvent, TradeEvent
@@ -33,23 +34,27 @@ def to_packed_broadcast(update: PrivateEvents) -> Broadcast:
     return Broadcast(*messages)
 
 
-def message(event: PrivateEvent | SavedOrders, seq: int) -> TradeEvent | OrderEvent | AccountEvent:
+def message(event: PrivateEvent | SavedOrders | SavedAccount, seq: int) -> TradeEvent | OrderEvent | AccountEvent:
     """Return the `/ws` message for one of a user's trade, order or account events. It is meant only for encoding."""
     if isinstance(event, SavedOrders):
         return OrderEvent(*event.values(seq), event_seq=seq, prev_seq=seq - 1, log_index=event.log_index)
+    if isinstance(event, SavedAccount):
+        return _account_event(event, seq)
     plain: Any = event
     if type(plain) is _TRADE_SIDE:
         fields = own_trade_fields(plain.trade, plain.direction, plain.contract, plain.time_ns, plain.log_index)
         return TradeEvent(*fields, event_seq=seq, prev_seq=seq - 1)
     if type(plain) is _ORDER_CHANGE:
         return OrderEvent(*order_fields(plain.view), event_seq=seq, prev_seq=seq - 1, log_index=plain.log_index)
-    account_id: str = plain.account_id
-    user_id: str = plain.user_id
-    funds = account_fields(
-        account_id, user_id, plain.account_name, plain.account_type, plain.created_ns, plain.figures, floats=True
-    )
-    positions = [
-        Position(*position_values(account_id, user_id, held.contract, held.figures(), floats=True))
-        for held in plain.positions
-    ]
-    return AccountEvent(*funds, positions=positions, event_seq=seq, prev_seq=seq - 1, log_index=plain.log_index)
+    return _account_event(saved_account(plain), seq)
+
+
+def _account_event(saved: SavedAccount, seq: int) -> AccountEvent:
+    account_id, user_id = saved.account_id, saved.user_id
+    funds = account_fields(account_id, user_id, saved.name, saved.kind, saved.created_ns, saved.figures, floats=True)
+    positions: list[Any] = []
+    if saved.positions is not None:
+        for held in saved.positions:
+            values = position_values(account_id, user_id, held.contract, held.figures(), floats=True)
+            positions.append(Position(*values))
+    return AccountEvent(*funds, positions=positions, event_seq=seq, prev_seq=seq - 1, log_index=saved.log_index)

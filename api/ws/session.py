@@ -46,10 +46,10 @@ from api.sockets.connection import BaseConnection
 from api.sockets.encoding import Broadcast, Update
 from api.ws import messages as ms
 from api.ws import requests as rq
-from api.ws.codec import JSON, Codec, Payload
-from api.ws.json_events import IS_COMPILED, to_json_array
+from api.ws.codec import Codec, Payload
+from api.ws.dispatch import Dispatcher
 from api.ws.pipeline import Pipeline, failed
-from api.ws.private_events import to_broadcast, to_packed_broadcast
+from api.ws.private_events import to_broadcast
 from api.ws.reading import Unreadable, id_of, read
 from api.ws.subscriptions import ANY_USER, Subscriptions
 from api.ws.throttle import charge
@@ -89,7 +89,8 @@ class Session:
         self._listening = False  # subscribed to backend topics
         self._entered = trio.Event()
         self._nursery: trio.Nursery
-        self._pipeline: Pipeline  # this and the next are set after authentication
+        self._pipeline: Pipeline  # this and the next two are set after authentication
+        self._dispatcher: Dispatcher
         self._subscriptions: Subscriptions
 
     # Lifecycle
@@ -135,7 +136,7 @@ class Session:
         if self._caller is not None:
             user_id = self._caller.user_id
             self._backend.leave(SessionClaim(user_id, self._name), self)
-            self._backend.leave(UserEvents(user_id), self)
+            self._backend.leave(UserEvents(user_id), self._dispatcher)
             self._subscriptions.close()
 
     async def _watch(self) -> None:
@@ -219,24 +220,17 @@ class Session:
 
         Requests that a client sent before it closed are still executed.
         """
-        position = 0
-        while position < len(payloads) and not self._connection.refusing:
-            if self._caller is not None and (refused := self._pipeline.shed_orders(payloads, position)):
-                position += refused
-                continue
-            message = read(self._connection.codec, payloads[position])
-            if type(message) is rq.Auth:
-                break
-            position += 1
-            if self._caller is None:
-                why = f", and this one is malformed: {message.error}" if type(message) is Unreadable else ""
-                self._refuse(id_of(message), Unauthenticated(f"the first message must be auth{why}"))
-                self._connection.close(closing.NOT_AUTHENTICATED)
-            else:
-                self._pipeline.take(message)
-        if self._caller is not None and not self._connection.refusing:
-            self._pipeline.advance()
-        return position
+        if self._caller is not None:
+            return self._dispatcher.take(payloads)
+        if not payloads or self._connection.refusing:
+            return 0
+        message = read(self._connection.codec, payloads[0])
+        if type(message) is rq.Auth:
+            return 0
+        why = f", and this one is malformed: {message.error}" if type(message) is Unreadable else ""
+        self._refuse(id_of(message), Unauthenticated(f"the first message must be auth{why}"))
+        self._connection.close(closing.NOT_AUTHENTICATED)
+        return 1
 
     # Authentication
 
@@ -303,6 +297,7 @@ class Session:
         self._caller = caller
         self._subscriptions = Subscriptions(self._services, self._connection, self._nursery)
         self._pipeline = Pipeline(self._services, self._connection, self._nursery, caller, self._subscribe)
+        self._dispatcher = Dispatcher(self._connection, self._pipeline)
         self._backend.listen(SessionClaim(user_id, name, caller.key_id), self)
         self._entered.set()
         if not await self._complete_auth(auth):
@@ -311,7 +306,7 @@ class Session:
             await self._resume(auth.resume_from)
         if not self._connection.closing:
             self._listen()
-            self._connection.inline_handler = self
+            self._connection.inline_handler = self._dispatcher
 
     def _scope_query(self, caller: Caller, name: str, auth: rq.Auth | None) -> ExceedsKeyScope:
         return ExceedsKeyScope(caller, name, auth is not None and bool(auth.cancel_on_disconnect_ms))
@@ -378,21 +373,11 @@ class Session:
 
     def _listen(self) -> None:
         assert self._caller is not None
-        self._backend.listen(UserEvents(self._caller.user_id), self)
+        self._backend.listen(UserEvents(self._caller.user_id), self._dispatcher)
 
     def private(self, update: Update[PrivateEvents]) -> None:
-        """Send the user's trade, order and account events to the client.
-
-        A client that sends its requests in arrays gets the events of each log entry in one array.
-        """
-        codec, pipeline = self._connection.codec, self._pipeline
-        if pipeline.uses_packing:
-            broadcast = update.to_broadcast(to_packed_broadcast)
-        elif pipeline.uses_arrays and codec is JSON and IS_COMPILED:
-            broadcast = update.to_broadcast(to_json_array)
-        else:
-            broadcast = update.to_broadcast(to_broadcast)
-        self._connection.send_frame(broadcast.array(codec) if pipeline.uses_arrays else broadcast.frames(codec))
+        """Send the user's trade, order and account events to the client."""
+        self._dispatcher.private(update)
 
     async def _resume(self, seq: int) -> None:
         """Resend the user's events after sequence number `seq`, as fast as the client reads.
@@ -437,6 +422,6 @@ class Session:
         else:
             instruments = self._subscriptions.unsubscribe(request)
             if "account" in request.channels:
-                self._backend.leave(UserEvents(caller.user_id), self)
+                self._backend.leave(UserEvents(caller.user_id), self._dispatcher)
         data = ms.Subscribed(request.channels, instruments, self._backend.ask(NewestEvent(caller.user_id)))
         return ms.SubscribeResponse(id=request.id, success=True, data=data)

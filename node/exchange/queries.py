@@ -141,16 +141,23 @@ class Lots(NamedTuple):
     margin: int
 
 
+# The fields of `Lots` and of `AccountFigures`. Compiled code passes and stores such tuples without allocating them.
+LotValues = tuple[int, int, int, int, int, int, int, int, int]
+AccountValues = tuple[int, int, int, int, int, int, int, int, int, int, int, int, int, int, int, int]
+
 _new_tuple: Final[Any] = tuple.__new__  # skips the interpreted constructor of a NamedTuple
 
 
 def lots(side: PositionSide) -> Lots:
-    values = (
+    copy: Lots = _new_tuple(Lots, lot_values(side))
+    return copy
+
+
+def lot_values(side: PositionSide) -> LotValues:
+    return (
         side.direction, side.today, side.today_cost, side.his, side.his_cost, side.his_open_cost, side.frozen_today,
         side.frozen_his, side.margin,
     )  # fmt: skip
-    copy: Lots = _new_tuple(Lots, values)
-    return copy
 
 
 def all_of_order(order: Order, make: Callable[..., T]) -> T:
@@ -218,6 +225,12 @@ class PositionFigures(NamedTuple):
 
 def account_figures(account: Account) -> AccountFigures:
     """Compute an account's balance, margin, profit and available funds at the last prices. O(positions)."""
+    figures: AccountFigures = _new_tuple(AccountFigures, account_values(account))
+    return figures
+
+
+def account_values(account: Account) -> AccountValues:
+    """Return the same figures as `account_figures`, as a plain tuple."""
     profit = float_profit = 0
     for position in account.positions.values():
         long, short, instrument = position.long, position.short, position.instrument
@@ -227,7 +240,7 @@ def account_figures(account: Account) -> AccountFigures:
         float_profit += (gain - long.his_open_cost + short.his_open_cost) * instrument.tick_value
     balance = account.balance_with(profit)
     available = account.available_of(balance)
-    values = (
+    return (
         account.pre_balance,
         account.deposit,
         account.withdraw,
@@ -245,8 +258,6 @@ def account_figures(account: Account) -> AccountFigures:
         available,
         account.withdrawable_of(available, profit),
     )
-    figures: AccountFigures = _new_tuple(AccountFigures, values)
-    return figures
 
 
 def position_figures(position: Position) -> PositionFigures:

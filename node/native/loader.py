@@ -40,11 +40,12 @@ MODULES: Final = (
 # that msgspec needs, so these modules define no Structs.
 OTHER_MODULES: Final = (
     "api.backend.fix_executions", "api.backend.plain_commands", "api.backend.plain_encoding", "api.backend.private",
-    "api.backend.records", "api.backend.saved_orders", "api.backend.submissions", "api.commands.order_results",
-    "api.fix.framing", "api.fix.plain_orders", "api.fix.reports", "api.render.fields", "api.ws.json_events",
-    "api.ws.packed_events", "api.ws.packing", "api.ws.pipeline", "api.ws.private_events", "api.ws.throttle",
-    "consensus.group_commit", "consensus.latency", "node.history.row_writer", "node.market.summary", "node.market.tape",
-    "node.market.trade_index",
+    "api.backend.private_update", "api.backend.records", "api.backend.saved_accounts", "api.backend.saved_orders",
+    "api.backend.submissions", "api.commands.order_results", "api.fix.framing", "api.fix.plain_orders",
+    "api.fix.reports", "api.frame_reader", "api.render.fields", "api.sockets.encoding", "api.sockets.outbox",
+    "api.ws.dispatch", "api.ws.json_events", "api.ws.packed_events", "api.ws.packing", "api.ws.pipeline",
+    "api.ws.private_events", "api.ws.throttle", "consensus.group_commit", "consensus.latency",
+    "node.history.row_writer", "node.market.summary", "node.market.tape", "node.market.trade_index",
 )  # fmt: skip
 ALL_MODULES: Final = (*(f"{PACKAGE}.{name}" for name in MODULES), *OTHER_MODULES)
 SOURCES: Final = Path(__file__).parent.with_name("exchange")

@@ -28,7 +28,7 @@ from api.identity.tokens import TokenKeys, Tokens
 from api.mail import Mailer
 from api.server import serve_api
 from api.settings import ApiSettings, FundingSettings, MailSettings
-from api.sockets.outbox import CORK
+from api.sockets.cork import CORK
 from consensus.errors import NoQuorum, NotLeader
 from consensus.overload import AdmissionController
 from consensus.ports import Member

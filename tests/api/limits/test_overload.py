@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from api.commands.trading import CANCELS, ORDERS
-from api.ws import pipeline, session
+from api.ws import dispatch, pipeline
 from consensus.errors import Overloaded
 from node.exchange import commands
 from tests.api.exchange import Node, client, order
@@ -173,14 +173,14 @@ async def test_a_socket_with_overdue_requests_is_not_read(node: Node, monkeypatc
     monkeypatch.setattr(pipeline, "STALE_S", 0.0)
     alice, account = await node.add_trader("alice")
     read: list[Any] = []
-    read_one = session.read
+    read_one = dispatch.read
 
     def watched(codec: Any, payload: Any) -> Any:
         read.append(read_one(codec, payload))
         return read[-1]
 
     async with Trader.connect(node, alice) as trader, Trader.connect(node, alice) as other:
-        monkeypatch.setattr(session, "read", watched)
+        monkeypatch.setattr(dispatch, "read", watched)
         with node.holding() as held:
             await trader.send({"type": "submit_order", "id": 1, **order(account)})
             while not held:  # noqa: ASYNC110 (no event tells it)

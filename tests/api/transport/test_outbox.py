@@ -9,7 +9,8 @@ from unittest import mock
 
 import trio
 
-from api.sockets.outbox import CORK, HELD_BYTES_MAX, Outbox
+from api.sockets.cork import CORK
+from api.sockets.outbox import HELD_BYTES_MAX, Outbox
 
 MESSAGE = random.Random(1).randbytes(4_000_000)  # larger than the kernel's buffer
 

@@ -18,7 +18,7 @@ from api.backend import handlers
 from api.leader import Leadership
 from api.sockets import connection
 from api.sockets.outbox import BaseOutbox
-from api.ws import pipeline, session
+from api.ws import dispatch, pipeline, session
 from api.ws import requests as rq
 from node.exchange.commands import RevokeTokens
 from tests.api.exchange import COPPER, Node, client, exchange, order
@@ -294,7 +294,7 @@ async def test_a_failure_in_one_request_does_not_affect_other_clients(
     async with Trader.connect(node, alice) as one, Trader.connect(node, alice) as other:
         assert (await one.ask(type="ping"))["type"] == "pong"
         with monkeypatch.context() as patched:
-            patched.setattr(session, "read", lambda *_: 1 // 0)
+            patched.setattr(dispatch, "read", lambda *_: 1 // 0)
             await one.send({"type": "ping"})
             with pytest.raises(ConnectionClosed):
                 await one.frame()

@@ -1,0 +1,32 @@
+"""Combines the small writes to each socket into one system call.
+
+A node sets the `CORK` around each consensus step, in which a socket typically gets its private events, market data and
+responses one after the other.
+"""
+
+from __future__ import annotations
+
+import threading
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from api.sockets.outbox import Outbox
+
+
+class _Cork(threading.local):
+    """A context manager that buffers this thread's small socket writes and sends them together on exit, like TCP_CORK.
+    Do not await inside it.
+    """
+
+    holders: list[Outbox] | None = None
+
+    def __enter__(self) -> None:
+        self.holders = []
+
+    def __exit__(self, *_: object) -> None:
+        holders, self.holders = self.holders, None
+        for outbox in holders or ():
+            outbox.release()
+
+
+CORK: Final = _Cork()
