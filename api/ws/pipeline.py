@@ -144,8 +144,8 @@ class Pipeline:
         """If the node is overloaded, reject the single orders in the messages from position `first` on, without fully
         parsing them. Return the count.
         """
-        if self.uses_packing:  # such a client sends few ordinary messages, and `take` rejects those too
-            return 0
+        if self.uses_packing and not (self._refused or self._connection.pressing):
+            return 0  # its messages are probably packed; if `take` rejects an ordinary one, the next are shed here
         refusal = self._replica.check_admission(0, relief=self._idle, insists=self._ignores_overload)
         if refusal is None:
             return 0

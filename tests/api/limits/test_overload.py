@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trio
+from websockets.frames import Frame, Opcode
 
 from api.commands.trading import CANCELS, ORDERS
 from api.ws import dispatch, pipeline
@@ -47,6 +50,22 @@ async def test_orders_are_rejected_in_request_order_and_cancels_are_not(
         assert (await trader.reply())["success"]
         monkeypatch.undo()
         assert (await trader.ask(**submit))["success"]
+
+
+async def test_ordinary_orders_are_shed_unparsed_after_a_packed_one(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    alice, account = await node.add_trader("alice")
+    async with Trader.connect(node, alice) as trader:
+        await trader.send({"type": "packed_orders", "id": 1, "rows": [["C", account, "O0000000009"]]})
+        await trader.reply()
+        monkeypatch.setattr(node.replica, "check_admission", refuse_orders)
+        monkeypatch.setattr(pipeline.Pipeline, "_idle", False)
+        monkeypatch.setattr(dispatch, "read", read := Mock(wraps=dispatch.read))
+        submit = json.dumps({"type": "submit_order", "id": 2, **order(account)}).encode()
+        await trader.connection.stream.socket.send(Frame(Opcode.TEXT, submit).serialize(mask=True) * 10)
+        assert [(await trader.reply())["error"]["name"] for _ in range(10)] == ["OVERLOADED"] * 10
+    assert read.call_count <= 1
 
 
 async def test_an_idle_client_gets_one_order_in_under_overload(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
