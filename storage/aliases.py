@@ -77,7 +77,16 @@ class _WithOldNames:
 
     def exec_module(self, module: ModuleType) -> None:
         module.__loader__ = self._spec.loader = self._loader
+        vars(module).pop("_has_old_names", None)  # a reload defines the classes and functions anew
         self._loader.exec_module(module)
+        add_to(module)
+
+
+def add_to(module: ModuleType) -> None:
+    """Give a fully imported module its old names, unless it has them already."""
+    name = module.__name__
+    if (name in MODULES or name in NAMES or name in PARAMETERS) and not vars(module).get("_has_old_names"):
+        vars(module)["_has_old_names"] = True
         _add_old_names(module)
         _add_old_parameters(module)
 

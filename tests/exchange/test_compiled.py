@@ -16,11 +16,12 @@ from node.native import hatch_build
 from node.native import loader as native_loader
 
 ROOT = native_loader.SOURCES.parents[1]
-ON_THE_BUILD = (  # tests that pass through the compiled parts of the API, in a node and in an API worker
+ON_THE_BUILD = (  # tests of the compiled parts of the API, in a node and in an API worker, and of the old names
     "tests/api/backend/test_backend.py",
     "tests/api/client/test_merging.py",
     "tests/api/transport/test_frame_reader.py",
     "tests/api/workers/test_workers.py::test_a_worker_serves_every_socket_feature",
+    "tests/released/test_names.py::test_every_released_name_imports",
 )
 SCRIPT = """
 from node.native import loader

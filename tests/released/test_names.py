@@ -22,6 +22,9 @@ CHANGED_SIGNATURES = [
 ]
 FIND_MISSING = """
 import importlib, sys
+from node.native import loader
+if loader.use():  # only under `tests.compiled`
+    import node.app
 for line in open(sys.argv[1]):
     module, *names = line.split()
     try:
