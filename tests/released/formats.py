@@ -201,6 +201,7 @@ MESSAGES: Final[dict[str, dict[str, Any]]] = {
     "clock": {"type": "clock", "time_ns": TIME_NS},
     "campaign now": {"type": "timeout_now", "term": 6},
     "held by all": {"type": "held", "index": 38},
+    "writing a snapshot": {"type": "snapshotting"},
     "snapshot begins": {"type": "install_begin", "size": 5_000, "digest": bytes(range(32)), "header": b"{}"},
     "piece of a snapshot": {"type": "install_chunk", "number": 77, "offset": 4_096, "data": b"piece"},
     **{
