@@ -18,6 +18,7 @@ from storage import aliases
 from tests.released.names import modules
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
+REWRITING = {"with_read_options"}  # decorators that replace the parameters in the source
 
 
 def public_functions(body: list[ast.stmt], prefix: str = "") -> Iterator[tuple[str, Function]]:
@@ -32,6 +33,8 @@ def record(checkout: Path) -> Iterator[str]:
     """Yield one line per function: `module:name`, then the parameters that a caller can pass by keyword."""
     for module, tree in modules(checkout):
         for name, function in public_functions(tree.body):
+            if REWRITING.intersection(map(ast.unparse, function.decorator_list)):
+                continue
             parameters = [one.arg for one in (*function.args.args, *function.args.kwonlyargs)]
             yield " ".join([f"{module}:{name}", *(one for one in parameters if one not in ("self", "cls"))])
 

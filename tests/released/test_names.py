@@ -68,10 +68,10 @@ def test_an_old_name_is_the_same_object_and_warns_at_the_callers_line(old: str, 
     assert f"<string>:1: DeprecationWarning: {warning} is deprecated; use " in done.stderr
 
 
-def test_released_functions_accept_their_parameters() -> None:
-    recording = Path(__file__).parent / "0.9.0" / "signatures.txt"
-    found = python("-Wignore", "-m", "tests.released.signatures", "check", str(recording)).stdout.split()
-    assert found == CHANGED_SIGNATURES
+@pytest.mark.parametrize("release", [path.parent for path in RECORDINGS], ids=lambda path: path.name)
+def test_released_functions_accept_their_parameters(release: Path) -> None:
+    found = python("-Wignore", "-m", "tests.released.signatures", "check", str(release / "signatures.txt")).stdout
+    assert found.split() == (CHANGED_SIGNATURES if release.name == "0.9.0" else [])
 
 
 def test_a_renamed_parameter_works_by_its_old_name() -> None:
