@@ -54,7 +54,7 @@ class Compile(BuildHookInterface[Any]):
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         self._pages.initialize(version, build_data)
         if self._state == "due":
-            self.app.display_info("Compiling the exchange, which takes a minute or two")
+            self.app.display_info("Compiling the exchange, which takes two or three minutes")
             done = self._python("from node.native.build import bundle; bundle()")
             if done.returncode:
                 sys.stderr.write(f"Could not compile the exchange; it will start interpreted.\n{done.stderr}\n")
