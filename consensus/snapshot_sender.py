@@ -185,7 +185,8 @@ class SnapshotSender:
             return
         verdict, held, reason = message["verdict"], message["offset"], message["reason"]
         if verdict == "receiving":
-            self._advance(out, held)
+            if out.stage in ("offered", "streaming"):  # otherwise it is late: the member has the whole file
+                self._advance(out, held)
         elif verdict == "whole":
             self._arrived(out)
         elif verdict == "not needed":

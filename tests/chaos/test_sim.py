@@ -86,9 +86,13 @@ INJECTED = (
 #   33, 125  a record of which a short piece was not written was taken for damage, and the node refused to start
 #   30080    a member that lost power in the middle of an install was sent more than its window (seconds: 3);
 #            later, it accepted late chunks of the interrupted attempt
-@pytest.mark.parametrize(("seed", "seconds"), [(10, 6.0), (12, 6.0), (33, 6.0), (125, 6.0), (30080, 3.0)])
-def test_regression_seeds_pass(seed: int, seconds: float) -> None:
-    run(range(seed, seed + 1), Settings(seconds=seconds))
+#   566      a late acknowledgement of snapshot chunks reopened a finished transfer (five nodes)
+@pytest.mark.parametrize(
+    ("seed", "seconds", "nodes"),
+    [(10, 6.0, 3), (12, 6.0, 3), (33, 6.0, 3), (125, 6.0, 3), (30080, 3.0, 3), (566, 6.0, 5)],
+)
+def test_regression_seeds_pass(seed: int, seconds: float, nodes: int) -> None:
+    run(range(seed, seed + 1), Settings(nodes=nodes, seconds=seconds))
 
 
 @pytest.mark.slow
