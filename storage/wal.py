@@ -14,6 +14,8 @@ segments hold nothing acknowledged and are deleted at startup.
 
 A finished segment ends with a *seal* record, which is written once the next segment's temporary name is durable. A
 sealed segment without a successor therefore proves that a segment was removed, and with it acknowledged records.
+POSIX allows a power loss during a rename to lose both names, so an empty marker file stands in for the successor until
+its final name is durable.
 
 **Recovery** changes nothing on disk until the whole log has been read and `accept` has returned.
 
@@ -87,8 +89,13 @@ class SyncJob:
         """Sync the write-ahead log to disk up to this job's byte position, blocking until that is done. Raises
         WriteFailed, after which the node must stop.
         """
-        for directory in {item.segment.path.parent for item, _ in self._files if not item.published}:
-            sync_directory(directory)  # sealing a segment implies that the next segment exists
+        new = [item.segment for item, _ in self._files if not item.published]
+        markers = [marker(segment.path.parent, segment.number) for segment in new if segment.number]
+        for path in markers:
+            if not path.exists():
+                AppendFile(path, create=True).close()
+        if new:
+            sync_directory(new[0].path.parent)  # sealing a segment implies that the next segment exists
         for item, end in self._files:
             if end is None:
                 item.file.datasync()
@@ -97,7 +104,7 @@ class SyncJob:
             if not item.published:
                 item.file.rename(item.segment.path)  # all earlier segments are durable by now
         # Delete one by one, oldest first, so that a crash leaves no gap.
-        for path in self._to_delete:
+        for path in (*markers, *self._to_delete):
             remove(path)
 
 
@@ -306,6 +313,11 @@ def unpublished(directory: Path, number: int) -> Path:
     return directory / f"{number:08d}.wal{_UNPUBLISHED}"
 
 
+def marker(directory: Path, number: int) -> Path:
+    """Return the path of the empty file that exists while a new WAL segment gets its final name."""
+    return directory / f"{number:08d}.marker.wal{_UNPUBLISHED}"
+
+
 def segment_of(path: Path, number: int, data: bytes, begins: int | None) -> Segment:
     """Parse the header at the start of a WAL segment file. If `begins` is given, the segment must start at that byte
     position of the log.
@@ -356,7 +368,7 @@ def check_seal(segment: Segment, seal: Record) -> None:
             f"the last record is not the seal of segment {segment.number}, the end marker that names the next segment",
         )
     path = path_of(segment.path.parent, following)
-    if not (path.exists() or unpublished(segment.path.parent, following).exists()):
+    if not any(one.exists() for one in (path, unpublished(path.parent, following), marker(path.parent, following))):
         raise Damaged(
             path, 0, f"the segment is missing: the previous log segment, {segment.path.name}, says that it follows"
         )

@@ -124,7 +124,8 @@ class WalReader:
         The temporary file name is checked first, so that a segment renamed between the two checks is still found.
         """
         following = wal.path_of(self._directory, self._number + 1)
-        if not self._sealed or wal.unpublished(self._directory, self._number + 1).exists() or following.exists():
+        temporary = (name(self._directory, self._number + 1) for name in (wal.unpublished, wal.marker))
+        if not self._sealed or any(path.exists() for path in temporary) or following.exists():
             return
         self.tail = Fault(
             self._offset, False, f"this log segment is complete, but the next one, {following.name}, is missing"

@@ -2,14 +2,16 @@ from __future__ import annotations
 
 import errno
 import os
+import random
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 from chaos.sim.clock import virtual_time
-from chaos.sim.disk import installed
+from chaos.sim.disk import PowerLost, installed
 from storage.errors import Damaged, DirectoryInUse, WriteFailed
 from storage.files import AppendFile, replace
 from storage.record import END_MARK, HEADER, Record
@@ -396,3 +398,24 @@ def test_a_log_that_is_not_accepted_is_left_as_it_is(tmp_path: Path) -> None:
     assert {path.name: path.read_bytes() for path in tmp_path.iterdir()} == before
     opened(tmp_path)[0].close()
     assert not pending(tmp_path)
+
+
+@pytest.mark.parametrize("operations", range(11))
+def test_the_log_opens_after_a_power_loss_at_any_step_of_a_rotation(tmp_path: Path, operations: int) -> None:
+    """The virtual disk may lose either half of an unsynced rename."""
+    for seed in range(12):
+        with virtual_time():
+            root = tmp_path / str(seed)
+            payloads = filled(root / "wal", 1, 3_000)
+            wal, _ = opened(root / "wal")
+            wal.append(1, bytes(3_000))
+            installed().schedule_power_loss(root, operations)
+            with suppress(PowerLost):
+                wal.sync()
+            installed().cancel_power_loss(root)
+            wal.abandon()
+            installed().power_loss(root, random.Random(seed))
+            wal, replayed = opened(root / "wal")
+            wal.close()
+            assert replayed[:1] == payloads
+            assert pending(root / "wal") == []
