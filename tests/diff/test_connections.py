@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Any
 
 import pytest
 import trio
@@ -148,9 +149,13 @@ async def test_the_server_sends_no_pings(tmp_path: Path) -> None:
         protocol.send_request(protocol.connect())
         async with await trio.open_tcp_stream("127.0.0.1", node.port) as stream:
             await stream.send_all(b"".join(protocol.data_to_send()))
-            with trio.move_on_after(0.3) as patience:
+            events: list[Any] = []
+            with trio.CancelScope() as patience:
                 while data := await stream.receive_some():
                     protocol.receive_data(data)
+                    events += protocol.events_received()
+                    if len(events) > 1:  # the handshake response and the first message have arrived
+                        patience.deadline = min(patience.deadline, trio.current_time() + 0.3)
             assert patience.cancelled_caught, "the node has closed the connection"
-        _, *frames = protocol.events_received()
+        _, *frames = events
         assert [frame.opcode for frame in frames] == [Opcode.TEXT]
