@@ -208,6 +208,8 @@ class Session:
             if not self._throttle_renewal(auth):
                 await self._authenticate(auth)
 
+    # `keeps_up`, `caught_up` and `private` are released names. The node calls those of the `Dispatcher`.
+
     @property
     def keeps_up(self) -> bool:
         return self._pipeline.keeps_up
