@@ -25,6 +25,7 @@ from node.exchange.funds.positions import PositionSide
 from node.exchange.types import MarginRule, half_even
 
 SUM: Final = int(MarginRule.SUM)
+PLAYED_STEPS: Final = 5  # the most steps behind the best price in a played market, which fills an order at its limit
 
 
 class Closing(NamedTuple):
@@ -148,7 +149,9 @@ def closings(
         chosen = [(holding, holding.lots) for group in groups for holdings in group.holdings for holding in holdings]
     found: list[Closing] = []
     for holding, lots in chosen:
-        found += _orders(holding, lots, parameters.liquidation_step_ticks * (retries + 1))
+        played = holding.instrument.played
+        steps = min(retries + 1, PLAYED_STEPS) if played is not None and played.mark_ticks else retries + 1
+        found += _orders(holding, lots, parameters.liquidation_step_ticks * steps)
     return found, halted
 
 
@@ -230,8 +233,10 @@ def _orders(holding: Holding, lots: int, towards_limit_ticks: int) -> list[Closi
     direction = -side.direction
     limit = instrument.upper_limit_ticks if direction > 0 else instrument.lower_limit_ticks
     price = (holding.opposite_ticks or instrument.last_ticks) + direction * towards_limit_ticks
-    if instrument.contested and not holding.opposite_ticks:  # the returning market would fill it at any worse price
-        price = instrument.mark_ticks
+    played = instrument.played
+    if played is not None and played.mark_ticks and not holding.opposite_ticks:
+        # The returning market would fill the order at any worse price.
+        price = played.mark_ticks if played.bid_ticks or played.ask_ticks else instrument.mark_ticks
     price = max(instrument.lower_limit_ticks, min(price, instrument.upper_limit_ticks))
     reach = instrument.reach(direction)
     price = min(price, reach) if direction > 0 else max(price, reach)

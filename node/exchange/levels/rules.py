@@ -334,6 +334,7 @@ EIGHT: Final = SEVEN._replace(
         "a conditional order can cancel the closing orders that reserve its lots, and close today's lots first",
         "an account records whether orders were evicted for their age, so that its lists need not search the history",
         "a stop, bracket or close-all splits, queues or waits until its lots are closed (it ended as FAILED)",
+        "a liquidation waits at the last price in a gap of a played market (each retry made its price worse)",
         "a liquidation keeps the account's stops (it cancelled them, even if it closed only a part of the position)",
         "an entry order cannot be moved past its own stop loss or take profit (it was stopped out at once)",
         "at a price limit, a closing order queues behind a played market's orders (it went ahead of all of them)",
