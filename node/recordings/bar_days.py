@@ -22,6 +22,9 @@ from node.recordings.options import Stamp
 
 CLOSING_SECONDS: Final = (15 * 3_600, 15 * 3_600 + 900)  # some programs stamp a daily bar with the time of the close
 RUNNING_BARS_MIN: Final = 30  # bars needed to conclude that a file has the day's high and low instead of each bar's
+RISES_MIN: Final = 8  # rises of the volume, without a fall, that show a running total
+QUARTER_NS: Final = 900 * SECOND_NS  # sessions begin and end at quarter hours, and so do bars in trading time
+WHOLE_SHARE: Final = 0.8  # bars in trading time are whole, except at the end of a night or a day
 _PRICES: Final = ("open", "high", "low", "close")
 
 Sample = Sequence[tuple[Hours | None, list[int]]]  # the hours and the times of the rows, for some days of a file
@@ -32,6 +35,7 @@ class Stamping(NamedTuple):
 
     period: int
     stamped: Stamp
+    running_volume: bool = False  # a bar's volume is the day's total so far
 
 
 def find_period(sample: Sample, file: str) -> int:
@@ -41,9 +45,44 @@ def find_period(sample: Sample, file: str) -> int:
         return DAILY
     gaps = Counter((b - a) // SECOND_NS for _, times in sample for a, b in pairwise(sorted(set(times))))
     period = gcd(*gaps)
-    if not period or period not in gaps or (period > 60 and gaps.most_common(1)[0][0] != period):
-        raise RecordingError("the times do not show how long the bars are; give --period, such as --period 1m", file)
-    return period
+    if period and period in gaps and (period <= 60 or gaps.most_common(1)[0][0] == period):
+        return period
+    gaps = Counter(
+        _elapsed(hours, b) - _elapsed(hours, a)
+        for hours, times in sample
+        if hours and period * SECOND_NS % QUARTER_NS == 0
+        for a, b in pairwise(sorted(set(times))[:-1])
+    )
+    if gaps and (usual := gaps.most_common(1)[0])[0] > QUARTER_NS and usual[1] >= WHOLE_SHARE * gaps.total():
+        return usual[0] // SECOND_NS
+    raise RecordingError("the times do not show how long the bars are; give --period, such as --period 1m", file)
+
+
+def _elapsed(hours: Hours, time_ns: int) -> int:
+    """Return the trading time from the day's opening to a moment."""
+    return sum(min(end, time_ns) - start for start, end in hours.trading if start < time_ns)
+
+
+def _moment(hours: Hours, elapsed: int, *, opening: bool) -> int:
+    """Return the moment after `elapsed` of trading time. A break counts as over only if `opening` is true."""
+    for start, end in hours.trading:
+        if elapsed < end - start + (not opening):
+            return start + elapsed
+        elapsed -= end - start
+    return hours.trading[-1][1]
+
+
+def find_volume(days: Sequence[list[int]], file: str) -> str:
+    """Return "total" if the volumes of each day's bars are a running total, or else "new". Raises RecordingError if
+    they are too few to tell.
+    """
+    steps = [b - a for volumes in days for a, b in pairwise(volumes) if a != b]
+    if not steps or min(steps) < 0:
+        return "new"
+    if len(steps) < RISES_MIN:
+        problem = "cannot tell whether the volume is each bar's or the day's total; give --volume new or --volume total"
+        raise RecordingError(problem, file)
+    return "total"
 
 
 def find_stamp(sample: Sample, period: int, file: str) -> Stamp:
@@ -80,9 +119,14 @@ class BarDay:
         self._source = source
         self._hours = source.hours
         placed: dict[int, dict[str, Any]] = {}  # by the start of the bar as the file has it
+        spans = self._spans_in_trading_time(stampings)
+        self.ends = dict(spans.values())  # by the start of the bar, if bars are counted in trading time
         for row in source.rows.iter_rows(named=True):
-            start_ns = self._start(row, stampings[row[FILE]])
-            if None in (prices := [row[name] for name in _PRICES]):
+            span = spans.get((row[FILE], row["time_ns"]))
+            start_ns = span[0] if span else self._start(row, stampings[row[FILE]])
+            if spans and not span:
+                source.leave_out(OUTSIDE, row)
+            elif None in (prices := [row[name] for name in _PRICES]):
                 source.leave_out("a price is missing or not above zero", row)
             elif start_ns not in placed:
                 placed[start_ns] = row
@@ -92,9 +136,37 @@ class BarDay:
                 other = f"{source.tables[placed[start_ns][FILE]].name}, line {placed[start_ns]['line']}"
                 raise source.error(f"another bar has the same time and different prices ({other})", row, "time")
         self.bars: list[Bar] = []
+        volume = 0
         for start_ns, row in sorted(placed.items()):
+            if stampings[row[FILE]].running_volume:
+                if row["volume"] < volume:
+                    raise source.error(
+                        "the day's total volume falls; if it is each bar's, give --volume new", row, "volume"
+                    )
+                row["volume"], volume = row["volume"] - volume, row["volume"]
             self._add(start_ns, row)
         self._repair_running_extremes()
+
+    def _spans_in_trading_time(self, stampings: dict[int, Stamping]) -> dict[tuple[int, int], tuple[int, int]]:
+        """Return the start and end of each bar by its file and timestamp, if the bars are counted in trading time, as
+        hourly bars that end at 10:00, 11:15, 14:15 and 15:00 are. Return nothing for bars that follow the clock.
+        """
+        source, hours = self._source, self._hours
+        length, times = source.day.period * SECOND_NS, source.rows["time_ns"]
+        if hours is None or source.day.period == DAILY or (times % QUARTER_NS).max() or not (times % length).max():
+            return {}
+        source.note("the bars are counted in trading time; each is charted in the period of the clock where it begins")
+        spans = {}
+        total = _elapsed(hours, hours.trading[-1][1])
+        for (file,), rows in source.rows.group_by(FILE):
+            stamps = sorted(set(rows["time_ns"]))
+            edges = [0, *(_elapsed(hours, stamp) for stamp in stamps), total]
+            for stamp, before, at, after in zip(stamps, edges, edges[1:], edges[2:], strict=False):
+                ended = stampings[file].stamped == "end"
+                start, end = (max(before, at - length), at) if ended else (at, min(after, at + length))
+                if start < end:
+                    spans[file, stamp] = _moment(hours, start, opening=True), _moment(hours, end, opening=False)
+        return spans
 
     def _start(self, row: dict[str, Any], stamping: Stamping) -> int:
         if stamping.period == DAILY:
@@ -122,7 +194,9 @@ class BarDay:
         if inside is None:
             source.leave_out(OUTSIDE if volume else "no volume, outside trading hours", row)
             return
-        interest = max(row.get("open_interest") or 0, 0) // source.counted
+        given = row.get("open_interest")
+        earlier = self.bars[-1].open_interest if self.bars else 0
+        interest = earlier if given is None or given < 0 else given // source.counted
         bar = Bar(inside, first, high, low, close, volume, turnover, interest)
         if not self.bars or self.bars[-1].start_ns != inside or not self.bars[-1].volume:
             self.bars[len(self.bars) - bool(self.bars and self.bars[-1].start_ns == inside) :] = [bar]

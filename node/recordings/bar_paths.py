@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from statistics import median_low
 from typing import Final
 
@@ -17,7 +17,11 @@ EDGE_NS: Final = SECOND_NS // 1_000  # between the start or end of a bar and its
 
 
 def snapshots_of(
-    bars: Sequence[Bar], period: int, trading: Sequence[tuple[int, int]] = (), open_interest: int = 0
+    bars: Sequence[Bar],
+    period: int,
+    trading: Sequence[tuple[int, int]] = (),
+    open_interest: int = 0,
+    ends: Mapping[int, int] | None = None,
 ) -> list[Snapshot]:
     """Synthesize market snapshots whose trades add up to one trading day's bars, with an invented order book.
 
@@ -26,7 +30,7 @@ def snapshots_of(
     traded bar follows directly, one more snapshot then empties the book, which would go stale while other months move.
 
     If `trading` lists the day's sessions as (start, end), all snapshots lie inside them. `open_interest` is that of the
-    day before, if known.
+    day before, if known. `ends` maps the start of a bar to its end, for bars that are counted in trading time.
     """
     traded = [bar for bar in bars if bar.volume]
     count = max(2, min(STEPS_MAX, period))
@@ -38,7 +42,9 @@ def snapshots_of(
     for bar in traded:
         opening, *rest = _trades(bar)
         steps = [[opening], *[[]] * (count - 2), rest]
-        for step, (time_ns, sized) in enumerate(zip(_times(bar, period, trading, count), steps, strict=True), 1):
+        end_ns = (ends or {}).get(bar.start_ns, bar.start_ns + period * SECOND_NS)
+        times = _times(bar.start_ns, end_ns, period, trading, count)
+        for step, (time_ns, sized) in enumerate(zip(times, steps, strict=True), 1):
             trades = []
             for price, lots in sized:
                 direction = direction if price == last else BUY if price > last else SELL
@@ -48,7 +54,7 @@ def snapshots_of(
                 open_interest = bar.open_interest
             bids, asks = book_around(last, direction, size)
             snapshots.append(Snapshot(time_ns, bids, asks, trades, open_interest, False, last, high, low, volume))
-        if bar.start_ns + period * SECOND_NS not in starts:
+        if end_ns not in starts:
             snapshots.append(replace(snapshots[-1], time_ns=time_ns + EDGE_NS // 2, bids=[], asks=[], trades=[]))
     return snapshots
 
@@ -71,11 +77,10 @@ def _trades(bar: Bar) -> list[tuple[int, int]]:
     return [*trades, (bar.close, bar.volume - sum(lots for _, lots in trades))]
 
 
-def _times(bar: Bar, period: int, trading: Sequence[tuple[int, int]], count: int) -> list[int]:
+def _times(begin: int, end: int, period: int, trading: Sequence[tuple[int, int]], count: int) -> list[int]:
     """Return `count` evenly spaced times, from just after the start to just before the end of the part of a bar during
     which the market is open.
     """
-    begin, end = bar.start_ns, bar.start_ns + period * SECOND_NS
     spans = (
         list(trading)
         if period == DAILY

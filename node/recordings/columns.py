@@ -56,12 +56,14 @@ for _side in ("bid", "ask"):
     _TITLES[f"{_side}_volume1"] += f" {_side}volume {_side}size {_side}amount"
 
 FIELDS: Final = tuple(_TITLES)
-TEXT_FIELDS: Final = ("instrument", "exchange", "trading_day", "date", "time")  # the others hold numbers
+SECOND_CODE: Final = "second_code"  # the next best column for the contract, which may be more exact
+TEXT_FIELDS: Final = ("instrument", SECOND_CODE, "exchange", "trading_day", "date", "time")  # the rest are numbers
 _FIELD_OF: Final = {
     title: (field, rank)
     for field, titles in _TITLES.items()
     for rank, title in enumerate(dict.fromkeys(titles.split()))
 }
+_CODES: Final = _TITLES["instrument"].split()
 _BAR_FIELDS: Final = ("open", "high", "low", "close")
 _STAMP_OF: Final[dict[str, Stamp]] = {"begintime": "begin", "bob": "begin", "endtime": "end", "eob": "end"}
 _PREFIXED: Final = re.compile(r"(?P<instrument>(KQ\.[mi]@)?[A-Z]+\.\w+)\.(?P<title>\w+)")  # TqSdk's downloader
@@ -97,6 +99,7 @@ class Columns(NamedTuple):
     instrument: str = ""  # the contract that the titles name
     stamped: Stamp | None = None  # what the titles say about the time of a bar
     origin: str = ""  # the program that wrote the file, if the titles show it
+    total_volume: bool = False  # the title calls the bars' volume a total, which may or may not be the day's
 
     @property
     def has_bars(self) -> bool:
@@ -172,6 +175,9 @@ def recognize(titles: Sequence[str], option: str, wanted: str, file: str, line: 
         if field:
             best[field] = min(best.get(field, (rank, place)), (rank, place))
     places = {field: place for field, (_, place) in best.items()}
+    codes = sorted((_FIELD_OF[name][1], at) for at, name in enumerate(names) if name in _CODES and name not in given)
+    if len(codes) > 1 and "instrument" not in given.values():
+        places[SECOND_CODE] = codes[1][1]
     origin = next((origin for title, origin in _ORIGINS.items() if title in names), "")
     origin = origin or ("WonderTrader" if titles[0].startswith("<") else "")
     stamped = "begin" if origin == "TqSdk" else _STAMP_OF.get(names[places["time"]] if "time" in places else "")
@@ -210,9 +216,11 @@ def _checked(columns: Columns, file: str, line: int) -> Columns:
         for field in _BAR_FIELDS:
             require(field in places, f"the {field} of the bars", field)
     if columns.has_bars:
-        require(bool({"volume", "new_volume"} & set(places)), "the volume", "volume")
-        places.setdefault("volume", places.get("new_volume", 0))
+        volumes = [field for field in ("volume", "new_volume", "total_volume") if field in places]
+        require(bool(volumes), "the volume", "volume")
+        places["volume"] = places[volumes[0]]
         unused = ["total_volume", "new_volume"]
+        columns = columns._replace(total_volume=volumes[0] == "total_volume")
     else:
         require(bool({"last", "close", "bid1"} & set(places)), "a price", "last")
         require(bool({"time", "date"} & set(places)), "the time of day", "time")

@@ -34,6 +34,7 @@ _EXCHANGES: Final = {
     for name in names.split()
 }
 _CODE: Final = re.compile(r"(?P<product>[A-Za-z]+?)(?:(?P<month>\d{3,4})|88|888|99|L8|L9|0|HOT|\d\d)?")
+_OPTION: Final = re.compile(r"\d{3}-?[CP]-?\d", re.IGNORECASE)
 _INSTRUMENT_ID: Final = re.compile(r"[A-Z]{2,8}\.[A-Za-z0-9]{1,32}")
 _CONTINUOUS_MONTHS: Final = ("888", "889", "8888", "9999")
 _ORDERS, _MATCH, _TRADING = int(Phase.AUCTION_ORDER), int(Phase.AUCTION_MATCH), int(Phase.CONTINUOUS)
@@ -81,6 +82,20 @@ def identify(text: str, exchange: str = "") -> Symbol | None:
         return None
     month = "" if code["month"] in _CONTINUOUS_MONTHS else code["month"] or ""
     return Symbol(f"{product.exchange}.{product.product}{month[-3:] if product.exchange == 'CZCE' else month}", product)
+
+
+def more_exact(code: str, second: str) -> str:
+    """Choose between two columns that may name a row's contract. The first wins, unless it names only the product, or
+    the second names an option on it.
+
+    >>> more_exact("IF", "IF2403"), more_exact("rb2405", "RB88"), more_exact("m2405", "m2405-C-3000")
+    ('IF2403', 'rb2405', 'm2405-C-3000')
+    """
+    if not code or _OPTION.search(second):
+        return second
+    first, other = identify(code), identify(second)
+    bare = first is not None and not re.search(r"\d|@|HOT", code)
+    return second if bare and other is not None and other.instrument_id[-1].isdigit() else code
 
 
 def of_option(options: ReadOptions) -> Symbol | None:

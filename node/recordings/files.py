@@ -16,11 +16,13 @@ from typing import IO, Any, Final, NamedTuple
 
 import zstandard
 
+from node.recordings import contracts, workbooks
 from node.recordings.errors import RecordingError
 
 FILES_MAX: Final = 100_000
 SNIFFED_BYTES: Final = 65_536
 SUFFIXES: Final = (".csv", ".tsv", ".txt", ".parquet", ".pq")
+OTHER_SUFFIXES: Final = (".xlsx", ".feather", ".arrow")  # searched for only where there are no other data files
 COMPRESSED_SUFFIXES: Final = (".gz", ".xz", ".bz2", ".zst", ".zip")
 READ_ERRORS: Final = (OSError, EOFError, lzma.LZMAError, zlib.error, zipfile.BadZipFile, zstandard.ZstdError)
 _DECOMPRESSORS: Final[dict[bytes, Any]] = {
@@ -30,7 +32,8 @@ _DECOMPRESSORS: Final[dict[bytes, Any]] = {
     b"\x28\xb5\x2f\xfd": lambda file: zstandard.ZstdDecompressor().stream_reader(file, read_across_frames=True),
 }
 _UNSUPPORTED: Final = {
-    b"\xd0\xcf\x11\xe0": "this is a workbook; save the sheet as CSV",
+    b"\xd0\xcf\x11\xe0": "this is an old or an encrypted workbook; save it as .xlsx without a password, or as CSV",
+    b"FEA1": "this is a Feather file of version 1; save it as version 2, or as Parquet",
     b"Rar!": "this is a RAR archive; extract it first",
     b"7z\xbc\xaf": "this is a 7z archive; extract it first",
     b"\x89HDF": "this is an HDF5 file; export it as CSV or Parquet",
@@ -44,11 +47,12 @@ _BYTE_ORDER_MARKS: Final = {
 
 
 class Source(NamedTuple):
-    """A market data file on disk or inside a zip file."""
+    """A market data file on disk or inside a zip file, or a sheet of a workbook."""
 
     path: Path
     member: str
     size: int  # bytes on disk
+    sheet: bool = False  # `member` names a sheet of a workbook
 
     @property
     def name(self) -> str:
@@ -56,9 +60,12 @@ class Source(NamedTuple):
 
     @property
     def stem(self) -> str:
-        """The file's name without its directory and without suffixes such as .csv and .gz."""
-        name = Path(self.member or self.path).name
-        while (suffix := Path(name).suffix).lower() in (*SUFFIXES, *COMPRESSED_SUFFIXES):
+        """The file's name without its directory and without suffixes such as .csv and .gz. A sheet's name counts
+        only if it is a contract's code.
+        """
+        named = self.member and not (self.sheet and contracts.identify(self.member) is None)
+        name = Path(self.member if named else self.path).name
+        while (suffix := Path(name).suffix).lower() in (*SUFFIXES, *OTHER_SUFFIXES, *COMPRESSED_SUFFIXES):
             name = name.removesuffix(suffix)
         return name
 
@@ -67,7 +74,7 @@ class Opened(NamedTuple):
     """An open market data file: its decompressed content and its encoding."""
 
     data: IO[bytes]  # decompressed
-    encoding: str  # of the text, or "parquet"
+    encoding: str  # of the text, or "parquet" or "feather"
     stored: IO[bytes]  # the file on disk, whose position shows the progress
 
 
@@ -78,9 +85,10 @@ def find(paths: Iterable[Path | str]) -> list[Source]:
     found: dict[tuple[Path, str], Source] = {}
     for path in map(Path, paths):
         try:
-            files = sorted(one for one in path.rglob("*") if _has_data(one.relative_to(path)) and one.is_file())
+            files = [path / one for one in _data_files([one.relative_to(path) for one in _files_in(path)])]
             if path.is_dir() and not files:
-                raise RecordingError(f"the directory has no {', '.join(SUFFIXES)} or compressed files", str(path))
+                kinds = ", ".join(SUFFIXES + OTHER_SUFFIXES)
+                raise RecordingError(f"the directory has no {kinds} or compressed files", str(path))
             for file in files or [path]:
                 found |= {(file.resolve(), source.member): source for source in _members(file)}
                 if len(found) > FILES_MAX:
@@ -90,11 +98,20 @@ def find(paths: Iterable[Path | str]) -> list[Source]:
     return list(found.values())
 
 
-def _has_data(relative: Path) -> bool:
-    hidden = any(part.startswith((".", "__MACOSX")) for part in relative.parts)
-    return (
-        not hidden and relative.stem.lower() != "readme" and relative.suffix.lower() in SUFFIXES + COMPRESSED_SUFFIXES
-    )
+def _files_in(directory: Path) -> list[Path]:
+    return sorted(one for one in directory.rglob("*") if one.is_file())
+
+
+def _data_files(relative: list[Path]) -> list[Path]:
+    """Choose the data files of a directory. A workbook beside other data files is more often a copy or a list of
+    contracts.
+    """
+    return [one for one in relative if _has_data(one)] or [one for one in relative if _has_data(one, OTHER_SUFFIXES)]
+
+
+def _has_data(relative: Path, suffixes: tuple[str, ...] = SUFFIXES + COMPRESSED_SUFFIXES) -> bool:
+    hidden = any(part.startswith((".", "__MACOSX", "~$")) for part in relative.parts)  # ~$: Excel's lock file
+    return not hidden and relative.stem.lower() != "readme" and relative.suffix.lower() in suffixes
 
 
 def _members(path: Path) -> list[Source]:
@@ -105,8 +122,11 @@ def _members(path: Path) -> list[Source]:
         if file.read(4) != b"PK\x03\x04":
             return [Source(path, "", size)]
         members = zipfile.ZipFile(file).infolist()
-    if any(member.filename in ("xl/workbook.xml", "content.xml") for member in members):
-        raise RecordingError("this is a workbook; save the sheet as CSV", str(path))
+    if any(member.filename == "xl/workbook.xml" for member in members):
+        sheets = workbooks.sheets(path)
+        return [Source(path, sheet, size // len(sheets), sheet=True) for sheet in sheets]
+    if any(member.filename in ("xl/workbook.bin", "content.xml") for member in members):
+        raise RecordingError("this kind of workbook cannot be read; save it as .xlsx or CSV", str(path))
     found = [Source(path, one.filename, one.compress_size) for one in members if _has_data(Path(one.filename))]
     if not found:
         raise RecordingError(f"the zip file has no {', '.join(SUFFIXES)} files", str(path))
@@ -128,7 +148,9 @@ def opened(source: Source) -> Iterator[Opened]:
     with ExitStack() as stack:
         stored = stack.enter_context(source.path.open("rb"))
         data: Any = stored
-        if source.member:
+        if source.sheet:
+            data = stack.enter_context(workbooks.as_csv(source.path, source.member))
+        elif source.member:
             try:
                 data = stack.enter_context(zipfile.ZipFile(stored).open(source.member))
             except RuntimeError as error:  # encrypted, or compressed by an unknown method
@@ -144,6 +166,8 @@ def opened(source: Source) -> Iterator[Opened]:
 def _encoding(source: Source, head: bytes) -> str:
     if head.startswith(b"PAR1"):
         return "parquet"
+    if head.startswith(b"ARROW1"):
+        return "feather"
     for magic, problem in _UNSUPPORTED.items():
         if head.startswith(magic):
             raise RecordingError(problem, source.name)

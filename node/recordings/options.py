@@ -31,3 +31,4 @@ class ReadOptions:
     lot: Decimal = Decimal(1)  # the size in the file that equals one lot
     sessions: str = ""  # a calendar of the product table, or "none" for trading around the clock
     decimal_mark: Literal[".", ","] | None = None
+    round: bool = False  # round prices to the tick size, as an index or an adjusted series needs

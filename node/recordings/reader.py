@@ -22,9 +22,9 @@ from node.recordings.errors import RecordingError, quoted
 from node.recordings.model import DAILY, Bar, Day, Snapshot, period_name
 from node.recordings.options import ReadOptions
 from node.recordings.report import FileSummary, Report
-from node.recordings.rows import VOLUMES, RowReader
+from node.recordings.rows import TRADED_PRICES, VOLUMES, RowReader
 from node.recordings.spool import Piece, Spool
-from node.recordings.tables import LINE, ParquetTable, Table, TextTable
+from node.recordings.tables import LINE, ArrowTable, Table, TextTable
 from node.recordings.tick_days import TickDay
 from node.recordings.tick_sizes import TickSizes
 
@@ -32,7 +32,6 @@ SAMPLE_DAYS: Final = 50  # days of a file that show how its bars are stamped
 DAY_ROWS_MAX: Final = 5_000_000  # of one contract
 OUTSIDE_SHARE_MAX: Final = 0.5  # if more of the rows are outside trading hours, the times are probably in another zone
 OUTSIDE_ROWS_MIN: Final = 100  # a file with fewer rows may well consist of a few stale quotes
-_ENCODINGS: Final = {"gb18030": "GBK", "utf-8-sig": "UTF-8"}
 
 Progress = Callable[[str, int, int], None]  # the current step, the work done, and the total work
 Key = tuple[int, str]  # trading day, instrument id
@@ -90,8 +89,8 @@ class Recording:
         if not day.period:
             return TickDay(source).snapshots()
         hours = source.hours
-        bars, trading = BarDay(source, self._stampings).bars, hours.trading if hours else ()
-        return bar_paths.snapshots_of(bars, day.period, trading, self._open_interest_before(day))
+        found, trading = BarDay(source, self._stampings), hours.trading if hours else ()
+        return bar_paths.snapshots_of(found.bars, day.period, trading, self._open_interest_before(day), found.ends)
 
     def _open_interest_before(self, day: Day) -> int:
         place = bisect_left(self.days, day.trading_day, key=lambda one: one.trading_day)
@@ -130,10 +129,9 @@ class Recording:
     def _read(self, source: files.Source, progress: Callable[[int], None]) -> None:
         index, options = len(self._tables), self._options
         with files.opened(source) as file:
-            parquet = file.encoding == "parquet"
             table = (
-                ParquetTable(source.name, file, options)
-                if parquet
+                ArrowTable(source.name, file, options)
+                if file.encoding in ("parquet", "feather")
                 else TextTable(source.name, file, options, self.report)
             )
             self._tables.append(table)
@@ -145,6 +143,7 @@ class Recording:
             duration = 0
             for chunk in reader.chunks():
                 self._symbols |= reader.symbols
+                chunk = self._rounded(chunk) if options.round else chunk
                 self._examine(index, chunk)
                 if "duration" in chunk.columns and chunk.height:
                     duration = int(chunk["duration"][0] or 0)
@@ -158,7 +157,7 @@ class Recording:
         layout = "ticks" if {"bid1", "ask1"} & set(table.columns.places) else "trades"
         if table.columns.has_bars:
             layout = self._describe_bars(index, keys, duration) if keys else "bars"
-        form = "Parquet" if parquet else f"CSV, {_ENCODINGS.get(file.encoding, file.encoding.upper())}"
+        form = "Excel" if source.sheet else table.format
         self.report.files.append(
             FileSummary(source.name, f"{table.columns.origin} {layout}".strip(), form, reader.count)
         )
@@ -171,6 +170,12 @@ class Recording:
             raise RecordingError(problem, table.name, line, table.columns.label("instrument"))
         for text in islice(unknown, 1_000):
             self.report.note("not in the product table; read it with --instrument, --tick and --multiplier", text[:40])
+
+    def _rounded(self, chunk: pl.DataFrame) -> pl.DataFrame:
+        ticks = {name: contracts.terms(self._symbols[name], self._options)[0].tick_units for name in self._symbols}
+        tick = pl.col("contract").replace_strict(ticks, return_dtype=pl.Int64)
+        prices = (pl.col(field) for field in TRADED_PRICES if field in chunk.columns)
+        return chunk.with_columns(((price + tick // 2) // tick).clip(1) * tick for price in prices)
 
     def _examine(self, index: int, chunk: pl.DataFrame) -> None:
         """Check that the prices in a batch of market data rows are multiples of the tick size. Raises RecordingError.
@@ -187,7 +192,7 @@ class Recording:
                 price, tick = (Decimal(units) / MONEY_SCALE for units in (misfit.price_units, misfit.tick_units))
                 problem = (
                     f"{price} is not a multiple of {name}'s tick size {tick}; "
-                    "if the tick size was different then, give --tick"
+                    "if the tick size was different then, give --tick; for an index or an adjusted series, give --round"
                 )
                 raise RecordingError(problem, table.name, misfit.line, table.columns.label(misfit.field))
             early = rows.filter(pl.col("day") < day_number(contracts.SINGLE_COUNTING_DAY))
@@ -199,11 +204,12 @@ class Recording:
         for the report.
         """
         table, options = self._tables[index], self._options
-        sample = []
+        sample, volumes = [], []
         for (day, name), pieces in islice(keys.items(), SAMPLE_DAYS):
             calendar = contracts.calendar(self._symbols[name], day, options)
-            times = [time_ns for piece in pieces for time_ns in self._spool.read(piece)["time_ns"]]
-            sample.append((None if calendar is None else contracts.hours(calendar, day), times))
+            rows = pl.concat(self._spool.read(piece) for piece in pieces).sort("time_ns")
+            sample.append((None if calendar is None else contracts.hours(calendar, day), rows["time_ns"].to_list()))
+            volumes.append(rows["volume"].to_list())
         period = (
             options.period or (duration if 0 < duration <= DAILY else 0) or bar_days.find_period(sample, table.name)
         )
@@ -211,7 +217,12 @@ class Recording:
             self._stampings[index] = Stamping(DAILY, "begin")
             return "daily bars"
         stamped = options.stamped or table.columns.stamped or bar_days.find_stamp(sample, period, table.name)
-        self._stampings[index] = Stamping(period, stamped)
+        running = (
+            table.columns.total_volume and (options.volume or bar_days.find_volume(volumes, table.name)) == "total"
+        )
+        if running:
+            self.report.note("the volume of the bars is the day's running total", table.name)
+        self._stampings[index] = Stamping(period, stamped, running)
         return f"{period_name(period)} bars, stamped at the {'end' if stamped == 'end' else 'beginning'}"
 
     def _rows(self, key: Key, report: Report) -> DayRows:

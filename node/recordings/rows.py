@@ -12,7 +12,7 @@ import polars as pl
 from node.exchange.trading_day.calendar import day_number
 from node.exchange.types import MONEY_SCALE
 from node.recordings import contracts
-from node.recordings.columns import FIELDS, TEXT_FIELDS
+from node.recordings.columns import FIELDS, SECOND_CODE, TEXT_FIELDS
 from node.recordings.contracts import Symbol
 from node.recordings.errors import RecordingError
 from node.recordings.numbers import Numbers, cleaned
@@ -33,6 +33,7 @@ SIZES: Final = (
 PRICE_MAX: Final = 10**10
 LOTS_MAX: Final = 10**12
 HUGE: Final = 1e100  # CTP writes the largest float for a missing price
+_MAIN_SERIES: Final = re.compile(r"[A-Z]+(0|88|99|L8|L9)")  # a file name such as IF0
 
 
 class RowReader:
@@ -83,8 +84,7 @@ class RowReader:
         were not requested.
         """
         if "instrument" in chunk.columns:
-            spellings = chunk.select(pl.col("instrument").unique()).with_columns(bare=cleaned(pl.col("instrument")))
-            texts = chunk["instrument"].replace(spellings["instrument"], spellings["bare"])
+            texts = _codes(chunk)
         else:
             texts = pl.repeat(None, chunk.height, dtype=pl.String, eager=True)
         if 0 < texts.null_count() < len(texts):
@@ -110,7 +110,8 @@ class RowReader:
     def _symbol(self, text: str, exchange: str, line: int) -> Symbol | None:
         wanted = self._wanted
         if not text:
-            named = contracts.identify(self._stem) if re.search(r"\d{3}|\.", self._stem) else None
+            coded = re.search(r"\d{3}|\.", self._stem) or (wanted is None and _MAIN_SERIES.fullmatch(self._stem))
+            named = contracts.identify(self._stem) if coded else None
             if named is None and wanted is None:
                 raise RecordingError("the file does not name its contract; give it with --instrument", self._table.name)
             return named or wanted
@@ -142,7 +143,8 @@ class RowReader:
                 checks.append((field, fraction, "{} is not a whole number of lots; give the size of a lot with --lot"))
                 if field != "open_interest":  # some files give open interest as a change, which may be negative
                     checks.append((field, value < 0, "expected a size of 0 or more, found {}"))
-                converted.append(lots.round().cast(pl.Int64).fill_null(0))
+                    lots = lots.fill_null(0)
+                converted.append(lots.round().cast(pl.Int64))
             elif field == "millisecond":
                 checks.append((field, ~value.is_between(0, 999), "expected milliseconds from 0 to 999, found {}"))
             elif field == "turnover":
@@ -153,3 +155,14 @@ class RowReader:
             label = self._table.columns.label(field)
             raise RecordingError(problem.format(f"{cell:.15g}"), self._table.name, line, label)
         return floats.with_columns(converted)
+
+
+def _codes(chunk: pl.DataFrame) -> pl.Series:
+    """Return the contract code of each row as the file spells it, or null if the row has none."""
+    names = [name for name in ("instrument", SECOND_CODE) if name in chunk.columns]
+    spellings = chunk.select(names).unique()
+    bare = spellings.select(cleaned(pl.col(name)).fill_null("") for name in names).iter_rows()
+    codes = pl.Series(
+        "code", [contracts.more_exact(code, "".join(second)) or None for code, *second in bare], pl.String
+    )
+    return chunk.join(spellings.with_columns(codes), names, "left", nulls_equal=True, maintain_order="left")["code"]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import os
 import tempfile
+import threading
 from typing import NamedTuple
 
 import polars as pl
@@ -26,6 +27,7 @@ class Spool:
 
     def __init__(self) -> None:
         self._file = tempfile.TemporaryFile(prefix="qaexchange-recording-")  # noqa: SIM115 (closed by `close`)
+        self._lock = threading.Lock()
 
     def add(self, rows: pl.DataFrame) -> Piece:
         """Append a data frame to the temporary file and return its location. Raises RecordingError if the disk is
@@ -33,7 +35,7 @@ class Spool:
         """
         buffer = io.BytesIO()
         rows.write_ipc_stream(buffer, compression="lz4")
-        piece = Piece(self._file.tell(), buffer.tell())
+        piece = Piece(self._file.seek(0, os.SEEK_END), buffer.tell())
         try:
             self._file.write(buffer.getbuffer())
             self._file.flush()
@@ -46,7 +48,10 @@ class Spool:
 
     def read(self, piece: Piece) -> pl.DataFrame:
         """Read a data frame back from the temporary file. Thread-safe."""
-        return pl.read_ipc_stream(os.pread(self._file.fileno(), piece.size, piece.offset))
+        with self._lock:
+            self._file.seek(piece.offset)
+            data = self._file.read(piece.size)
+        return pl.read_ipc_stream(data)
 
     def close(self) -> None:
         self._file.close()

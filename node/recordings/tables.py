@@ -1,5 +1,5 @@
-"""Reads a CSV or Parquet file of market data in batches. Each batch is a data frame with one column per field, plus the
-line numbers.
+"""Reads a CSV, Parquet or Feather file of market data in batches. Each batch is a data frame with one column per field,
+plus the line numbers.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from typing import Final
 
 import polars as pl
 import pyarrow as pa
+import pyarrow.ipc
 import pyarrow.parquet as pq
 
 from node.recordings import columns as column_titles
@@ -23,30 +24,32 @@ from node.recordings.options import ReadOptions
 from node.recordings.report import Report
 
 CHUNK_CHARACTERS: Final = 8 * 1024 * 1024
-CHUNK_ROWS: Final = 100_000  # of a Parquet file
+CHUNK_ROWS: Final = 100_000  # of a Parquet or Feather file
 LINE_CHARACTERS_MAX: Final = 65_536
 TITLE_LINES_MAX: Final = 30  # lines before the header
 FOOTER_LINES_MAX: Final = 5
 SEPARATORS: Final = ",;\t|"
 LINE: Final = "line"
+_ENCODINGS: Final = {"gb18030": "GBK", "utf-8-sig": "UTF-8"}
 _TDX_TITLE: Final = re.compile(r"(\w+) .*(日线|分钟线)")  # 通达信 names the contract above the header
 _CTP_ROW: Final = re.compile(r"\d{8}")
 _NO_CONTENT: Final = r"""^[\s,;|"'\x1a\x00-]*$|^\s*#"""
 
 
-class ParquetTable:
-    """Reads the rows of a Parquet file of market data."""
+class ArrowTable:
+    """Reads the rows of a Parquet or Feather file of market data."""
 
     separator = ""
 
     def __init__(self, name: str, file: Opened, options: ReadOptions) -> None:
-        """Open a Parquet file and read its column names. Raises RecordingError."""
-        self.name = name
+        """Open the file and read its column names. Raises RecordingError."""
+        self.name, self.format = name, file.encoding.title()
         try:
-            self._file = pq.ParquetFile(file.data)
+            self._file = pq.ParquetFile(file.data) if self.format == "Parquet" else pa.ipc.open_file(file.data)
         except (pa.ArrowException, OSError) as error:
-            raise RecordingError(f"the Parquet file cannot be read: {error}", name) from None
-        titles = self._file.schema_arrow.names
+            raise RecordingError(f"the {self.format} file cannot be read: {error}", name) from None
+        self._schema = self._file.schema_arrow if self.format == "Parquet" else self._file.schema
+        titles = self._schema.names
         named = ["datetime" if title == "__index_level_0__" and self._is_time(title) else title for title in titles]
         self.columns = column_titles.recognize(named, options.columns, options.instrument, name, 0)
         if len(self.columns.titles) > len(titles):
@@ -56,18 +59,27 @@ class ParquetTable:
         self._titles = {field: titles[place] for field, place in self.columns.places.items()}
 
     def _is_time(self, title: str) -> bool:
-        return bool(pa.types.is_timestamp(self._file.schema_arrow.field(title).type))
+        return bool(pa.types.is_timestamp(self._schema.field(title).type))
+
+    def _batches(self) -> Iterator[pa.RecordBatch]:
+        titles = list(dict.fromkeys(self._titles.values()))
+        if self.format == "Parquet":
+            yield from self._file.iter_batches(CHUNK_ROWS, columns=titles)
+            return
+        for index in range(self._file.num_record_batches):
+            batch = self._file.get_batch(index).select(titles)
+            yield from (batch.slice(start, CHUNK_ROWS) for start in range(0, batch.num_rows, CHUNK_ROWS))
 
     def chunks(self) -> Iterator[pl.DataFrame]:
         """Yield the file's rows in batches, as data frames. Raises RecordingError."""
         first = 1
         try:
-            for batch in self._file.iter_batches(CHUNK_ROWS, columns=list(dict.fromkeys(self._titles.values()))):
+            for batch in self._batches():
                 texts = [pl.col(title).cast(pl.String).alias(field) for field, title in self._titles.items()]
                 yield pl.DataFrame(batch).select(texts).with_row_index(LINE, first)
                 first += batch.num_rows
         except (pa.ArrowException, pl.exceptions.PolarsError) as error:
-            raise RecordingError(f"the Parquet file cannot be read: {error}", self.name) from None
+            raise RecordingError(f"the {self.format} file cannot be read: {error}", self.name) from None
 
 
 class TextTable:
@@ -76,6 +88,7 @@ class TextTable:
     def __init__(self, name: str, file: Opened, options: ReadOptions, report: Report) -> None:
         """Read the start of the file to find its columns and its separator. Raises RecordingError."""
         self.name, self._report = name, report
+        self.format = f"CSV, {_ENCODINGS.get(file.encoding, file.encoding.upper())}"
         self._text = io.TextIOWrapper(file.data, file.encoding, errors="replace")
         self._head = list(islice(iter(self._line, ""), TITLE_LINES_MAX + 2))
         self._header = ""
@@ -218,4 +231,5 @@ def _separator(line: str) -> str:
     return max(SEPARATORS, key=lambda one: bare.count(one) * (1 if one == "," else 3))
 
 
-Table = ParquetTable | TextTable
+ParquetTable = ArrowTable  # its name in 0.10.0
+Table = ArrowTable | TextTable

@@ -22,6 +22,7 @@ OPENING_NS: Final = 60 * SECOND_NS  # a file whose first row is this soon after 
 NIGHT_SHARE: Final = 0.1
 # if more than this share of the volume changes are decreases, the volume is not a running total
 FALLS_SHARE: Final = 0.2
+LEVEL_STEP_SHARE: Final = 0.1  # open interest usually changes by much less than this share from tick to tick
 TURNOVER_SHARE: Final = 0.9  # turnover is used only if it gives a price near the book in this share of the rows
 _time: Final = pl.col("time_ns")
 _volume: Final = pl.col("volume")
@@ -71,10 +72,20 @@ class TickDay:
             if not meaning:
                 source.note("the volume is that of each row, not a running total")
             rows = rows.with_columns(_volume.cum_sum(), pl.col("turnover").cum_sum())
-        if (rows["open_interest"] < 0).any():
-            source.note("open interest is given as changes from the first row")
-            rows = rows.with_columns(pl.col("open_interest").cum_sum().clip(0))
-        return rows
+        return rows.with_columns(self._open_interest(rows["open_interest"]))
+
+    def _open_interest(self, given: pl.Series) -> pl.Series:
+        """Return the open interest after each row. Negative values mean either that the column holds changes, or that a
+        value is missing. In the second case, the other values are much larger than the steps between them.
+        """
+        known = given.filter(given >= 0)
+        if 0 < len(known) < given.count():
+            step, level = (pl.select(pl.lit(one).median().fill_null(0)).item() for one in (known.diff().abs(), known))
+            if step >= LEVEL_STEP_SHARE * level:
+                self._source.note("open interest is given as changes from the first row")
+                return given.fill_null(0).cum_sum().clip(0)
+            self._source.note("a negative open interest is taken as missing")
+        return given.set(given < 0, None).forward_fill().backward_fill()
 
     def _in_hours(self, rows: pl.DataFrame) -> pl.DataFrame:
         """Drop the rows outside trading sessions and auctions. A row that arrives just after a session's end is kept,

@@ -13,6 +13,7 @@ from api.tables.dates import DATE, Dates
 from api.tables.problems import Unreadable
 from node.exchange.trading_day.calendar import DAY_SECONDS, HOUR_SECONDS, SECOND_NS, SHANGHAI_SECONDS, day_number
 from node.recordings.errors import RecordingError, quoted
+from node.recordings.night_dates import DAWN_NS, EVENING_NS, NightDates
 from node.recordings.numbers import cleaned
 from node.recordings.options import ReadOptions
 from node.recordings.report import Report
@@ -21,8 +22,6 @@ from node.recordings.tables import LINE, Table
 HOUR_NS: Final = HOUR_SECONDS * SECOND_NS
 DAY_NS: Final = DAY_SECONDS * SECOND_NS
 SHANGHAI_NS: Final = SHANGHAI_SECONDS * SECOND_NS
-EVENING_NS: Final = 18 * HOUR_NS  # later rows belong to the next trading day
-DAWN_NS: Final = 4 * HOUR_NS  # earlier rows belong to the night session of the evening before
 YEARS: Final = range(1980, 2200)
 _EPOCH: Final = date(1970, 1, 1)
 _EXCEL_EPOCH_DAYS: Final = 25_569  # the number that spreadsheets give 1970-01-01
@@ -60,6 +59,8 @@ class Times:
         self._field = next(field for field in ("time", "date", "trading_day") if field in table.columns.places)
         self._clock_digits = 0  # of a time of day that is written as a number, such as 93000 or 0930
         self._night_date = options.night_date
+        self._evidence = NightDates()
+        self._guess = ""  # how the night rows so far were read, if the file does not say
         self._dates: Dates | None = None
         self._offset_ns, self._zone = _zone(options.zone)
 
@@ -173,20 +174,34 @@ class Times:
             raise RecordingError(problem, self._table.name, rows[LINE][0], self._table.columns.label(self._field))
         rows = rows.with_columns(day=dated)
         day, clock = pl.col("day"), pl.col("clock")
-        if self._night_date is None:
-            self._night_date = "trading" if _night_precedes_its_day(rows) else "calendar"
-            if self._night_date == "trading":
-                self._report.note("night session rows are dated by their trading day", self._table.name)
         if not (rows["clock"] > 0).any():  # daily bars
             return rows
-        by_trading_day = pl.lit(self._night_date == "trading")
-        if "trading_day" in places and self._night_date == "calendar" and not self._options.night_date:
+        night_date = self._night_date or self._guess_night_date(rows)
+        by_trading_day = pl.lit(night_date == "trading")
+        if "trading_day" in places and night_date == "calendar" and not self._options.night_date:
             stated = self._days(rows, rows["trading_day"], "trading_day")
             by_trading_day = (
                 pl.col("contract").str.starts_with("DCE.") & (day == stated) & (clock >= EVENING_NS)
             )  # DCE puts the trading day in ActionDay
         night = by_trading_day & ((clock >= EVENING_NS) | (clock < DAWN_NS))
         return rows.with_columns(day=pl.when(night).then(_previous_weekday(day) + (clock < DAWN_NS)).otherwise(day))
+
+    def _guess_night_date(self, rows: pl.DataFrame) -> str:
+        """Return what the dates of night session rows mean. Raises RecordingError if the evidence conflicts."""
+        self._evidence.add(rows)
+        if rows["clock"].is_between(DAWN_NS, EVENING_NS, closed="left").all() and not self._guess:
+            return "calendar"
+        reading = self._evidence.reading()
+        if reading is None or reading != (self._guess or reading):
+            raise RecordingError(
+                "cannot tell whether night session rows are dated by calendar day or by their trading day; "
+                "give --night-date calendar or --night-date trading",
+                self._table.name,
+            )
+        if reading == "trading":
+            self._report.note("night session rows are dated by their trading day", self._table.name)
+        self._guess = reading
+        return reading
 
     def _days(self, rows: pl.DataFrame, texts: pl.Series, field: str) -> pl.Series:
         """Parse a column of dates as days since 1970. Each distinct date is parsed only once."""
@@ -234,21 +249,6 @@ class Times:
         rows = rows.with_columns(time_ns=pl.coalesce(local - pl.col("offset"), zoned))
         self._check(rows, pl.col("time_ns").is_null(), self._field, f"this time does not exist in {self._zone}")
         return rows["time_ns"]
-
-
-def _night_precedes_its_day(rows: pl.DataFrame) -> bool:
-    """Return True if a file dates its night session rows by trading day instead of calendar day. The sign of this is
-    that evening rows come before the daytime rows of the same date.
-    """
-    day, clock = pl.col("day"), pl.col("clock")
-    step = clock.diff().over("contract")
-    same_day = day.diff().over("contract") == 0
-    evening = clock >= 21 * HOUR_NS
-    daytime = clock.is_between(DAWN_NS, EVENING_NS)
-    morning_follows = same_day & evening.shift().over("contract") & daytime
-    evening_follows = same_day & evening & daytime.shift().over("contract")
-    forward = (step > 0).sum() >= (step < 0).sum()
-    return bool(rows.select(forward & (morning_follows.sum() > evening_follows.sum())).item())
 
 
 def _zone(name: str) -> tuple[int, str]:

@@ -83,7 +83,7 @@ _OPTIONS: Final = (
         "volume",
         Literal["total", "new"],
         None,
-        "Whether a tick's volume is the day's running total or only the lots since the last tick.",
+        "Whether the volume is the day's running total or only the lots since the previous row.",
     ),
     _option(
         "counted",
@@ -98,6 +98,7 @@ _OPTIONS: Final = (
         "The contract's tick size; default: from the built-in product specifications.",
         parser=_positive,
     ),
+    _option("round", bool, None, "Round prices to the tick size, for an index or an adjusted series."),
     _option(
         "multiplier", int, "N", "Contract size; default: from the built-in product specifications.", min=1, max=10**8
     ),

@@ -13,6 +13,7 @@ from datetime import datetime
 from decimal import Decimal
 from itertools import pairwise
 
+import openpyxl
 import polars as pl
 import pytest
 import zstandard
@@ -21,7 +22,6 @@ from node.recordings import tables
 from node.recordings.columns import CTP_TITLES
 from node.recordings.errors import RecordingError
 from node.recordings.model import BUY, SELL, Bar
-from node.recordings.options import ReadOptions
 from node.recordings.reader import open_recording
 
 BARS = """symbol,datetime,open,high,low,close,volume
@@ -41,20 +41,6 @@ EXPECTED = [
     Bar(ns("2024-01-12 21:01"), 3904, 3906, 3902, 3902, 801),
     Bar(ns("2024-01-15 14:59"), 3890, 3891, 3889, 3891, 12),
 ]
-
-
-@pytest.fixture
-def read(tmp_path):
-    """Return a function that writes files and reads them. It returns the recording and each day's bars or snapshots."""
-
-    def run(*contents, name="data.csv", **options):
-        paths = [tmp_path / f"{number or ''}{name}" for number in range(len(contents))]
-        for path, content in zip(paths, contents, strict=True):
-            path.write_bytes(content.encode() if isinstance(content, str) else content)
-        with open_recording(paths, ReadOptions(**options)) as found:
-            return found, [found.bars(day, day.period) if day.period else found.snapshots(day) for day in found.days]
-
-    return run
 
 
 def left_out(found):
@@ -77,6 +63,27 @@ def parquet(text):
     return buffer.getvalue()
 
 
+def feather(text):
+    pl.read_csv(text.encode(), try_parse_dates=True).write_ipc(buffer := io.BytesIO(), compression="lz4")
+    return buffer.getvalue()
+
+
+def workbook(text, *, two_columns=False):
+    """Write the rows as Excel holds them, with typed cells, a title and a sheet of notes."""
+    book = openpyxl.Workbook()
+    book.active.append(["Notes", "from the vendor"])
+    sheet = book.create_sheet()
+    sheet.append(["Rebar"])
+    header, *lines = text.splitlines()
+    sheet.append([*header.replace("datetime", "date,time" if two_columns else "datetime").split(","), "remark"])
+    for line in lines:
+        symbol, stamp, *cells = line.split(",")
+        moment = datetime.fromisoformat(stamp)
+        sheet.append([symbol, *([moment.date(), moment.time()] if two_columns else [moment]), *map(int, cells)])
+    book.save(buffer := io.BytesIO())
+    return buffer.getvalue()
+
+
 def zipped(text):
     with zipfile.ZipFile(buffer := io.BytesIO(), "w", zipfile.ZIP_DEFLATED) as file:
         file.writestr("2024/data.csv", text)
@@ -91,6 +98,10 @@ BAR_FILES = {
     "zstandard": zstandard.compress(BARS.encode()),
     "zip": zipped(BARS),
     "parquet": parquet(BARS),
+    "feather": feather(BARS),
+    "xlsx": workbook(BARS),
+    "xlsx with date and time": workbook(BARS, two_columns=True),
+    "MultiCharts": rewritten('"Symbol","Date","Time","Open","High","Low","Close","TotalVolume"', "rb2405,{t:%Y/%m/%d,%X},{},{},{},{},{}"),
     "utf-16": BARS.replace(",", "\t").replace("\n", "\r\n").encode("utf-16"),
     "newest first": "\n".join([BARS.splitlines()[0], *BARS.splitlines()[:0:-1]]),
     "joined files": BARS + "\n" + BARS,
@@ -275,6 +286,7 @@ UTC = BARS.replace(" 21:", " 13:").replace(" 15:", " 07:")
         (UTC, "3 of 3 rows are outside .* --zone", {"zone": "UTC", "stamped": "end"}),
         (rewritten("datetime,open,high,low,close,volume", "{t},{},{},{},{},{}"), "--instrument", {"instrument": "rb2405"}),
         (BARS.replace("rb2405", "XY1"), "line 2, column 1 .* 'XY1'", {"instrument": "EX.XY1", "tick": Decimal(1), "multiplier": 1, "sessions": "SHFE.23"}),
+        (BARS.replace("3906", "3905.5").replace("3899", "3899.49"), "line 2, column 5 .* --round", {"round": True}),
         (BARS.replace("volume", "lots"), "line 1: .* TITLE=volume", {"columns": "lots=volume"}),
         (BARS.replace("high", "low"), r"line 1, column 5 \(low\): column 4 has the same", {"columns": "instrument,time,open,high,low,close,volume"}),
         (BARS.partition("\n")[2], "line 1: found no header", {"columns": "instrument,time,open,high,low,close,volume"}),
@@ -294,6 +306,9 @@ def test_what_cannot_be_known_is_asked_for(read, content, error, options):
         ("", "the file is empty"),
         (BARS.partition("\n")[0], "there are no rows"),
         (b"\x00\x01\x02" * 99, "binary file"),
+        pytest.param(workbook(BARS).replace(b"sheet2.xml", b"sheet3.xml"), "no sheet has", id="lost sheet"),
+        pytest.param(feather(BARS)[:-20], "the Feather file cannot be read", id="cut Feather file"),
+        pytest.param(workbook(BARS.replace("3906", "3903")), r"data.csv/Sheet1, line 4, column 4", id="bad cell"),
         (gzip.compress(BARS.encode())[:-20], "damaged or incomplete"),
         (BARS.replace("3906", "3906.5"), r"line 3, column 4 \(high\): 3906.5 is not a multiple .* --tick"),
         (BARS.replace("3906", "3903"), r"line 3, column 4 \(high\): the open and the close must lie between"),
@@ -311,3 +326,19 @@ def test_what_cannot_be_known_is_asked_for(read, content, error, options):
 def test_an_unusable_file_is_refused_with_its_place(read, content, error):
     with pytest.raises(RecordingError, match=error):
         read(content)
+
+
+def test_a_directory_gives_its_workbooks_only_if_it_has_no_other_data(tmp_path):
+    (tmp_path / "bars.xlsx").write_bytes(workbook(BARS))
+    (tmp_path / "~$bars.xlsx").write_bytes(b"\0")
+    with open_recording([tmp_path]) as found:
+        assert [one.format for one in found.report.files] == ["Excel"]
+    (tmp_path / "bars.csv").write_text(BARS)
+    with open_recording([tmp_path]) as found:
+        assert [one.format for one in found.report.files] == ["CSV, UTF-8"]
+
+
+def test_a_file_named_as_a_main_series_needs_no_instrument(read):
+    text = rewritten("datetime,open,high,low,close,volume", "{t},{},{},{},{},{}")
+    assert read(text, name="RB0.csv")[0].days[0].contract.instrument_id == "SHFE.rb"
+    assert read(text, name="RB0.csv", instrument="rb2405")[0].days[0].contract.instrument_id == "SHFE.rb2405"

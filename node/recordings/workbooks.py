@@ -1,0 +1,76 @@
+"""Reads the sheets of an Excel workbook as CSV text, so that they get the same treatment as text files."""
+
+from __future__ import annotations
+
+import csv
+import io
+import tempfile
+import warnings
+import zipfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import datetime, time
+from itertools import islice
+from pathlib import Path
+from typing import IO, Any, Final
+
+from node.recordings.errors import RecordingError
+
+UNPACKED_BYTES_MAX: Final = 2 * 1024**3
+COLUMNS_MAX: Final = 256  # further columns are not read
+HEAD_ROWS: Final = 30
+COLUMNS_MIN: Final = 3  # a narrower sheet holds notes
+
+
+def sheets(path: Path) -> list[str]:
+    """Return the names of the visible sheets that hold a table. Raises RecordingError."""
+    with _workbook(path) as book:
+        names = [
+            sheet.title
+            for sheet in book.worksheets
+            if sheet.sheet_state == "visible"
+            and any(sum(map(bool, row)) >= COLUMNS_MIN for row in islice(_rows(sheet), HEAD_ROWS))
+        ]
+    if not names:
+        raise RecordingError(f"no sheet has {COLUMNS_MIN} or more columns in its first {HEAD_ROWS} rows", str(path))
+    return names
+
+
+@contextmanager
+def as_csv(path: Path, sheet: str) -> Iterator[IO[bytes]]:
+    """Yield a temporary file with one line of UTF-8 for each row of a sheet. Raises RecordingError."""
+    with tempfile.TemporaryFile() as file:
+        text = io.TextIOWrapper(file, "utf-8", newline="")
+        with _workbook(path) as book:
+            writer, width = csv.writer(text, lineterminator="\n"), 0
+            for row in _rows(book[sheet]):
+                width = max(width, len(row))  # a workbook does not store the empty cells at the end of a row
+                writer.writerow(row + [""] * (width - len(row)))
+        text.detach().seek(0)
+        yield file
+
+
+@contextmanager
+def _workbook(path: Path) -> Iterator[Any]:
+    import openpyxl  # slow to import
+
+    with path.open("rb") as file, warnings.catch_warnings(action="ignore"):  # about styles and extensions
+        if (size := sum(member.file_size for member in zipfile.ZipFile(file).infolist())) > UNPACKED_BYTES_MAX:
+            problem = f"the workbook unpacks to {size:,} bytes, and the limit is {UNPACKED_BYTES_MAX:,}; save it as CSV"
+            raise RecordingError(problem, str(path))
+        try:
+            yield openpyxl.load_workbook(file, read_only=True, data_only=True)
+        except (LookupError, SyntaxError, TypeError, ValueError) as error:  # XML errors are SyntaxErrors
+            raise RecordingError(f"the workbook cannot be read: {error}", str(path)) from None
+
+
+def _rows(sheet: Any) -> Iterator[list[str]]:
+    sheet.reset_dimensions()  # some programs state a wrong size
+    for row in sheet.iter_rows(values_only=True):
+        yield [_text(cell) for cell in row[:COLUMNS_MAX]]
+
+
+def _text(cell: object) -> str:
+    if isinstance(cell, datetime | time):
+        return cell.isoformat(timespec="milliseconds").removesuffix(".000")
+    return "" if cell is None else " ".join(str(cell).splitlines())
