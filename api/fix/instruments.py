@@ -1,4 +1,4 @@
-"""Finds the contract that a FIX order names. Besides Symbol (55), other fields may select it or contradict it."""
+"""Finds the contract that a FIX request names. Besides Symbol (55), other fields may select it or contradict it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from api.fix.messages import ID_MAX, Message
 from node.exchange import rejects
 
 NAMES: Final = {"48": "SecurityID", "200": "MaturityMonthYear", "207": "SecurityExchange", "541": "MaturityDate"}
-TAGS: Final = frozenset((*NAMES, "15", "461"))  # all that `check` reads
+TAGS: Final = frozenset((*NAMES, "15", "454", "461"))  # all that `check` reads
 CURRENCIES: Final = ("CNY", "RMB")
 # Exchanges by their market identifier code (ISO 10383).
 EXCHANGES: Final = {"XSGE": "SHFE", "XINE": "INE", "XDCE": "DCE", "XZCE": "CZCE", "CCFX": "CFFEX", "XGFE": "GFEX"}
@@ -28,7 +28,7 @@ def symbol_of(message: Message, resolve: Resolve) -> str:
         month = (message.get("200") or message.get("541", ""))[:6]
         names = [symbol + month[2:], symbol + month[3:]] if month else []  # CZCE writes one digit of the year
         product = resolve(symbol).instrument_id.rstrip("0123456789")
-        for name in (*names, message.get("48", "")):
+        for name in (*names, message.get("48", ""), *_alternative_ids(message)):
             found = _find(name, resolve)
             if found is not None and found.instrument_id.rstrip("0123456789") == product:
                 symbol = found.instrument_id
@@ -37,26 +37,50 @@ def symbol_of(message: Message, resolve: Resolve) -> str:
     return symbol
 
 
+def contract_of(message: Message, resolve: Resolve) -> Contract:
+    """Return the contract that a message asks for. Raises InvalidMessage or ApiError."""
+    return resolve(symbol_of(message, resolve))
+
+
 def check(message: Message, contract: Contract, resolve: Resolve) -> None:
     """Raise ApiError if a field of the message names something other than `contract`.
 
-    A SecurityID or SecurityExchange that means nothing here, such as the client's own code, contradicts nothing.
+    An id or a SecurityExchange that means nothing here, such as the client's own code, contradicts nothing.
     """
     _check_kind(message, contract)
     digits = contract.code[len(contract.code.rstrip("0123456789")) :]
     exchange = EXCHANGES.get(message.get("207", ""), message.get("207"))
-    other = _find(message.get("48", ""), resolve)
     month, expiry = message.get("200", ""), str(contract.terms.expiry_day)
     agrees = {
-        "48": other is None or other.instrument_id == contract.instrument_id,
+        "48": not _contradicts(message.get("48", ""), contract, resolve),
         "200": month == expiry or (len(month) == len("YYYYMM") and bool(digits) and month.endswith(digits)),
         "207": exchange == contract.exchange or exchange not in EXCHANGES.values(),
         "541": message.get("541") == expiry,
     }
     for tag, name in NAMES.items():
         if tag in message and not agrees[tag]:
-            detail = f"{name} ({tag}) is '{message[tag][:ID_MAX]}', which does not match {contract.instrument_id}"
-            raise Refused(rejects.INSTRUMENT_NOT_FOUND, detail)
+            raise _mismatch(f"{name} ({tag})", message[tag], contract)
+    for name in _alternative_ids(message):
+        if _contradicts(name, contract, resolve):
+            raise _mismatch("SecurityAltID (455)", name, contract)
+
+
+def _alternative_ids(message: Message) -> list[str]:
+    return [entry["455"] for entry in message.groups.get("454", ())]
+
+
+def _contradicts(name: str, contract: Contract, resolve: Resolve) -> bool:
+    """Return True if an id names another contract or another product."""
+    found = _find(name, resolve)
+    if found is None:
+        return False
+    month = "" if name[-1].isdigit() else "0123456789"  # a product code fits every month
+    return found.instrument_id.rstrip(month) != contract.instrument_id.rstrip(month)
+
+
+def _mismatch(field: str, value: str, contract: Contract) -> ApiError:
+    detail = f"{field} is '{value[:ID_MAX]}', which does not match {contract.instrument_id}"
+    return Refused(rejects.INSTRUMENT_NOT_FOUND, detail)
 
 
 def _check_kind(message: Message, contract: Contract) -> None:

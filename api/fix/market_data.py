@@ -17,8 +17,9 @@ from typing import Final
 from api.backend.fix_gateway import FixGateway
 from api.backend.interface import Backend
 from api.backend.queries import Book, MarketSnapshotOf, ResolveInstrument
-from api.backend.values import BookUpdate, Caller, MarketSnapshot
+from api.backend.values import BookUpdate, Caller, Contract, MarketSnapshot
 from api.errors import ApiError
+from api.fix import instruments
 from api.fix.conflation import Conflation
 from api.fix.messages import InvalidMessage, Message, Reason, compose, decimal, join, timestamp
 from api.fix.order_messages import text_of
@@ -273,6 +274,9 @@ class MarketData:
         for key in tuple(self._requests):
             self._unsubscribe(key)
 
+    def _contract(self, name: str) -> Contract:
+        return self._backend.ask(ResolveInstrument(name))
+
     def _unsubscribe(self, key: tuple[str, str]) -> None:
         for subscription in self._requests.pop(key, ()):
             self._feeds.remove(subscription)
@@ -334,7 +338,7 @@ class MarketData:
         if not entry_types <= {BID, OFFER, TRADE, *STATISTICS}:
             raise RequestRejected(8, "MDEntryType (269) must be 0, 1, 2, 4, 5, 6, 7, 8, B or C")
         try:
-            contracts = [self._backend.ask(ResolveInstrument(entry["55"])) for entry in message.groups["146"]]
+            contracts = [instruments.contract_of(entry, self._contract) for entry in message.groups["146"]]
         except ApiError as error:
             raise RequestRejected(0, text_of(error)) from None
         incremental = message.get("265") != "0"
@@ -350,7 +354,7 @@ class MarketData:
             self._unsubscribe(("e", request_id))
         if kind == UNSUBSCRIBE:
             return []
-        instrument_id = self._backend.ask(ResolveInstrument(message.identifier("55"))).instrument_id
+        instrument_id = instruments.contract_of(message, self._contract).instrument_id
         if kind == SUBSCRIBE:
             if self._count >= SUBSCRIPTIONS_MAX:
                 raise InvalidMessage(

@@ -107,7 +107,7 @@ _shapes: set[tuple[str, ...]] = set()  # a message type and its tags, known to b
 class Message(dict[str, str]):
     """A parsed FIX message: its field values by tag. The methods that read a value raise InvalidMessage."""
 
-    groups: Mapping[str, list[dict[str, str]]] = {}
+    groups: Mapping[str, list[Message]] = {}
     problem: InvalidMessage | None = None  # the first violation found while parsing
 
     def required(self, tag: str) -> str:
@@ -249,17 +249,20 @@ def _fields(body: str, problems: list[InvalidMessage]) -> list[tuple[str, str]]:
 
 def _group(
     count_tag: str, count: str, fields: list[tuple[str, str]], place: int, problems: list[InvalidMessage]
-) -> tuple[list[dict[str, str]], int]:
+) -> tuple[list[Message], int]:
     """Parse the FIX repeating group that starts at index `place`. Return its entries and the index after it."""
     first, members = GROUPS[count_tag]
-    entries: list[dict[str, str]] = []
+    entries: list[Message] = []
     while place < len(fields) and fields[place][0] in members:
         tag, value = fields[place]
         place += 1
         if tag == first:
-            entries.append({})
+            entries.append(Message())
         if entries:
             entries[-1][tag] = value
+            if tag in GROUPS:
+                nested, place = _group(tag, value, fields, place, problems)
+                entries[-1].groups = {**entries[-1].groups, tag: nested}
         else:
             problems.append(InvalidMessage(Reason.GROUP_ORDER, tag, f"group {count_tag} must start with tag {first}"))
     if count.lstrip("0") != str(len(entries)).lstrip("0"):

@@ -108,6 +108,8 @@ def new_order(message: Message) -> requests.SubmitOrder:
     }
     if message.get("59") == "4":
         terms["volume_condition"] = "ALL"
+    if message.get("59") == "6" and "432" not in message:
+        raise unsupported("TimeInForce (59) 6 needs ExpireDate (432)")
     if not UNUSUAL_TAGS.isdisjoint(message):
         _add_conditions(message, terms)
     return requests.SubmitOrder(**terms)
@@ -163,8 +165,9 @@ def change(message: Message, found: Execution | None) -> requests.CancelOrder | 
     order = found.order
     if (side == "BUY") != (order.direction > 0):
         raise unsupported("Side (54) must match the original order")
-    code = order.instrument_id.partition(".")[2]
-    if symbol not in (order.instrument_id, code, code.rstrip("0123456789"), order.instrument_id.rstrip("0123456789")):
+    full = order.instrument_id.casefold()
+    code = full.partition(".")[2]
+    if symbol.casefold() not in (full, code, code.rstrip("0123456789"), full.rstrip("0123456789")):
         raise unsupported(f"Symbol (55) must match the original order, which is for {order.instrument_id}")
     if message["35"] == "F":
         return requests.CancelOrder(account_id=order.account_id, order_id=order.order_id, request_id=request_id)

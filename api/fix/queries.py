@@ -13,10 +13,10 @@ from api.backend.fix_gateway import FixGateway
 from api.backend.fix_reports import Execution
 from api.backend.fix_streams import Stream
 from api.backend.queries import AllListed, ClientQuery, MarketSnapshotOf, ResolveInstrument, TradingDay
-from api.backend.values import Caller, MarketSnapshot
+from api.backend.values import Caller, Contract, MarketSnapshot
 from api.bodies.positions import Position
 from api.errors import PERMISSION_DENIED, ApiError, Refused
-from api.fix import order_messages
+from api.fix import instruments, order_messages
 from api.fix.messages import Message, compose, decimal, join, timestamp
 from api.fix.reports import execution_report
 from api.identity.permissions import P, any_of
@@ -60,6 +60,9 @@ class Queries:
         refuses = not self._caller.may(request_cost.EXEMPT_PERMISSION)
         return request_cost.Meter(self._rows, self._caller.user_id, request_cost.ORDINARY_SOCKET_ROWS, refuses=refuses)
 
+    def _contract(self, name: str) -> Contract:
+        return self._backend.ask(ResolveInstrument(name))
+
     def _new_id(self) -> str:
         return self._context.random_bytes(8).hex()
 
@@ -94,7 +97,7 @@ class Queries:
         request_id, instrument_id = message.identifier("584"), ""
         if message.choice("585", {"1": True, "7": False}):
             message.required("55")
-            instrument_id = self._backend.ask(ResolveInstrument(message.identifier("55"))).instrument_id
+            instrument_id = instruments.contract_of(message, self._contract).instrument_id
         direction = message.choice("54", DIRECTIONS) if "54" in message else 0
         with self._meter():
             order_ids = self._gateway.live_orders(self._caller, message.identifier("1"), instrument_id, direction)
@@ -112,29 +115,34 @@ class Queries:
                 yield execution_report(found) + progress
 
     def _positions(self, message: Message) -> Iterable[str]:
-        account_id, symbol, request_id = map(message.identifier, ("1", "55", "710"))
+        account_id, request_id = map(message.identifier, ("1", "710"))
         party = ((453, 1), (448, self._caller.user_id), (447, "D"), (452, 24), (1, account_id), (581, 1))
-        result, text, positions = 0, "", []
+        positions: list[Position] = []
         if message["724"] != "0" or message.get("263", "0") != "0":
             result, text = 4, "only a snapshot of positions is offered: set PosReqType (724) to 0, and omit tag 263"
         else:
-            query = requests.QueryPosition(account_id=account_id, instrument_id=symbol)
-            reply = self._backend.ask(ClientQuery(self._caller, query))
-            assert reply is not None
-            if reply.error is not None:
-                result = 3 if reply.error.code == PERMISSION_DENIED.code else 1
-                text = f"{reply.error.code} {reply.error.name}: {reply.error.message}"
-            else:
-                positions = [
-                    Position(**one) for one in reply.data["positions"] if one["volume_long"] or one["volume_short"]
-                ]
-                result = 0 if positions else 2
+            result, text, positions = self._find_positions(message, account_id)
         common: Any = ((710, request_id), (727, len(positions)), (728, result), *party)
         day = self._backend.ask(TradingDay()) or timestamp(self._context.clock.wall_ns())[:8]
         return [
             compose("AO", (721, self._new_id()), *common, (729, 2 if text else 0), (58, text)),
             *(compose("AP", (721, self._new_id()), *common, (715, day)) + self._position(one) for one in positions),
         ]
+
+    def _find_positions(self, message: Message, account_id: str) -> tuple[int, str, list[Position]]:
+        """Return the PosReqResult (728), the reason for a rejection, and the positions that a request asks for."""
+        try:
+            symbol = instruments.symbol_of(message, self._contract) if "55" in message else ""
+        except ApiError as error:
+            return 1, order_messages.text_of(error), []
+        query = requests.QueryPosition(account_id=account_id, instrument_id=symbol)
+        reply = self._backend.ask(ClientQuery(self._caller, query))
+        assert reply is not None
+        if reply.error is not None:
+            result = 3 if reply.error.code == PERMISSION_DENIED.code else 1
+            return result, f"{reply.error.code} {reply.error.name}: {reply.error.message}", []
+        positions = [Position(**one) for one in reply.data["positions"] if one["volume_long"] or one["volume_short"]]
+        return 0 if positions else 2, "", positions
 
     def _position(self, position: Position) -> str:
         instrument_id = f"{position.exchange_id}.{position.instrument_id.rpartition('.')[2]}"
@@ -156,7 +164,7 @@ class Queries:
             return [compose("y", *head, (560, 1))]
         if message["559"] == "0" and "55" in message:
             try:
-                instrument_ids = [self._backend.ask(ResolveInstrument(message.identifier("55"))).instrument_id]
+                instrument_ids = [instruments.contract_of(message, self._contract).instrument_id]
             except ApiError:
                 instrument_ids = []
         else:

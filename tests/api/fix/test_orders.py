@@ -100,6 +100,7 @@ async def test_rejections_carry_the_code_of_rest(node: Node) -> None:
         ([(541, 20270101)], 1, "MaturityDate (541)"),
         ([(207, "XDCE")], 1, "SecurityExchange (207)"),
         ([(48, "IF2701")], 1, "SecurityID (48)"),
+        ([(59, 6)], 11, "TimeInForce (59) 6 needs ExpireDate (432)"),
         ([(59, 7)], 11, "TimeInForce (59)"),
         ([(59, 2)], 99, "auction"),
         ([(77, "C"), (9077, "Y"), (54, 2)], 99, "INSUFFICIENT_POSITION"),
