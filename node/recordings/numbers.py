@@ -24,6 +24,13 @@ def cleaned(text: pl.Expr) -> pl.Expr:
     return pl.when(~bare.str.to_lowercase().is_in(NO_VALUE)).then(bare)
 
 
+def cleaned_column(texts: pl.Series) -> pl.Series:
+    """Apply `cleaned` to a column of dates or times, which seldom needs it."""
+    if texts.str.contains(r"^[0-9][0-9:./ -]*[0-9]$").all():
+        return texts
+    return texts.to_frame().select(cleaned(pl.col(texts.name))).to_series()
+
+
 class Numbers:
     """Parses the numbers in one market data file. It detects from the first rows whether the decimal mark is a point or
     a comma.
@@ -37,6 +44,8 @@ class Numbers:
         self._mark = options.decimal_mark or self._find_mark(first.head(2_000), fields)
 
     def _find_mark(self, sample: pl.DataFrame, fields: Sequence[str]) -> str:
+        if sample[fields[0]].dtype == pl.Float64:  # the table has parsed them
+            return "."
         cells = (
             sample.cast(dict.fromkeys(fields, pl.String))
             .unpivot(fields, index=LINE)

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import gc
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from decimal import Decimal
 from itertools import islice
 from pathlib import Path
@@ -54,6 +56,18 @@ def open_recording(
     return recording
 
 
+@contextmanager
+def _no_collection() -> Iterator[None]:
+    """Pause the garbage collector, which would scan a day's lists again and again. They hold no cycles."""
+    enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if enabled:
+            gc.enable()
+
+
 class Recording:
     """The market data read from a set of files. Rows of the same contract and trading day are merged, even if they come
     from different files.
@@ -87,7 +101,8 @@ class Recording:
         """
         source = self._rows((day.trading_day, day.contract.instrument_id), Report())
         if not day.period:
-            return TickDay(source).snapshots()
+            with _no_collection():
+                return TickDay(source).snapshots()
         hours = source.hours
         found, trading = BarDay(source, self._stampings), hours.trading if hours else ()
         return bar_paths.snapshots_of(found.bars, day.period, trading, self._open_interest_before(day), found.ends)

@@ -63,8 +63,10 @@ class RowReader:
             if not chunk.height:
                 continue
             numbers = self._numbers = self._numbers or Numbers(self._table, chunk, fields, self._options)
-            priced = pl.any_horizontal(pl.col(field).is_not_null() for field in fields if field in TRADED_PRICES)
-            typed = self._keep(self._typed(chunk, numbers, fields), priced, "no price")  # TqSdk pads with such rows
+            floats = _without_empty_depth(chunk.with_columns(numbers.parse(chunk, field) for field in fields))
+            filled = [field for field in fields if field in floats.columns]
+            priced = pl.any_horizontal(pl.col(field).is_not_null() for field in filled if field in TRADED_PRICES)
+            typed = self._keep(self._typed(floats, filled), priced, "no price")  # TqSdk pads with such rows
             if not typed.height:
                 continue
             typed = typed.with_columns(time_ns=self._times.parse(typed))
@@ -72,7 +74,7 @@ class RowReader:
             typed = typed.with_columns(day=trading_day(pl.col("time_ns"), pl.col("contract").is_in(timed)))
             if self._options.day:
                 typed = self._keep(typed, pl.col("day") == day_number(self._options.day), "other trading days")
-            yield typed.select("contract", "day", LINE, "time_ns", *fields)
+            yield typed.select("contract", "day", LINE, "time_ns", *filled)
 
     def _keep(self, rows: pl.DataFrame, wanted: pl.Expr, reason: str) -> pl.DataFrame:
         if (others := rows.filter(~wanted)).height:
@@ -123,11 +125,10 @@ class RowReader:
             self.unknown.setdefault(text, line)
         return symbol
 
-    def _typed(self, chunk: pl.DataFrame, numbers: Numbers, fields: list[str]) -> pl.DataFrame:
+    def _typed(self, floats: pl.DataFrame, fields: list[str]) -> pl.DataFrame:
         """Convert a batch's price columns to money units (0.0001 each) and its size columns to lots. Raises
         RecordingError.
         """
-        floats = chunk.with_columns(numbers.parse(chunk, field) for field in fields)
         floats = floats.with_columns(pl.when(pl.col(field).abs() < HUGE).then(field) for field in fields)
         converted: list[pl.Expr] = []
         checks: list[tuple[str, pl.Expr, str]] = []  # a field, the condition for a wrong value, and the problem
@@ -157,6 +158,14 @@ class RowReader:
         return floats.with_columns(converted)
 
 
+def _without_empty_depth(floats: pl.DataFrame) -> pl.DataFrame:
+    """Drop the columns behind the best quotes if they have no price. They are most of the columns of a CTP dump."""
+    deep = [name for name in floats.columns if name[-1] in "2345"]
+    if any(floats[name].is_between(0, HUGE, closed="none").any() for name in deep if name in BOOK_PRICES):
+        return floats
+    return floats.drop(deep)
+
+
 def _codes(chunk: pl.DataFrame) -> pl.Series:
     """Return the contract code of each row as the file spells it, or null if the row has none."""
     names = [name for name in ("instrument", SECOND_CODE) if name in chunk.columns]
@@ -165,4 +174,6 @@ def _codes(chunk: pl.DataFrame) -> pl.Series:
     codes = pl.Series(
         "code", [contracts.more_exact(code, "".join(second)) or None for code, *second in bare], pl.String
     )
+    if len(codes) == 1:
+        return codes.new_from_index(0, chunk.height)
     return chunk.join(spellings.with_columns(codes), names, "left", nulls_equal=True, maintain_order="left")["code"]

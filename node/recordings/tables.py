@@ -23,7 +23,7 @@ from node.recordings.files import Opened
 from node.recordings.options import ReadOptions
 from node.recordings.report import Report
 
-CHUNK_CHARACTERS: Final = 8 * 1024 * 1024
+CHUNK_CHARACTERS: Final = 16 * 1024 * 1024
 CHUNK_ROWS: Final = 100_000  # of a Parquet or Feather file
 LINE_CHARACTERS_MAX: Final = 65_536
 TITLE_LINES_MAX: Final = 30  # lines before the header
@@ -148,6 +148,7 @@ class TextTable:
             if len(following) < LINE_CHARACTERS_MAX:  # end of the file: keep the footer in the last chunk
                 text, following = text + following, self._read()
             lines = pl.Series("text", text.split("\n")).to_frame().with_row_index(LINE, first)
+            count = lines.height - text.endswith("\n")
             first += lines.height - 1
             lines = lines.filter(~pl.col("text").str.contains(_NO_CONTENT), pl.col("text") != self._header)
             lines = lines.with_columns(cells=pl.col("text").str.count_matches(self.separator, literal=True) + 1)
@@ -156,7 +157,8 @@ class TextTable:
             if not following:
                 lines = self._without_footer(lines, text.endswith("\n"))
             if lines.height:
-                yield self._cells(lines)
+                self._check_widths(lines)
+                yield self._split(lines, text if lines.height == count else "\n".join(lines["text"]))
             text = following
 
     def _read(self) -> str:
@@ -182,7 +184,7 @@ class TextTable:
             lines, complete = lines.head(-1), True
         return lines
 
-    def _cells(self, lines: pl.DataFrame) -> pl.DataFrame:
+    def _check_widths(self, lines: pl.DataFrame) -> None:
         titles, places = self.columns.titles, self.columns.places
         needed = max(places.values()) + 1
         filled = self._count(pl.col("text").str.strip_chars_end(f"{self.separator} "))
@@ -192,13 +194,14 @@ class TextTable:
             number, text, count = wrong.row(0)
             problem = f"expected {len(titles)} cells, found {count} in {quoted(text)}"
             raise RecordingError(problem, self.name, number, str(min(count, len(titles)) + 1))
-        return self._split(lines)
 
-    def _split(self, lines: pl.DataFrame) -> pl.DataFrame:
-        """Split lines into cells. Numbers stay text unless polars can parse all of them, which is much faster."""
+    def _split(self, lines: pl.DataFrame, text: str) -> pl.DataFrame:
+        """Split lines, which `text` joins, into cells. Numbers stay text unless polars can parse all of them, which is
+        much faster.
+        """
         places = self.columns.places
-        data = lines["text"].str.join("\n").item().encode()
-        texts = {str(place): pl.String() for place in range(max(lines["cells"]))}
+        data = text.encode()
+        texts = {str(place): pl.String() for place in range(lines.select(pl.max("cells")).item())}
         numbers = {str(place): pl.Float64() for field, place in places.items() if field not in TEXT_FIELDS}
         problem = "a cell spans several lines"
         for schema in ({**texts, **numbers}, texts) if self._plain_numbers else (texts,):

@@ -125,8 +125,9 @@ class TickDay:
         rows = source.keep(rows, (pl.col("bid1") < pl.col("ask1")).fill_null(True), "the bid is not below the ask")
         rows = source.keep(rows, pl.col("last").is_not_null() | (_volume == 0), "a volume without a price")
         content = pl.struct("time_ns", "volume", "last", *(name for side in sides for name in side))
-        same_file = pl.col(FILE) == pl.col(FILE).first().over(content)
-        repeated = (content == content.shift()).fill_null(False) | ~same_file
+        repeated = (content == content.shift()).fill_null(False)
+        if _files_overlap(rows):
+            repeated |= pl.col(FILE) != pl.col(FILE).first().over(content)
         rows = source.keep(rows, ~repeated, "repeats of another row")
         step = pl.int_range(pl.len()) * 1_000
         return rows.with_columns(
@@ -210,8 +211,12 @@ class TickDay:
         """
         names = [(f"{side}{n}", f"{side}_volume{n}") for n in range(1, min(depth, LEVELS_MAX) + 1)]
         columns = [
-            zip(self._rows[price], self._rows[size], strict=True) for price, size in names if size in self._rows.columns
+            zip(self._rows[price].to_list(), self._rows[size].to_list(), strict=True)
+            for price, size in names
+            if size in self._rows.columns
         ]
+        if len(columns) == 1:
+            return [[level] if level[0] else [] for level in columns[0]]
         sign = 1 if side == "ask" else -1
         books = []
         for levels in zip(*columns, strict=True):
@@ -226,41 +231,68 @@ class TickDay:
     def snapshots(self) -> list[Snapshot]:
         """Return the trading day's market snapshots, each with the trades since the previous snapshot."""
         rows, depth, earlier = self._rows, self._depth(), self._earlier_volume()
-        exact = self._has_exact_turnover()
         first = rows.row(0, named=True)
-        earlier_turnover = (first["turnover"] or 0) if earlier else 0
-        high, low = (first["high"], first["low"]) if earlier else (0, 0)  # the extremes that trades have reached
-        usual_lots = max(1, int(rows.select(_volume.diff().filter(_volume.diff() > 0).median()).item() or 1))
-        columns = rows.select(
-            "time_ns", "open_interest", "auction", "last", "high", "low", "volume", "turnover", "open"
+        turnover = pl.col("turnover") - ((first["turnover"] or 0) if earlier else 0)
+        rows = rows.with_columns(
+            volume=_volume - earlier,
+            turnover=turnover if self._has_exact_turnover() else pl.lit(None, pl.Int64),
+            untraded=_volume == 0,
         )
-        snapshots: list[Snapshot] = []
-        before, known = Snapshot(0, [], [], []), True  # known: `before` has its turnover
-        for row, bids, asks in zip(
-            columns.iter_rows(), self._side("bid", depth), self._side("ask", depth), strict=True
-        ):
-            time_ns, interest, auction, last, day_high, day_low, volume, turnover, opening = row
-            now = Snapshot(time_ns, bids, asks, [], interest, auction, last, day_high, day_low, volume - earlier)
-            if usable := exact and turnover is not None:
-                now.turnover = turnover - earlier_turnover
-            if (lots := now.volume - before.volume) > 0:
-                touched = [price for price, old in ((day_high, high), (day_low, low)) if price and price != old]
-                money = now.turnover - before.turnover if usable and known else None
-                now.trades = trades.infer(before, now, lots, money, touched, 0 if before.volume or earlier else opening)
-                prices = [price for price, _, _ in now.trades]
-                high, low = max(high, *prices), min(low or prices[0], *prices)
-            if not depth:
-                made_up = (
-                    trades.book_around(last, now.trades[-1][2], usual_lots)
-                    if now.trades
-                    else (before.bids, before.asks)
-                )
-                now.bids, now.asks = made_up
-            snapshots.append(now)
-            before, known = now, usable or not volume
+        statistics = ("open_interest", "auction", "last", "high", "low", "volume")
+        snapshots = list(
+            map(
+                Snapshot,
+                rows["time_ns"].to_list(),
+                self._side("bid", depth),
+                self._side("ask", depth),
+                [[] for _ in range(rows.height)],
+                *(rows[name].to_list() for name in statistics),
+                rows["turnover"].fill_null(0).to_list(),
+            )
+        )
+        _add_trades(snapshots, rows, (first["high"], first["low"]) if earlier else None, has_book=depth > 0)
         if earlier or not rows["high"][-1]:
             _set_extremes(snapshots)
         return snapshots
+
+
+def _add_trades(
+    snapshots: list[Snapshot], rows: pl.DataFrame, extremes: tuple[int, int] | None, *, has_book: bool
+) -> None:
+    """Infer the trades of each snapshot, and make up its book if the file has none. `extremes` are the high and low
+    before the first row, if the file begins in mid-session.
+    """
+    turnover, untraded = pl.col("turnover"), pl.col("untraded")
+    steps = rows.select(
+        lots=_volume - _volume.shift(fill_value=0),
+        money=turnover - turnover.fill_null(pl.when(untraded).then(0)).shift(fill_value=0),
+        opening=pl.when(_volume.shift(fill_value=0) == 0, extremes is None).then("open").otherwise(0),
+    )
+    usual_lots = max(1, int(rows.select(_volume.diff().filter(_volume.diff() > 0).median()).item() or 1))
+    high, low = extremes or (0, 0)  # the prices that trades have reached
+    before = Snapshot(0, [], [], [])
+    for now, lots, money, opening in zip(snapshots, *(column.to_list() for column in steps), strict=True):
+        if lots > 0:
+            last = now.last
+            inside = not opening and now.high == high >= last >= low == now.low
+            if inside and (money is None or money == last * lots):
+                now.trades.append((last, lots, trades.direction_of(last, before, now)))
+            elif inside and low:  # no trade can set a new high or low
+                now.trades = trades.infer(before, now, lots, money, ())
+            else:
+                touched = [price for price, old in ((now.high, high), (now.low, low)) if price and price != old]
+                now.trades = trades.infer(before, now, lots, money, touched, opening)
+                high, low = max(high, max(now.trades)[0]), min(low or last, min(now.trades)[0])
+        if not has_book:
+            now.bids, now.asks = (
+                trades.book_around(now.last, now.trades[-1][2], usual_lots) if lots > 0 else (before.bids, before.asks)
+            )
+        before = now
+
+
+def _files_overlap(rows: pl.DataFrame) -> bool:
+    """Return True if two files have rows with the same time. The rows must be sorted by time."""
+    return bool(rows.select(((_time.diff() == 0) & (pl.col(FILE).diff() != 0)).any()).item())
 
 
 def _set_extremes(snapshots: list[Snapshot]) -> None:

@@ -14,7 +14,7 @@ from api.tables.problems import Unreadable
 from node.exchange.trading_day.calendar import DAY_SECONDS, HOUR_SECONDS, SECOND_NS, SHANGHAI_SECONDS, day_number
 from node.recordings.errors import RecordingError, quoted
 from node.recordings.night_dates import DAWN_NS, EVENING_NS, NightDates
-from node.recordings.numbers import cleaned
+from node.recordings.numbers import cleaned, cleaned_column
 from node.recordings.options import ReadOptions
 from node.recordings.report import Report
 from node.recordings.tables import LINE, Table
@@ -68,7 +68,7 @@ class Times:
         """Parse the timestamps in a batch of market data rows as nanoseconds since 1970. The batch must have a
         `contract` column. Raises RecordingError.
         """
-        rows = chunk.with_columns(stamp=cleaned(pl.col(self._field)))
+        rows = chunk.with_columns(stamp=cleaned_column(chunk[self._field]))
         self._check(rows, pl.col("stamp").is_null(), self._field, "the time is missing")
         if not self._options.date_format and rows["stamp"].str.contains(_SINCE_EPOCH).all():
             times = self._since_epoch(rows)
@@ -157,7 +157,7 @@ class Times:
         places = self._table.columns.places
         if (rows["date_text"] != "").any():
             dated = self._days(rows, rows["date_text"], self._field)
-        elif "date" in places and self._field == "time" and rows.select(cleaned(pl.col("date"))).count().item():
+        elif "date" in places and self._field == "time" and cleaned_column(rows["date"]).count():
             dated = self._days(rows, rows["date"], "date")
         elif "trading_day" in places and self._field != "trading_day":
             dated, self._night_date = (

@@ -31,14 +31,17 @@ def infer(
         for at, size in ((price, rest - above), (price + 1, above)):
             if size:
                 sizes[at] = sizes.get(at, 0) + size
-    trades = [(price, size, _direction(price, before, now)) for price, size in sizes.items()]
-    trades.sort(key=lambda trade: (trade[0] == now.last, trade[0] != first, trade[2], trade[2] * trade[0]))
+    trades = [(price, size, direction_of(price, before, now)) for price, size in sizes.items()]
+    if len(trades) > 2:
+        trades.sort(key=lambda trade: (trade[0] == now.last, trade[0] != first, trade[2], trade[2] * trade[0]))
+    else:
+        trades.reverse()  # the last price comes last
     if first and trades[0][0] != first and not opening and first == now.last and sizes[first] > 1:
         trades[-1], opening = (first, sizes[first] - 1, trades[-1][2]), True
-    return [(first, 1, _direction(first, before, now)), *trades] if opening else trades
+    return [(first, 1, direction_of(first, before, now)), *trades] if opening else trades
 
 
-def _direction(price: int, before: Snapshot, now: Snapshot) -> int:
+def direction_of(price: int, before: Snapshot, now: Snapshot) -> int:
     """Guess whether a trade's taker bought or sold, by comparing its price with the quotes before the trade, then with
     those after it, and finally with the mid price.
     """
