@@ -147,7 +147,7 @@ class TextTable:
             following = self._read()
             if len(following) < LINE_CHARACTERS_MAX:  # end of the file: keep the footer in the last chunk
                 text, following = text + following, self._read()
-            lines = pl.Series("text", text.split("\n")).to_frame().with_row_index(LINE, first)
+            lines = pl.Series("text", [text]).str.split("\n").explode().to_frame().with_row_index(LINE, first)
             count = lines.height - text.endswith("\n")
             first += lines.height - 1
             lines = lines.filter(~pl.col("text").str.contains(_NO_CONTENT), pl.col("text") != self._header)

@@ -275,10 +275,8 @@ def _add_trades(
         if lots > 0:
             last = now.last
             inside = not opening and now.high == high >= last >= low == now.low
-            if inside and (money is None or money == last * lots):
-                now.trades.append((last, lots, trades.direction_of(last, before, now)))
-            elif inside and low:  # no trade can set a new high or low
-                now.trades = trades.infer(before, now, lots, money, ())
+            if inside and (found := trades.at_one_or_two_prices(before, now, lots, money)):
+                now.trades = found
             else:
                 touched = [price for price, old in ((now.high, high), (now.low, low)) if price and price != old]
                 now.trades = trades.infer(before, now, lots, money, touched, opening)

@@ -31,17 +31,28 @@ def infer(
         for at, size in ((price, rest - above), (price + 1, above)):
             if size:
                 sizes[at] = sizes.get(at, 0) + size
-    trades = [(price, size, direction_of(price, before, now)) for price, size in sizes.items()]
-    if len(trades) > 2:
-        trades.sort(key=lambda trade: (trade[0] == now.last, trade[0] != first, trade[2], trade[2] * trade[0]))
-    else:
-        trades.reverse()  # the last price comes last
+    trades = [(price, size, _direction(price, before, now)) for price, size in sizes.items()]
+    trades.sort(key=lambda trade: (trade[0] == now.last, trade[0] != first, trade[2], trade[2] * trade[0]))
     if first and trades[0][0] != first and not opening and first == now.last and sizes[first] > 1:
         trades[-1], opening = (first, sizes[first] - 1, trades[-1][2]), True
-    return [(first, 1, direction_of(first, before, now)), *trades] if opening else trades
+    return [(first, 1, _direction(first, before, now)), *trades] if opening else trades
 
 
-def direction_of(price: int, before: Snapshot, now: Snapshot) -> int:
+def at_one_or_two_prices(before: Snapshot, now: Snapshot, lots: int, turnover: int | None) -> list[Trade] | None:
+    """Return quickly what `infer` would without a new high, low or opening price, if all lots traded at the last price
+    or one tick from it. Otherwise return None.
+    """
+    last = now.last
+    excess = 0 if turnover is None else turnover - last * lots
+    if not excess:
+        return [(last, lots, _direction(last, before, now))]
+    other, size = (last + 1, excess) if excess > 0 else (last - 1, -excess)
+    if size >= lots or not max(now.low, 1) <= other <= now.high:
+        return None
+    return [(other, size, _direction(other, before, now)), (last, lots - size, _direction(last, before, now))]
+
+
+def _direction(price: int, before: Snapshot, now: Snapshot) -> int:
     """Guess whether a trade's taker bought or sold, by comparing its price with the quotes before the trade, then with
     those after it, and finally with the mid price.
     """
