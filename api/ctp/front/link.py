@@ -1,0 +1,146 @@
+"""One connection from the library, with a bounded queue of callbacks."""
+
+from __future__ import annotations
+
+import logging
+import secrets
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+import trio
+
+from api.ctp.front import frames
+from api.ctp.front.frames import Frame, FrameParser, Greeting, Request
+from api.ctp.interface.abi import RECORD_BYTES_MAX, Abi
+from api.ctp.interface.layout import Row
+from api.ctp.records.errors import Refusal
+
+log = logging.getLogger(__name__)
+
+HEARTBEAT_S: Final = 3.0  # the library reconnects after 10 s of silence
+PAUSE_BYTES: Final = 1 << 18  # whatever can wait for the program does so above this many unsent bytes
+UNSENT_BYTES_MAX: Final = {"Trader": 1 << 25, "Md": 1 << 21}  # one log entry can end thousands of orders
+
+
+class Link:
+    """All calls made between two `await`s leave in one frame, which the library delivers whole or not at all.
+
+    `scope` covers the connection's tasks. `identity` holds the fields that are added to every record.
+    """
+
+    abi: Abi  # set by `accept`
+
+    def __init__(self, stream: trio.abc.Stream, scope: trio.CancelScope) -> None:
+        self.scope = scope
+        self.session_id = secrets.randbelow(2**31 - 1) + 1
+        self.identity: Row = {}
+        self._stream = stream
+        self._parser = FrameParser()
+        self._frames: Iterator[Frame] = iter(())
+        self._unsent = bytearray()
+        self._unsent_max = UNSENT_BYTES_MAX["Md"]
+        self._is_sending = False
+        self._wake = trio.Event()
+        self._sent = trio.lowlevel.ParkingLot()
+
+    # Requests
+
+    async def greeting(self) -> Greeting:
+        """Wait for the library's first frame. Raises Malformed."""
+        frame = await self._next_frame()
+        if frame is None:
+            raise trio.BrokenResourceError
+        return frames.greeting(frame)
+
+    def accept(self, abi: Abi, side: str, *, strict: bool) -> None:
+        self.abi, self._unsent_max = abi, UNSENT_BYTES_MAX[side]
+        self.send(frames.call(frames.HELLO, frames.describe_slots(abi, strict=strict), self.session_id))
+        self.send(frames.call(abi.callbacks["OnFrontConnected"][0]))
+
+    async def next_request(self) -> Request | None:
+        """Return the next request, or None once the program has disconnected. Raises Malformed."""
+        await self.wait_for_room()
+        frame = await self._next_frame()
+        return None if frame is None else frames.request(self.abi, frame)
+
+    async def _next_frame(self) -> Frame | None:
+        while (frame := next(self._frames, None)) is None:
+            if not (data := await self._stream.receive_some()):
+                return None
+            self._frames = self._parser.feed(data)
+        return frame
+
+    # Callbacks
+
+    def push(self, callback: str, row: Row, *more: bytes | int) -> None:
+        slot, layout = self.abi.callbacks[callback]
+        assert layout is not None, callback
+        self.send(frames.call(slot, layout.pack(self.identity | row), *more))
+
+    def info(self, refusal: Refusal | None = None) -> bytes:
+        """Return the record that says how a request ended."""
+        number, text = (refusal.number, refusal.text) if refusal else (0, "CTP:成功")
+        return self.abi.info.pack({"ErrorID": number, "ErrorMsg": text})
+
+    def reply(self, request: Request, row: Row) -> None:
+        self.push(_response(request), row, self.info(), request.number, 1)
+
+    async def reply_rows(self, request: Request, rows: Iterable[Row]) -> None:
+        """Answer a query. An empty result is still one callback, with a null record and bIsLast set."""
+        callback, previous = _response(request), None
+        for row in rows:
+            if previous is not None:
+                self.push(callback, previous, 0, request.number, 0)
+                await self.wait_for_room()
+            previous = row
+        self.answered(request.serial)  # first, so that the last callback may send the next query
+        if previous is None:
+            self.send(frames.call(self.abi.callbacks[callback][0], 0, 0, request.number, 1))
+        else:
+            self.push(callback, previous, 0, request.number, 1)
+
+    def refuse(self, request: Request, refusal: Refusal) -> None:
+        self.answered(request.serial)
+        callback, info = _response(request), self.info(refusal)
+        if callback not in self.abi.callbacks:
+            self.send(frames.call(self.abi.callbacks["OnRspError"][0], info, request.number, 1))
+            return
+        slot, layout = self.abi.callbacks[callback]
+        echo = layout.pack(request.row) if layout else bytes(RECORD_BYTES_MAX)  # few programs check for null here
+        self.send(frames.call(slot, 0 if request.name.startswith("ReqQry") else echo, info, request.number, 1))
+
+    def answered(self, serial: int) -> None:
+        """Tell the library that it need not remember a request any longer."""
+        self.send(frames.call(frames.ANSWERED, serial))
+
+    # Sending
+
+    def send(self, call: bytes) -> None:
+        """Queue an encoded call. If the program has fallen too far behind, close the connection instead."""
+        if len(self._unsent) < self._unsent_max:
+            self._unsent += call
+            self._wake.set()
+        elif not self.scope.cancel_called:
+            log.warning("closed the connection of a CTP program that left %d bytes unread", len(self._unsent))
+            self.scope.cancel()
+
+    async def wait_for_room(self) -> None:
+        while len(self._unsent) > PAUSE_BYTES:
+            await self._sent.park()
+
+    async def flush(self) -> None:
+        while self._unsent or self._is_sending:
+            await self._sent.park()
+
+    async def keep_sending(self) -> None:
+        while True:
+            with trio.move_on_after(HEARTBEAT_S):
+                await self._wake.wait()
+            calls, self._unsent, self._wake, self._is_sending = self._unsent, bytearray(), trio.Event(), True
+            await self._stream.send_all(frames.frame_of(calls))
+            self._is_sending = False
+            self._sent.unpark_all()
+
+
+def _response(request: Request) -> str:
+    return "OnRsp" + request.name.removeprefix("Req").replace("Subscribe", "Sub")

@@ -1,0 +1,114 @@
+"""A trading program's access to its account, and the lists that the exchange keeps of its day."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from functools import partial
+from itertools import count
+from typing import Any, Final, NamedTuple
+
+from api.bodies.credentials import KEY_FORM
+from api.client import Account, NotFound, Order, Trade, TradingSocket, TrioClient, Unavailable
+from api.client.paging import PAGE_SIZE
+from api.ctp.front.link import Link
+from api.ctp.front.market import Market
+from api.ctp.interface.layout import Row
+from api.ctp.records.common import is_visible
+from api.ctp.records.errors import NO_ACCOUNT, Refusal
+
+log = logging.getLogger(__name__)
+
+Fetch = Callable[..., Awaitable[Any]]  # returns a page of a list
+
+TRADES_IN_MEMORY: Final = 1_000  # a node keeps so many of each account (docs/limits.md)
+ORDERS_IN_MEMORY: Final = 5_000  # half of what it keeps, since older orders count too
+HISTORY_S: Final = 60.0  # for one page
+_EXPIRY: Final = "E"  # begins the id of a position's closing at expiry, which has no order
+
+
+async def authenticate(client: TrioClient, request: Row, app_id: str) -> Account:
+    """Log in with a program's credentials, and return its account. Raises ClientError or Refusal.
+
+    An API key is too long for Password, so its beginning goes into AppID. BrokerID may be the name of an account.
+    """
+    if KEY_FORM.fullmatch(key := app_id + request["Password"]):
+        client.use_token(key)
+    else:
+        await client.login(request["UserID"], request["Password"])
+    accounts = sorted(
+        await client.accounts(), key=lambda one: (one.account_name != request["BrokerID"], one.account_id)
+    )
+    if not accounts:
+        raise Refusal(NO_ACCOUNT, "此用户还没有资金账户")
+    return accounts[0]
+
+
+class Activity(NamedTuple):
+    """An account's orders by id and its trades, both oldest first. Every trade's order is included."""
+
+    orders: dict[str, Order]
+    fills: list[Trade]
+
+
+@dataclass(frozen=True, slots=True)
+class Login:
+    """What the parts of a trading session share."""
+
+    link: Link
+    market: Market
+    client: TrioClient
+    socket: TradingSocket
+    account_id: str
+
+    async def activity(self, since_ns: int) -> Activity:
+        """Return what has been placed or traded since a time, and the older live orders. Raises ClientError."""
+        client, account_id = self.client, self.account_id
+        # Trades come first, so that no order is older than its trades.
+        trades = await self._since(since_ns, client.trades, "iter_trades", TRADES_IN_MEMORY)
+        placed = await self._since(since_ns, client.orders, "iter_orders", ORDERS_IN_MEMORY)
+        older = await all_pages(partial(client.orders, account_id, alive=True, end_ns=since_ns)) if since_ns else []
+        orders = {order.order_id: order for order in (*placed, *older) if is_visible(order.instrument_id)}
+        fills = {
+            (fill.order_id, fill.trade_id): fill
+            for fill in trades
+            if is_visible(fill.instrument_id) and not fill.trade_id.startswith(_EXPIRY)
+        }
+        for order_id in {order_id for order_id, _ in fills} - orders.keys():
+            try:
+                orders[order_id] = await client.order(order_id)
+            except NotFound:
+                log.warning("a CTP program misses the trades of order %s, which the history lacks", order_id)
+        found = [fill for fill in reversed(fills.values()) if fill.order_id in orders]
+        return Activity(dict(sorted(orders.items())), found)
+
+    async def _since(self, since_ns: int, fetch: Fetch, iterator: str, in_memory: int) -> list[Any]:
+        """Return orders or trades, newest first and perhaps some twice. Only a long list needs the slower history."""
+        items: list[Any] = []
+        for number in count(1):
+            page = await fetch(self.account_id, start_ns=since_ns, page=number, page_size=PAGE_SIZE)
+            if page.total >= in_memory:
+                break
+            items += page.items
+            if len(page.items) < PAGE_SIZE:
+                return items
+        history = partial(getattr(self.client.with_options(timeout_s=HISTORY_S), iterator), self.account_id)
+        try:
+            return [item async for item in history(start_ns=since_ns)]
+        except Unavailable as error:
+            if "allow_gaps" not in error.message:
+                raise
+            log.warning("a CTP program may miss orders and trades: %s", error.message)
+            return [item async for item in history(start_ns=since_ns, allow_gaps=True)]
+
+
+async def all_pages(fetch: Fetch) -> list[Any]:
+    """Return all items of a list that has numbered pages. Raises ClientError."""
+    items: list[Any] = []
+    for page in count(1):
+        found = (await fetch(page=page, page_size=PAGE_SIZE)).items
+        items += found
+        if len(found) < PAGE_SIZE:
+            break
+    return items

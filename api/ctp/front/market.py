@@ -1,0 +1,104 @@
+"""What all of a front's sessions share for one trading day: the contracts, their status and the exchange's clock."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Final
+
+import trio
+
+from api.client import Instrument, TrioClient
+from api.client.models import TradingDay
+from api.ctp.interface.layout import Row
+from api.ctp.records import market as records
+from api.ctp.records.common import compact, is_visible, moment
+from api.ctp.records.errors import NO_INSTRUMENT, Refusal
+
+POLL_S: Final = 1.0
+CONTRACTS_S: Final = 5.0  # how often the contracts are fetched if no session phase changes
+
+
+class Market:
+    """Call `load`, then `follow`, which returns when the trading day is over."""
+
+    def __init__(self, client: TrioClient) -> None:
+        self.day = ""  # YYYYMMDD
+        self.began_ns = 0
+        self.is_recorded = False  # the exchange's clock follows a recording
+        self.terms: dict[str, Instrument] = {}  # by full id
+        self.confirmed: dict[str, int] = {}  # when each account confirmed its statement
+        self.watchers: set[Callable[[Row], None]] = set()  # they get each change of status
+        self.ended = trio.Event()
+        self._client = client
+        self._session = TradingDay(None, [])
+        self._by_code: dict[str, Instrument] = {}
+        self._statuses: dict[tuple[str, str], str] = {}
+        self._loaded_at = 0.0
+        self._time_ns = self._offset_ns = 0
+
+    async def load(self) -> None:
+        """Raises ClientError."""
+        self._session = await self._client.market_session()
+        await self._load_contracts()
+        self.day = compact(self._session.trading_day) or moment(self.now_ns())[0]
+        self.began_ns = self._session.began_ns or 0
+
+    async def follow(self) -> None:
+        """Raises ClientError."""
+        while True:
+            await trio.sleep(POLL_S)
+            before, self._session = self._session, await self._client.market_session()
+            if self._session.trading_day != before.trading_day:
+                return
+            if self._session.calendars != before.calendars or trio.current_time() >= self._loaded_at + CONTRACTS_S:
+                await self._load_contracts()
+            else:
+                await self._set_clock()
+
+    def now_ns(self) -> int:
+        return self._time_ns if self.is_recorded else time.time_ns() + self._offset_ns
+
+    def saw(self, time_ns: int) -> None:
+        """Note a time that the exchange has reached."""
+        self._time_ns = max(self._time_ns, time_ns)
+
+    def closes_ns(self, terms: Instrument) -> int | None:
+        """Return the end of a contract's last session today, or None if it trades around the clock."""
+        hours = [part for one in self._session.calendars if one.calendar_id == terms.calendar for part in one.sessions]
+        return max((part.end_ns for part in hours), default=None)
+
+    def statuses(self) -> list[Row]:
+        return [records.status(name, state, self.now_ns()) for name, state in self._statuses.items()]
+
+    async def find(self, exchange: str, code: str) -> Instrument:
+        """Return a contract, whose exchange may be blank. Raises Refusal or ClientError."""
+        if code not in self._by_code and trio.current_time() >= self._loaded_at + POLL_S:
+            await self._load_contracts()  # it may be new
+        terms = self.terms.get(f"{exchange}.{code}") if exchange else self._by_code.get(code)
+        if terms is None:
+            raise Refusal(NO_INSTRUMENT, f"没有合约 {exchange}{'.' * bool(exchange)}{code}")
+        return terms
+
+    async def _load_contracts(self) -> None:
+        self._loaded_at = trio.current_time()
+        self.is_recorded = (await self._client.playback()).recorded_time
+        await self._set_clock()
+        listed = [terms for terms in await self._client.instruments(live=True) if is_visible(terms.instrument_id)]
+        self.terms = {terms.instrument_id: terms for terms in listed}
+        self._by_code = {terms.instrument_id.partition(".")[2]: terms for terms in listed}
+        before, self._statuses = self._statuses, records.statuses(listed)
+        rejoined = {  # contracts that have their product's status again
+            (exchange, code): self._statuses[exchange, self._by_code[code].product]
+            for exchange, code in before.keys() - self._statuses.keys()
+            if f"{exchange}.{code}" in self.terms
+        }
+        for name, state in (self._statuses | rejoined).items():
+            if before.get(name) != state:
+                for watcher in self.watchers:
+                    watcher(records.status(name, state, self.now_ns()))
+
+    async def _set_clock(self) -> None:
+        clock = await self._client.time()
+        self._offset_ns = clock.time_ns - time.time_ns()
+        self.saw(clock.state_time_ns)

@@ -1,0 +1,181 @@
+"""The `ReqQry…` requests of a trading session."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from itertools import chain
+from typing import Final
+
+from api.client import NotFound, Position
+from api.ctp.front.conditionals import ConditionalOrders
+from api.ctp.front.flow import PrivateFlow
+from api.ctp.front.frames import Request
+from api.ctp.front.login import Login
+from api.ctp.interface.layout import ENCODING, Row
+from api.ctp.records import market, orders, positions
+from api.ctp.records.common import EXCHANGES, compact, is_visible, moment
+from api.ctp.records.errors import BAD_FIELD, Refusal
+
+Query = Callable[[Row], Awaitable[Iterable[Row]]]
+
+STATEMENT_PIECE_BYTES: Final = 500
+# The exchange has none of these, so an empty result is the right answer.
+_EMPTY: Final = (
+    "CombAction", "EWarrantOffset", "ExecOrder", "ForQuote", "InvestorPositionCombineDetail", "OptionInstrCommRate",
+    "OptionInstrTradeCost", "OptionSelfClose", "ParkedOrder", "ParkedOrderAction", "Quote",
+)  # fmt: skip
+_FILTERS: Final = ("ExchangeID", "InstrumentID", "ExchangeInstID", "ProductID", "ProductClass", "OrderSysID", "TradeID")
+
+
+class Queries:
+    """`by_name` has a function for each supported query, which returns its rows before they are filtered."""
+
+    def __init__(self, login: Login, flow: PrivateFlow, conditionals: ConditionalOrders, *, strict: bool) -> None:
+        self._login = login
+        self._market = login.market
+        self._flow = flow
+        self._conditionals = conditionals
+        self._strict = strict
+        queries: dict[str, Query] = {
+            "BrokerTradingParams": self._trading_parameters,
+            "ClassifiedInstrument": self._instruments,
+            "DepthMarketData": self._quotes,
+            "Exchange": self._exchanges,
+            "Instrument": self._instruments,
+            "InstrumentCommissionRate": self._commissions,
+            "InstrumentMarginRate": self._instruments,
+            "Investor": self._investor,
+            "InvestorPosition": self._positions,
+            "InvestorPositionDetail": self._lots,
+            "Order": self._orders,
+            "Product": self._products,
+            "SettlementInfo": self._statement,
+            "SettlementInfoConfirm": self._confirmation,
+            "Trade": self._trades,
+            "TradingAccount": self._funds,
+            "TradingCode": self._exchanges,
+            "TradingNotice": self._notices,
+            **dict.fromkeys(_EMPTY, self._nothing),
+        }
+        self.by_name = {f"ReqQry{name}": query for name, query in queries.items()}
+
+    async def answer(self, request: Request) -> None:
+        """Raises Refusal or ClientError."""
+        rows = await self.by_name[request.name](request.row)
+        await self._login.link.reply_rows(request, _matching(request.row, rows))
+
+    async def confirm_statement(self, request: Request) -> None:
+        self._market.confirmed.setdefault(self._login.account_id, self._market.now_ns())
+        (row,) = await self._confirmation(request.row)
+        self._login.link.reply(request, row)
+
+    # The market
+
+    async def _exchanges(self, _: Row) -> list[Row]:
+        code = {"ClientID": self._login.account_id.rpartition("_")[2], "IsActive": 1, "ClientIDType": "1"}
+        return [
+            {"ExchangeID": name, "ExchangeName": full, "ExchangeProperty": "0"} | code
+            for name, full in EXCHANGES.items()
+        ]
+
+    async def _instruments(self, query: Row) -> Iterable[Row]:
+        if query.get("ClassType", "") not in ("", "0", "1") or query.get("TradingType") == "2":
+            return []  # options, combinations, or contracts that cannot be traded
+        return map(market.instrument, self._market.terms.values())
+
+    async def _products(self, _: Row) -> Iterable[Row]:
+        return map(
+            market.instrument, {(one.exchange_id, one.product): one for one in self._market.terms.values()}.values()
+        )
+
+    async def _commissions(self, _: Row) -> Iterable[Row]:
+        rates = (await self._login.client.fees(self._login.account_id)).rates
+        return [market.commission(fees) for fees in rates if fees.instrument_id in self._market.terms]
+
+    async def _quotes(self, query: Row) -> Iterable[Row]:
+        client, rows = self._login.client, []
+        for terms in await client.instruments(live=True):
+            if is_visible(terms.instrument_id) and any(_matching(query, [market.instrument(terms)])):
+                book = await client.orderbook(terms.instrument_id, depth=market.DEPTH)
+                row = market.quote(terms, terms, book.bids, book.asks, self._market.now_ns())
+                rows.append(market.dated(row, self._market.day, strict=self._strict))
+        return rows
+
+    # The account
+
+    async def _investor(self, _: Row) -> list[Row]:
+        account = await self._login.socket.query_account(self._login.account_id)
+        return [{"InvestorName": account.account_name, "IsActive": 1, "OpenDate": moment(account.created_at_ns)[0]}]
+
+    async def _trading_parameters(self, _: Row) -> list[Row]:
+        return [{"MarginPriceType": "4", "Algorithm": "1", "AvailIncludeCloseProfit": "0", "CurrencyID": "CNY"}]
+
+    async def _funds(self, _: Row) -> list[Row]:
+        return [positions.account(await self._login.socket.query_account(self._login.account_id))]
+
+    async def _positions(self, _: Row) -> list[Row]:
+        held = {one.instrument_id: one for one in await self._flow.positions()}
+        totals, terms = self._flow.totals, self._market.terms
+        closed = {name: Position(self._login.account_id, name) for name in totals.traded}
+        return [row for name, one in (closed | held).items() if name in terms for row in totals.rows(one, terms[name])]
+
+    async def _lots(self, _: Row) -> list[Row]:
+        lots, terms = await self._login.client.lots(self._login.account_id), self._market.terms
+        held = {one.instrument_id: one for one in await self._flow.positions() if one.instrument_id in terms}
+        return [positions.detail(lot, held[name], terms[name]) for lot in lots if (name := lot.instrument_id) in held]
+
+    async def _orders(self, query: Row) -> Iterable[Row]:
+        placed = (await self._login.activity(self._market.began_ns)).orders.values()
+        rows = (orders.current(orders.identity(order, orders.key_of(order)), order) for order in placed)
+        return _between(query, "InsertTime", chain(rows, self._conditionals.rows()))
+
+    async def _trades(self, query: Row) -> Iterable[Row]:
+        placed, fills = await self._login.activity(self._market.began_ns)
+        pairs = ((placed[fill.order_id], fill) for fill in fills if not fill.busted)
+        rows = (orders.trade(orders.identity(order, orders.key_of(order)), fill) for order, fill in pairs)
+        return _between(query, "TradeTime", rows)
+
+    async def _notices(self, _: Row) -> list[Row]:
+        return self._flow.notices
+
+    async def _statement(self, query: Row) -> list[Row]:
+        client, account_id, day = self._login.client, self._login.account_id, query["TradingDay"]
+        if not day:
+            settled = (await client.equity_curve(account_id)).points
+            if not settled:
+                return []
+            day = compact(settled[-1].date)
+        if not re.fullmatch(r"\d{8}", day, re.ASCII):
+            raise Refusal(BAD_FIELD, f"TradingDay 不能是 {day!r}，须为 YYYYMMDD 或留空")
+        try:
+            text = (await client.statement_text(account_id, f"{day[:4]}-{day[4:6]}-{day[6:]}")).text
+        except NotFound:
+            return []
+        return [{"TradingDay": day, "SequenceNo": n, "Content": piece} for n, piece in enumerate(pieces(text), 1)]
+
+    async def _confirmation(self, _: Row) -> list[Row]:
+        time_ns = self._market.confirmed.get(self._login.account_id)
+        return [] if time_ns is None else [{"ConfirmDate": self._market.day, "ConfirmTime": moment(time_ns)[1]}]
+
+    async def _nothing(self, _: Row) -> list[Row]:
+        return []
+
+
+def pieces(text: str) -> Iterator[str]:
+    """Cut a statement into pieces that fit a record. Unlike CTP, never cut inside a character."""
+    data, start = text.encode(ENCODING, "replace"), 0
+    while start < len(data):
+        piece = data[start : start + STATEMENT_PIECE_BYTES].decode(ENCODING, "ignore")
+        start += len(piece.encode(ENCODING))
+        yield piece
+
+
+def _matching(query: Row, rows: Iterable[Row]) -> Iterator[Row]:
+    wanted = {name: text for name in _FILTERS if (text := query.get(name, "").strip())}
+    return (row for row in rows if all(row.get(name, "").strip() == text for name, text in wanted.items()))
+
+
+def _between(query: Row, name: str, rows: Iterable[Row]) -> Iterator[Row]:
+    start, end = query[f"{name}Start"], query[f"{name}End"] or "24"
+    return (row for row in rows if start <= row[name] <= end)

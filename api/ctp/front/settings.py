@@ -1,0 +1,19 @@
+"""The options of a front."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True, slots=True)
+class FrontSettings:
+    """How a front treats its programs.
+
+    * `strict`: behave as a broker's production system does, where that is less convenient.
+    * `secret`: accept only programs that have this secret, and trade for them in `account_id` with the front's own
+      login, whatever credentials they send. Without it, each program logs in as a user of the exchange.
+    """
+
+    strict: bool = False
+    secret: str = field(default="", repr=False)
+    account_id: str = ""

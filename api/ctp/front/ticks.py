@@ -1,0 +1,131 @@
+"""One feed of snapshots for all of a front's market data sessions."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from decimal import Decimal
+from typing import Final
+
+import trio
+
+from api.client import BookMirror, Feed, Instrument, Level, TickEvent, TradingSocket
+from api.ctp.front import frames
+from api.ctp.front.link import Link
+from api.ctp.front.market import Market
+from api.ctp.interface.abi import Abi
+from api.ctp.records import market as records
+from api.ctp.records.market import DEPTH, SNAPSHOT_NS
+
+SUBSCRIBE_S: Final = 15.0
+RECORDED_PAUSE_S: Final = 0.05  # how soon the last change in a recording is sent
+
+
+class _Contract:
+    """The newest state of one contract, and the programs that subscribe to it."""
+
+    def __init__(self, terms: Instrument, book: BookMirror, tick: TickEvent) -> None:
+        self.terms = terms
+        self.book = book
+        self.tick = tick
+        self.links: set[Link] = set()
+        self.is_new = False  # `tick` has not been sent
+        self.book_seq = book.seq  # as last sent
+        self.time_ns = tick.time_ns  # as last sent
+
+
+class Ticks:
+    """Sends a contract's state after each half second of the exchange's clock in which it has changed.
+
+    A recording that is played faster therefore gives more than two snapshots a second.
+    """
+
+    def __init__(self, market: Market, socket: TradingSocket, nursery: trio.Nursery, *, strict: bool) -> None:
+        self._market = market
+        self._socket = socket
+        self._nursery = nursery
+        self._strict = strict
+        self._contracts: dict[str, _Contract] = {}
+        self._starting = trio.Lock()
+        nursery.start_soon(self._send_changes)
+
+    async def prepare(self, terms: Instrument) -> None:
+        """Follow a contract for the rest of the day. Raises ClientError."""
+        if self._market.ended.is_set():
+            await trio.sleep_forever()  # the connection is being closed
+        if terms.instrument_id not in self._contracts:
+            await self._nursery.start(self._follow, terms)
+
+    def subscribe(self, link: Link, instrument_id: str) -> None:
+        """Send a prepared contract's state to a program now, and after each change."""
+        contract = self._contracts[instrument_id]
+        contract.links.add(link)
+        self._send(contract, [link], max(contract.time_ns, contract.tick.time_ns))
+
+    def unsubscribe(self, link: Link, instrument_id: str) -> None:
+        self._contracts[instrument_id].links.discard(link)
+
+    async def _follow(self, terms: Instrument, task_status: trio.TaskStatus[None]) -> None:
+        name = terms.instrument_id
+        # The program that asked may leave meanwhile, but the first tick comes only once.
+        with trio.fail_after(SUBSCRIBE_S, shield=True):
+            async with self._starting:
+                if name in self._contracts:
+                    return task_status.started()
+                book = await self._socket.subscribe_orderbook(name, depth=DEPTH)
+                feed = await self._socket.subscribe("tick", name)
+                contract = self._contracts[name] = _Contract(terms, book, await _next_tick(feed))
+            task_status.started()
+        while True:
+            tick = await _next_tick(feed)
+            if contract.is_new and tick.time_ns // SNAPSHOT_NS != contract.tick.time_ns // SNAPSHOT_NS:
+                self._publish(contract, contract.tick.time_ns)
+            contract.tick, contract.is_new = tick, True
+            self._market.saw(tick.time_ns)
+
+    async def _send_changes(self) -> None:
+        market = self._market
+        while True:
+            await trio.sleep(RECORDED_PAUSE_S if market.is_recorded else (-market.now_ns() % SNAPSHOT_NS + 10**6) / 1e9)
+            now_ns = market.now_ns()
+            for name, contract in self._contracts.items():
+                before, contract.terms = contract.terms, market.terms.get(name, contract.terms)
+                limits_moved = _limits(before) != _limits(contract.terms)
+                if contract.is_new:
+                    if market.is_recorded or contract.tick.time_ns // SNAPSHOT_NS != now_ns // SNAPSHOT_NS:
+                        self._publish(contract, contract.tick.time_ns)
+                elif limits_moved or contract.book.seq != contract.book_seq:
+                    self._publish(contract, now_ns if market.is_recorded else now_ns - SNAPSHOT_NS)
+
+    def _publish(self, contract: _Contract, time_ns: int) -> None:
+        contract.is_new, contract.book_seq, contract.time_ns = False, contract.book.seq, max(contract.time_ns, time_ns)
+        if contract.links:
+            self._send(contract, list(contract.links), contract.time_ns)
+
+    def _send(self, contract: _Contract, links: Sequence[Link], time_ns: int) -> None:
+        tick, book = contract.tick, contract.book
+        bids = _levels(tick.bid_price, tick.bid_volume, book.bids, 1)
+        asks = _levels(tick.ask_price, tick.ask_volume, book.asks, -1)
+        row = records.quote(contract.terms, tick, bids, asks, time_ns)
+        row = records.dated(row, self._market.day, strict=self._strict)
+        calls: dict[Abi, bytes] = {}  # each version's record is packed once
+        for link in links:
+            if link.abi not in calls:
+                slot, layout = link.abi.callbacks["OnRtnDepthMarketData"]
+                assert layout is not None
+                calls[link.abi] = frames.call(slot, layout.pack(row))
+            link.send(calls[link.abi])
+
+
+async def _next_tick(feed: Feed) -> TickEvent:
+    tick = await anext(feed)
+    assert isinstance(tick, TickEvent)
+    return tick
+
+
+def _limits(terms: Instrument) -> tuple[Decimal | None, Decimal | None]:
+    return terms.lower_limit, terms.upper_limit
+
+
+def _levels(best: Decimal | None, volume: int, book: Sequence[Level], sign: int) -> list[Level]:
+    """Return the tick's best level and the book's levels behind it. The book may be newer than the tick."""
+    return [] if best is None else [Level(best, volume), *(one for one in book if sign * one.price < sign * best)]

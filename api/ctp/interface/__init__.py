@@ -1,0 +1,1 @@
+"""The binary interface of each CTP version: the order of its methods and the layout of its records."""

@@ -1,0 +1,104 @@
+"""The records of contracts, their status and their quotes."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from typing import Final
+
+from api.bodies.accounts import Fees
+from api.client import Instrument, Level
+from api.client.models import Tick
+from api.ctp.interface.layout import Row
+from api.ctp.records.common import DATED_LOTS, compact, moment, names
+
+NO_PRICE: Final = sys.float_info.max
+DEPTH: Final = 5
+SNAPSHOT_NS: Final = 500_000_000
+NOT_TRADING: Final = "1"
+# In order of precedence: a product has the first status that one of its contracts has.
+_STATUSES: Final = {
+    "continuous": "2", "auction_order": "3", "auction_no_cancel": "3", "auction_match": "5", "pre_open": "0",
+    "break": NOT_TRADING, "closed": "6",
+}  # fmt: skip
+
+
+def instrument(terms: Instrument) -> Row:
+    """Return one row that fills the records of a contract, its product and its margin rates."""
+    listed, expiry = compact(terms.listing_day), compact(terms.expiry_day)
+    return names(terms.instrument_id) | {
+        "InstrumentName": terms.name, "ProductID": terms.product, "ProductName": terms.product, "ProductClass": "1",
+        "PriceTick": terms.price_tick, "VolumeMultiple": terms.volume_multiple, "UnderlyingMultiple": 1,
+        "DeliveryYear": int(expiry[:4] or 0), "DeliveryMonth": int(expiry[4:6] or 0),
+        "MinLimitOrderVolume": terms.volume_min, "MaxLimitOrderVolume": terms.volume_max,
+        "MinMarketOrderVolume": terms.volume_min, "MaxMarketOrderVolume": terms.market_volume_max or terms.volume_max,
+        "CreateDate": listed, "OpenDate": listed, "ExpireDate": expiry,
+        "StartDelivDate": expiry, "EndDelivDate": expiry,
+        "InstLifePhase": "2" if terms.status == "suspended" else "1", "IsTrading": int(terms.status == "active"),
+        "PositionType": "2", "PositionDateType": "1" if terms.exchange_id in DATED_LOTS else "2",
+        "CombinationType": "0", "MaxMarginSideAlgorithm": "1" if terms.margin_rule == "larger_side" else "0",
+        "TradeCurrencyID": "CNY", "InvestorRange": "1", "HedgeFlag": "1",
+        "LongMarginRatio": terms.margin_long_rate, "ShortMarginRatio": terms.margin_short_rate,
+        "LongMarginRatioByMoney": terms.margin_long_rate, "LongMarginRatioByVolume": terms.margin_long_amount,
+        "ShortMarginRatioByMoney": terms.margin_short_rate, "ShortMarginRatioByVolume": terms.margin_short_amount,
+    }  # fmt: skip
+
+
+def commission(fees: Fees) -> Row:
+    return names(fees.instrument_id) | {
+        "InvestorRange": "1", "BizType": "1", "OpenRatioByMoney": fees.open_rate, "OpenRatioByVolume": fees.open_amount,
+        "CloseRatioByMoney": fees.close_rate, "CloseRatioByVolume": fees.close_amount,
+        "CloseTodayRatioByMoney": fees.close_today_rate, "CloseTodayRatioByVolume": fees.close_today_amount,
+    }  # fmt: skip
+
+
+def statuses(listed: Sequence[Instrument]) -> dict[tuple[str, str], str]:
+    """Return the status of each product, and of each contract whose own status differs, by exchange and code."""
+    ranked = list(_STATUSES.values())
+    own = [_STATUSES.get(terms.phase, NOT_TRADING) if terms.status == "active" else NOT_TRADING for terms in listed]
+    found: dict[tuple[str, str], str] = {}
+    for terms, status in zip(listed, own, strict=True):
+        product = terms.exchange_id, terms.product
+        found[product] = min(found.get(product, status), status, key=ranked.index)
+    for terms, status in zip(listed, own, strict=True):
+        if status != found[terms.exchange_id, terms.product]:
+            found[terms.exchange_id, terms.instrument_id.partition(".")[2]] = status
+    return found
+
+
+def status(name: tuple[str, str], state: str, time_ns: int) -> Row:
+    exchange, code = name
+    row = {"InstrumentStatus": state, "EnterTime": moment(time_ns)[1], "EnterReason": "1"}
+    return names(f"{exchange}.{code}") | row
+
+
+def quote(terms: Instrument, day: Tick | Instrument, bids: Sequence[Level], asks: Sequence[Level], time_ns: int) -> Row:
+    """Return a snapshot. Its time is a whole or a half second, since vn.py would read 5 ms as 500."""
+    date, time = moment(time_ns)
+    per_unit = terms.exchange_id == "CZCE"  # Zhengzhou's turnover lacks the multiplier; elsewhere the average has it
+    prices = {
+        "LastPrice": day.last_price, "PreSettlementPrice": terms.pre_settlement, "PreClosePrice": day.pre_close,
+        "OpenPrice": day.open, "HighestPrice": day.high, "LowestPrice": day.low, "ClosePrice": None,
+        "SettlementPrice": day.settlement, "UpperLimitPrice": terms.upper_limit, "LowerLimitPrice": terms.lower_limit,
+    }  # fmt: skip
+    row = names(terms.instrument_id) | {
+        "ActionDay": date, "UpdateTime": time, "UpdateMillisec": time_ns // SNAPSHOT_NS % 2 * 500,
+        "Volume": day.volume, "OpenInterest": day.open_interest, "PreOpenInterest": day.pre_open_interest,
+        "Turnover": day.turnover / (terms.volume_multiple if per_unit else 1),
+        "AveragePrice": (day.average_price or 0) * (1 if per_unit else terms.volume_multiple),
+    }  # fmt: skip
+    for side, levels in (("Bid", bids), ("Ask", asks)):
+        for place in range(DEPTH):
+            prices[f"{side}Price{place + 1}"] = levels[place].price if place < len(levels) else None
+            row[f"{side}Volume{place + 1}"] = levels[place].volume if place < len(levels) else 0
+    return row | {name: NO_PRICE if price is None else price for name, price in prices.items()}
+
+
+def dated(row: Row, trading_day: str, *, strict: bool) -> Row:
+    """Add the trading day to a snapshot. At night the real DCE sends it as ActionDay too, and CZCE not at all."""
+    if strict and not "06:00:00" <= row["UpdateTime"] < "18:00:00":
+        if row["ExchangeID"] == "DCE":
+            return row | {"TradingDay": trading_day, "ActionDay": trading_day}
+        if row["ExchangeID"] == "CZCE":
+            return row | {"TradingDay": row["ActionDay"]}
+    return row | {"TradingDay": trading_day}

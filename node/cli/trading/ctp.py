@@ -1,0 +1,97 @@
+"""`qaexchange ctp`: let unmodified CTP programs trade on this exchange."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from api.ctp.errors import SetupError
+from node.cli.options import AsOption, ConfigOption
+from node.errors import OperatorError
+
+app = typer.Typer(no_args_is_help=True, help="Let unmodified CTP programs trade on this exchange.")
+
+StrictOption = Annotated[
+    bool,
+    typer.Option("--strict", help="As in production: one query a second, a confirmed statement, and real night dates."),
+]
+
+
+@contextmanager
+def reported() -> Iterator[None]:
+    """Turn a SetupError into the error that the command line prints as one line."""
+    try:
+        yield
+    except SetupError as error:
+        raise OperatorError(str(error)) from error
+
+
+@app.command(context_settings={"allow_interspersed_args": False})
+def run(
+    program: Annotated[list[str], typer.Argument(metavar="-- PROGRAM [ARGUMENT]...", help="The program to run.")],
+    account: Annotated[
+        str | None, typer.Option("--account", metavar="ID", help="The account's id or name; default: your only one.")
+    ] = None,
+    strict: StrictOption = False,
+    front: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--front",
+            metavar="tcp://HOST:PORT",
+            help="Use this running front, with the user and password in the program's settings. Can be repeated.",
+        ),
+    ] = None,
+    config: ConfigOption = None,
+    user: AsOption = None,
+) -> None:
+    """Run a Linux program with this exchange in place of its broker. None of its files is changed."""
+    from node.cli.trading import ctp_front
+
+    with reported():
+        if not front:
+            raise typer.Exit(ctp_front.run_program(config, program, user, account, strict=strict))
+        if account or strict or user:
+            raise typer.BadParameter("--account, --strict and --as do not apply to a running front")
+        ctp_front.become_program(program, front)
+
+
+@app.command()
+def serve(
+    host: Annotated[
+        str, typer.Option("--host", metavar="HOST", help="The address to listen on. Passwords arrive unencrypted.")
+    ] = "127.0.0.1",
+    port: Annotated[int, typer.Option("--port", metavar="PORT", min=0, max=65535, help="0: any free port.")] = 8401,
+    strict: StrictOption = False,
+    config: ConfigOption = None,
+    user: AsOption = None,
+) -> None:
+    """Run a front for other people's programs until Ctrl-C. It reads market data with your login."""
+    from node.cli.trading import ctp_front
+
+    ctp_front.serve(config, user, host, port, strict=strict)
+
+
+@app.command()
+def learn(
+    directory: Annotated[Path, typer.Argument(metavar="DIR", help="The folder with the four ThostFtdc….h files.")],
+    version: Annotated[
+        str | None,
+        typer.Option("--version", metavar="N.N.N", help="Default: read from the trader library in DIR."),
+    ] = None,
+) -> None:
+    """Add a version of CTP from its headers."""
+    from api.ctp.interface import headers
+    from api.ctp.library.build import version_in
+
+    if version is None:
+        files = [path for path in directory.glob("*thosttraderapi*") if path.suffix in (".so", ".dll")]
+        found = {version_in(path.read_bytes()) for path in files if path.is_file()} - {None}
+        if len(found) != 1:
+            raise OperatorError(f"{directory} has no trader library of one version; give the version with --version")
+        version = str(found.pop())
+    with reported():
+        typer.echo(f"Added CTP {version} as {headers.learn(directory, version)}")

@@ -1,0 +1,132 @@
+"""The private flow across restarts of the program and the front, settlements and failovers."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+import trio
+
+from api.ctp.front.frames import QUICK, RESTART, RESUME
+from node.exchange.commands import PlaceOrder
+from tests.api.ctp.desk import Client, Desk, open_desk
+from tests.api.exchange import COPPER
+from tests.node.exchange.driver import BUY, OPEN, SELL
+
+pytestmark = pytest.mark.integration
+
+
+async def fill(desk: Desk, count: int = 1) -> None:
+    """Make trades for ada without CTP, in one log entry."""
+    buy, sell = [
+        PlaceOrder(who, COPPER, side, OPEN, 1, 0, 7_000) for who, side in ((desk.account, BUY), (desk.maker, SELL))
+    ]
+    await (await desk.cluster.leader()).apply(*[buy, sell] * count)
+
+
+async def trade_ids(client: Client) -> list[int]:
+    """Take the trades so far, checking that each came after its order."""
+    await client.query("InvestorPosition")
+    known, found = set(), []
+    for one in client.received:
+        if one.name == "OnRtnOrder":
+            known.add(one.row["OrderSysID"])
+        elif one.name == "OnRtnTrade":
+            assert one.row["OrderSysID"] in known
+            found.append(int(one.row["TradeID"]))
+    client.received[:] = [one for one in client.received if one.name not in ("OnRtnOrder", "OnRtnTrade")]
+    return found
+
+
+async def test_restart_resume_and_quick(desk: Desk) -> None:
+    for _ in range(3):
+        await fill(desk, 400)  # more than the exchange keeps in memory for its lists
+    first = await desk.logged_in(mode=RESTART)
+    assert await trade_ids(first) == list(range(1, 1_201))
+    (position,) = await first.query("InvestorPosition")
+    assert (position["Position"], position["OpenVolume"], position["YdPosition"]) == (1_200, 1_200, 0)
+    first.call("Release")
+
+    await fill(desk, 2)
+    resumed = await desk.logged_in(mode=RESUME)
+    assert await trade_ids(resumed) == [1_201, 1_202]
+    assert (await resumed.query("InvestorPosition"))[0]["OpenVolume"] == 1_202
+    resumed.call("Release")
+
+    await fill(desk)
+    quick = await desk.logged_in(mode=QUICK)
+    await fill(desk)
+    assert await trade_ids(quick) == [1_204]
+
+
+@pytest.mark.parametrize("has_events", [True, False], ids=["from events", "after a reset"])
+async def test_a_reconnection_repeats_and_misses_nothing(desk: Desk, has_events: bool) -> None:
+    ada = await desk.logged_in()
+    await fill(desk)
+    resting = ada.insert()
+    await ada.until(lambda: any(one.row["OrderStatus"] == "3" for one in ada.all("OnRtnOrder")))
+    assert await trade_ids(ada) == [1]
+    await desk.stop_front()
+    await fill(desk)
+    await desk.settle()
+    await fill(desk)
+    if not has_events:
+        desk.node.hub.private.of(desk.rest.user_id).kept.clear()
+    await desk.start_front()
+    day = ada.login["TradingDay"]
+    await ada.log_in()
+    assert ada.login["TradingDay"] > day
+    positions = await ada.query("InvestorPosition")
+    assert [(row["Position"], row["YdPosition"]) for row in positions] == [(2, 2), (1, 0)]
+    assert [one.row["OrderStatus"] for one in ada.all("OnRtnOrder") if one.row["OrderRef"] == resting] == ["5"]
+    assert await trade_ids(ada) == [2, 3]
+
+
+async def test_no_order_stays_submitting_after_the_front_dies(desk: Desk) -> None:
+    ada = await desk.logged_in()
+    session = ada.login["SessionID"]
+    await desk.quote(SELL, 7_000, 10)
+    with desk.node.holding() as held:
+        executed = ada.insert(LimitPrice=70_000.0)
+        await ada.until(lambda: len(held) == 1)
+        late = ada.insert(LimitPrice=70_000.0)
+        await ada.until(lambda: len(held) == 2)
+        never_read = ada.insert(LimitPrice=70_000.0)
+        invalid = ada.insert(InstrumentID="none")
+        await desk.stop_front()
+        proposal = held.pop(1)
+        del held[1:]
+    await ada.take("OnFrontDisconnected")
+    assert ada.call("ReqOrderInsert", {}) == -1
+    await desk.start_front()
+    await ada.until(lambda: ada.all("OnFrontConnected"))
+    assert ada.call("ReqOrderInsert", {}) == -1  # it would be filed under the old session
+    await ada.log_in()
+
+    def final() -> dict[str, tuple[int, str, str]]:
+        rows = [one.row for one in ada.all("OnRtnOrder")]
+        return {row["OrderRef"]: (row["SessionID"], row["OrderStatus"], row["OrderSubmitStatus"]) for row in rows}
+
+    lost = dict.fromkeys((late, never_read, invalid), (session, "5", "4"))
+    await ada.until(lambda: final() == lost | {executed: (session, "0", "3")})
+    proposal()  # the first copy arrives after the program was told that it is lost
+    await fill(desk)
+    assert await trade_ids(ada) == [1, 2]
+    assert (await desk.rest.positions(desk.account))[0].volume_long == 2
+
+    await desk.stop_front(), await desk.start_front(), await ada.log_in()
+    await ada.has_no_more()
+
+
+async def test_a_failover_is_invisible(tmp_path: Path, compiler: None) -> None:
+    async with open_desk(tmp_path, 3) as desk:
+        ada = await desk.logged_in()
+        await desk.quote(SELL, 7_000, 40)
+        for number in range(40):
+            ada.insert(LimitPrice=70_000.0)
+            await trio.sleep(0.002)
+            if number == 20:
+                await desk.cluster.stop(desk.node.name)
+        await ada.until(lambda: len(ada.all("OnRtnTrade")) >= 40)
+        assert await trade_ids(ada) == list(range(1, 41))
+        assert not ada.all("OnFrontDisconnected")
