@@ -47,7 +47,7 @@ static uint64_t now_ms(void) {
 enum { SLOTS = 256, FRONTS_MAX = 16, RECORD_MAX = 4096, NAME_MAX_BYTES = 128, FRAME_MAX = 1 << 26, KEPT_MAX = 4096 };
 enum { SILENCE_S = 10, RETRY_MS = 200, REFUSED_RETRY_MS = 5000, QUERY_INTERVAL_MS = 1000 };
 enum { HELLO = 0xFFFF, LOGGED_IN = 0xFFFE, CURSOR = 0xFFFD, ANSWERED = 0xFFFC, REFUSED = 0xFFFB }; /* not callbacks */
-enum { SIZE = 0x1FFF, NAMES = 0x2000, THROTTLED = 0x4000, KEPT = 0x8000 };     /* the bits of a slot's description */
+enum { BYTES = 0x1FFF, NAMES = 0x2000, THROTTLED = 0x4000, KEPT = 0x8000 };    /* the bits of a slot's description */
 enum { RESUME = 1, RECONNECT = 3 };                                            /* where the private flow starts */
 enum { NOT_CONNECTED = -1, TOO_MANY_UNANSWERED = -2, TOO_MANY_A_SECOND = -3 }; /* CTP's results of a request */
 enum { ON_FRONT_DISCONNECTED = 1, READ_FAILED = 0x1001 };
@@ -142,7 +142,7 @@ static int request(Api *api, int slot, void *record, int32_t number) {
     if ((kind & KEPT && api->kept_count >= KEPT_MAX) || (kind & THROTTLED && api->open_query))
         return TOO_MANY_UNANSWERED;
     if (kind & THROTTLED && now_ms() < api->next_query_ms) return TOO_MANY_A_SECOND;
-    int result = send_request(api, slot, number, record, kind & SIZE, kind & KEPT);
+    int result = send_request(api, slot, number, record, kind & BYTES, kind & KEPT);
     if (!result && kind & THROTTLED) api->open_query = api->serial, api->next_query_ms = now_ms() + QUERY_INTERVAL_MS;
     return result;
 }

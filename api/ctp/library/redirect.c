@@ -4,6 +4,7 @@
  */
 #define _GNU_SOURCE
 #include <fcntl.h>
+#include <limits.h>
 #include <link.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -79,7 +80,7 @@ static Kind examine(const char *path, char *version) {
 unsigned la_version(unsigned version) { return 1; }
 
 char *la_objsearch(const char *name, uintptr_t *cookie, unsigned flag) {
-    static char path[4096];
+    static char path[PATH_MAX];
     char version[VERSION_MAX];
     if (!strchr(name, '/') || examine(name, version) == OTHER) return (char *)name;
     const char *libraries = getenv("QAEXCHANGE_CTP_LIBRARIES");
@@ -91,11 +92,25 @@ char *la_objsearch(const char *name, uintptr_t *cookie, unsigned flag) {
     _exit(EXIT_REFUSED);
 }
 
+/* Finds the file that is mapped at an address. After a redirection, the loader still reports the vendor's name. */
+static int find_mapped_file(const void *address, char *path) {
+    char line[PATH_MAX + 128];
+    unsigned long start, end;
+    int found = 0;
+    FILE *maps = fopen("/proc/self/maps", "re");
+    while (maps && !found && fgets(line, sizeof line, maps))
+        found = sscanf(line, "%lx-%lx %*s %*s %*s %*s %4095[^\n]", &start, &end, path) == 3 &&
+                start <= (uintptr_t)address && (uintptr_t)address < end;
+    if (maps) fclose(maps);
+    return found;
+}
+
 /* Catches what the search cannot replace, such as a path with $ORIGIN in dlopen, before any of its code runs. */
 unsigned la_objopen(struct link_map *map, Lmid_t space, uintptr_t *cookie) {
-    char version[VERSION_MAX];
-    if (examine(*map->l_name ? map->l_name : "/proc/self/exe", version) != VENDORS) return 0;
-    dprintf(STDERR_FILENO, "qaexchange: %s contains CTP %s and cannot be redirected\n",
-            *map->l_name ? map->l_name : "the program", version);
+    char version[VERSION_MAX], path[PATH_MAX];
+    const char *name = *map->l_name ? map->l_name : "/proc/self/exe";
+    if (examine(name, version) != VENDORS) return 0;
+    if (find_mapped_file(map->l_ld, path) && examine(path, version) == OURS) return 0;
+    dprintf(STDERR_FILENO, "qaexchange: %s contains CTP and cannot be redirected\n", name);
     _exit(EXIT_REFUSED);
 }

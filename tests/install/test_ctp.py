@@ -1,0 +1,77 @@
+"""Unmodified CTP programs from their makers' packages, under `qaexchange ctp run`. They know only loopback."""
+
+from __future__ import annotations
+
+import json
+import os
+import platform
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from typing import NoReturn
+
+import pytest
+import trio
+
+from node.exchange.commands import PlaceOrder
+from tests.api.diff.market import newest_exchange
+from tests.api.exchange import COPPER
+from tests.install.pythons import ENVIRON, ROOT, uv
+from tests.node.exchange.driver import OPEN, SELL
+
+pytestmark = pytest.mark.integration
+
+# QAEXCHANGE_OPENCTP="6.5.1.7 6.7.2.8" tests other releases.
+OPENCTP = os.environ.get("QAEXCHANGE_OPENCTP", "6.3.15.7 6.7.11.0").split()
+
+
+def cannot(why: str) -> NoReturn:
+    """Skip the test, unless .ci/run requires it."""
+    (pytest.fail if os.environ.get("QAEXCHANGE_CTP_CLIENTS") == "required" else pytest.skip)(why)
+    raise AssertionError
+
+
+def install(folder: Path, *packages: str) -> None:
+    if platform.machine() != "x86_64" or shutil.which("cc") is None:
+        cannot("CTP programs need x86-64 and a C compiler")
+    wanted = ("--quiet", "--no-deps", "--only-binary", ":all:", "--target", folder, *packages)
+    if not uv("pip", "install", "--python", sys.executable, *wanted):
+        asked = (sys.executable, "-m", "pip", "install", "--retries", "0", "--no-compile", *wanted)
+        done = subprocess.run(asked, env=ENVIRON, capture_output=True, text=True, check=False)
+        if done.returncode:
+            cannot(f"pip cannot install {packages}: {done.stderr.strip()[-300:]}")
+
+
+@pytest.mark.parametrize("release", OPENCTP)
+async def test_openctp_trades(tmp_path: Path, release: str) -> None:
+    packages = tmp_path / "packages"
+    install(packages, f"openctp-ctp=={release}")
+    before = {path: path.stat().st_mtime_ns for path in packages.rglob("*.so")}
+    async with newest_exchange(tmp_path) as cluster:
+        node = await cluster.leader()
+        (user, _), (_, maker) = [await node.add_trader(name) for name in ("ada", "maker")]
+        await node.apply(PlaceOrder(maker, COPPER, SELL, OPEN, 1, 0, 7_000))
+        variables = {
+            "QAEXCHANGE_URL": node.url,
+            "QAEXCHANGE_TOKEN": node.token(user),
+            "PYTHONPATH": f"{packages}:{ROOT}",
+        }
+        program = (sys.executable, Path(__file__).with_name("openctp_program.py"))
+        command = (sys.executable, "-m", "node", "ctp", "run", "--config", ROOT / "cluster.toml", "--", *program)
+        done = await trio.run_process(
+            command, cwd=tmp_path, env=ENVIRON | variables, capture_stdout=True, capture_stderr=True, check=False
+        )
+        assert done.returncode == 7, done.stderr.decode()
+    assert json.loads(done.stdout) == {
+        "version": f"v{release.rpartition('.')[0]}_qaexchange",
+        "vendor": [],
+        "ask": 70_000,
+        "name": "沪铜2701",
+        "trade": [70_000, 1],
+        "states": "a115",
+        "errors": [50, 27],
+        "position": 1,
+        "balance": 10_000_000 - 17.5,
+    }
+    assert before == {path: path.stat().st_mtime_ns for path in packages.rglob("*.so")}
