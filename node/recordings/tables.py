@@ -23,7 +23,7 @@ from node.recordings.files import Opened
 from node.recordings.options import ReadOptions
 from node.recordings.report import Report
 
-CHUNK_CHARACTERS: Final = 16 * 1024 * 1024
+CHUNK_CHARACTERS: Final = 8 * 1024 * 1024
 CHUNK_ROWS: Final = 100_000  # of a Parquet or Feather file
 LINE_CHARACTERS_MAX: Final = 65_536
 TITLE_LINES_MAX: Final = 30  # lines before the header
