@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import Final
 
@@ -10,8 +11,17 @@ from api.errors import ApiError, Refused
 from api.fix.messages import ID_MAX, Message
 from node.exchange import rejects
 
-NAMES: Final = {"48": "SecurityID", "200": "MaturityMonthYear", "207": "SecurityExchange", "541": "MaturityDate"}
-TAGS: Final = frozenset((*NAMES, "15", "454", "461"))  # all that `check` reads
+NAMES: Final = {
+    "48": "SecurityID",
+    "65": "SymbolSfx",
+    "100": "ExDestination",
+    "200": "MaturityMonthYear",
+    "207": "SecurityExchange",
+    "231": "ContractMultiplier",
+    "541": "MaturityDate",
+}
+CURRENCY_NAMES: Final = {"15": "Currency", "120": "SettlCurrency"}
+TAGS: Final = frozenset((*NAMES, *CURRENCY_NAMES, "167", "454", "461"))  # all that `check` reads
 CURRENCIES: Final = ("CNY", "RMB")
 # Exchanges by their market identifier code (ISO 10383).
 EXCHANGES: Final = {"XSGE": "SHFE", "XINE": "INE", "XDCE": "DCE", "XZCE": "CZCE", "CCFX": "CFFEX", "XGFE": "GFEX"}
@@ -49,12 +59,14 @@ def check(message: Message, contract: Contract, resolve: Resolve) -> None:
     """
     _check_kind(message, contract)
     digits = contract.code[len(contract.code.rstrip("0123456789")) :]
-    exchange = EXCHANGES.get(message.get("207", ""), message.get("207"))
     month, expiry = message.get("200", ""), str(contract.terms.expiry_day)
     agrees = {
         "48": not _contradicts(message.get("48", ""), contract, resolve),
+        "65": bool(digits) and message.get("65", "").endswith(digits),
+        "100": _may_be_exchange(message.get("100", ""), contract),
         "200": month == expiry or (len(month) == len("YYYYMM") and bool(digits) and month.endswith(digits)),
-        "207": exchange == contract.exchange or exchange not in EXCHANGES.values(),
+        "207": _may_be_exchange(message.get("207", ""), contract),
+        "231": re.fullmatch(rf"0*({contract.terms.volume_multiple})?(\.0*)?", message.get("231", "")),
         "541": message.get("541") == expiry,
     }
     for tag, name in NAMES.items():
@@ -63,6 +75,11 @@ def check(message: Message, contract: Contract, resolve: Resolve) -> None:
     for name in _alternative_ids(message):
         if _contradicts(name, contract, resolve):
             raise _mismatch("SecurityAltID (455)", name, contract)
+
+
+def _may_be_exchange(name: str, contract: Contract) -> bool:
+    exchange = EXCHANGES.get(name, name)
+    return exchange == contract.exchange or exchange not in EXCHANGES.values()
 
 
 def _alternative_ids(message: Message) -> list[str]:
@@ -84,15 +101,20 @@ def _mismatch(field: str, value: str, contract: Contract) -> ApiError:
 
 
 def _check_kind(message: Message, contract: Contract) -> None:
-    """Raise ApiError unless Currency and CFICode (ISO 10962) fit the contract.
+    """Raise ApiError unless the currencies, SecurityType and CFICode (ISO 10962) fit the contract.
 
     An instrument outside China's futures exchanges may stand for a foreign stock, whose currency is not known here.
     """
     chinese = contract.exchange in EXCHANGES.values()
-    currency, code = message.get("15", "CNY"), message.get("461", "F")
-    if chinese and currency not in CURRENCIES:
-        detail = f"Currency (15) is '{currency[:ID_MAX]}'; use {' or '.join(CURRENCIES)} for {contract.instrument_id}"
-        raise Refused(rejects.BAD_ORDER_PARAMETERS, detail)
+    for tag, name in CURRENCY_NAMES.items():
+        if chinese and (currency := message.get(tag, "CNY")) not in CURRENCIES:
+            detail = (
+                f"{name} ({tag}) is '{currency[:ID_MAX]}'; use {' or '.join(CURRENCIES)} for {contract.instrument_id}"
+            )
+            raise Refused(rejects.BAD_ORDER_PARAMETERS, detail)
+    if chinese and message.get("167") == "CS":
+        raise Refused(rejects.BAD_ORDER_PARAMETERS, f"SecurityType (167) is 'CS'; use FUT for {contract.instrument_id}")
+    code = message.get("461", "F")
     if code.strip("X") and not code.startswith("F" if chinese else ("F", "E")):  # X means unspecified
         detail = f"CFICode (461) is '{code[:ID_MAX]}'; use a future's code, such as FXXXXX"
         raise Refused(rejects.BAD_ORDER_PARAMETERS, detail)

@@ -24,6 +24,7 @@ from api.fix.conflation import Conflation
 from api.fix.messages import InvalidMessage, Message, Reason, compose, decimal, join, timestamp
 from api.fix.order_messages import text_of
 from api.identity.permissions import P, any_of
+from api.limits import request_cost
 from api.render.objects import PHASES, Level, trade_id
 from node.exchange.types import InstrumentStatus, Phase
 
@@ -337,6 +338,7 @@ class MarketData:
             raise RequestRejected(7, "AggregatedBook (266) must be Y; the order book is available only by price level")
         if not entry_types <= {BID, OFFER, TRADE, *STATISTICS}:
             raise RequestRejected(8, "MDEntryType (269) must be 0, 1, 2, 4, 5, 6, 7, 8, B or C")
+        request_cost.count(request_cost.INSTRUMENT * len(message.groups["146"]))
         try:
             contracts = [instruments.contract_of(entry, self._contract) for entry in message.groups["146"]]
         except ApiError as error:

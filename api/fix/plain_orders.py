@@ -30,7 +30,8 @@ _VALUES: Final = {
     "44": r"(?P<price>[0-9]{1,11}(?:\.[0-9]{1,4})?)",
     "59": "(?P<lasts>[013])",
     "77": "(?P<offset>[OC])",
-    "15": "(?:CNY|RMB)",  # this and the next: values that fit every instrument
+    "15": "(?:CNY|RMB)",  # from here on: values that fit every instrument
+    "120": "(?:CNY|RMB)",
     "461": "F[A-Z]{5}",
 }
 _OPTIONAL: Final = {"1": "account", "59": "lasts", "77": "offset"}

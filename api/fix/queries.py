@@ -56,7 +56,7 @@ class Queries:
             "x": self._security_list,
         }
 
-    def _meter(self) -> request_cost.Meter:
+    def meter(self) -> request_cost.Meter:
         refuses = not self._caller.may(request_cost.EXEMPT_PERMISSION)
         return request_cost.Meter(self._rows, self._caller.user_id, request_cost.ORDINARY_SOCKET_ROWS, refuses=refuses)
 
@@ -99,7 +99,7 @@ class Queries:
             message.required("55")
             instrument_id = instruments.contract_of(message, self._contract).instrument_id
         direction = message.choice("54", DIRECTIONS) if "54" in message else 0
-        with self._meter():
+        with self.meter():
             order_ids = self._gateway.live_orders(self._caller, message.identifier("1"), instrument_id, direction)
             request_cost.count(len(order_ids))
         return self._statuses(request_id, order_ids)
@@ -169,8 +169,7 @@ class Queries:
                 instrument_ids = []
         else:
             instrument_ids = self._backend.ask(AllListed()).instrument_ids
-        with self._meter():
-            request_cost.count(request_cost.INSTRUMENT * len(instrument_ids))
+        request_cost.count(request_cost.INSTRUMENT * len(instrument_ids))
         markets = (self._backend.ask(MarketSnapshotOf(instrument_id, 0)) for instrument_id in instrument_ids)
         listed = [market for market in markets if market.status not in ENDED]
         return self._securities(head, listed) if listed else [compose("y", *head, (560, 2))]

@@ -468,7 +468,8 @@ class Session:
             if message["35"] == "H":
                 await self._reads.fetch_evicted(message)
             await self._sender.catch_up()
-            replies = query(message)
+            with self._reads.meter():
+                replies = query(message)
         except ApiError as error:
             reason = UNAVAILABLE if isinstance(error, Unavailable) else BUSINESS_REASONS.get(error.body.code, OTHER)
             replies = [business_reject(message, reason, text_of(error))]

@@ -82,3 +82,9 @@ async def test_an_id_may_name_the_product_of_any_month(node: Node) -> None:
         await alice.expect("8", (150, 0), (55, symbol))
     await alice.order("other", (48, "IF"))
     await alice.expect("8", (150, 8), (103, 1))
+
+
+async def test_fields_that_fit_the_contract_are_accepted(node: Node) -> None:
+    alice = await Peer.trader(node)
+    await alice.order("a", (65, 2701), (100, "XSGE"), (231, "5.0"), (120, "CNY"), (167, "FUT"))
+    await alice.expect("8", (150, 0), (55, COPPER))

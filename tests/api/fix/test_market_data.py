@@ -179,3 +179,14 @@ async def test_security_list_and_trading_status(node: Node) -> None:
     ):
         await node.apply(SetInstrumentStatus(COPPER, int(status)))
         await alice.expect("f", (324, "s"), (326, value), (325, "Y"))
+
+
+async def test_each_symbol_of_a_large_request_counts_against_the_row_budget(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    alice, charged = await Peer.trader(node), []
+    monkeypatch.setattr(Bucket, "owe", lambda _self, count: charged.append(count))
+    for count in (10, 500):
+        await alice.send("V", *request("m", kind=0)[:-2], (146, count), *[(55, COPPER)] * count)
+        await alice.expect("W")
+    assert charged == [1, 1, 1_500]  # each request also counts as one message
