@@ -18,6 +18,7 @@ from bisect import bisect_right
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import redirect_stdout
+from itertools import accumulate, pairwise
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -150,7 +151,12 @@ def fill_figures(folder: Path) -> list[Figure]:
 
 
 async def speed_figures(paths: Sequence[Path], seconds: float) -> list[Figure]:
-    """Step three nodes through `seconds` of a day of rubber, as fast as they can."""
+    """Play `seconds` of a day of rubber on three nodes, as fast as they can."""
+    with open_recording(paths, ReadOptions(day=SPEED_DAY)) as recording:
+        times = [one.time_ns for one in recording.snapshots(recording.days[0])]
+    gaps = ((later - earlier) / 1e9 for earlier, later in pairwise(times))
+    open_s = [0.0, *accumulate(gap if gap < 60 else 0 for gap in gaps)]
+    end_ns = times[bisect_right(open_s, seconds) - 1]
     with tempfile.TemporaryDirectory(prefix="qaexchange-market-") as directory:
         made = LocalCluster.temporary(Path(directory))
         asked = up_play.PlayRequest(files=paths, options=ReadOptions(day=SPEED_DAY), paused=True)
@@ -161,7 +167,10 @@ async def speed_figures(paths: Sequence[Path], seconds: float) -> list[Figure]:
             await cluster.wait_until_ready()
             await admin.login("admin", made.administrator_password or "")
             began, used = time.perf_counter(), sum(tree_cpu_seconds(cluster.pid(name)) for name in names)
-            await admin.step_playback(seconds)
+            await admin.set_playback_speed(0)
+            await admin.resume_playback()
+            while ((await admin.playback()).time_ns or 0) < end_ns:  # noqa: ASYNC110 (another process moves it)
+                await trio.sleep(0.05)
             took, used = time.perf_counter() - began, sum(tree_cpu_seconds(cluster.pid(name)) for name in names) - used
         note = f"{seconds / 60:.0f} minutes of trading in {took:.1f} s, with {used:.1f} s of CPU in all nodes"
         speed = Figure("one contract at full speed, three nodes", seconds / took, "× real time", 300, note=note)

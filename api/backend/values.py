@@ -141,6 +141,7 @@ class BookUpdate(msgspec.Struct, frozen=True, gc=False):
     recorded: bool  # history stores the book as of this entry
     picture: MarketSnapshot | None  # after the entry; None if no listener wants levels
     busted: bool = False  # the entry busted one of its trades
+    played: bool = False  # the entry played a snapshot of a recording
 
 
 class Announced(msgspec.Struct, frozen=True, gc=False):

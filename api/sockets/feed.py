@@ -42,6 +42,7 @@ class Feed:
     # Book depth needed after every update, and after updates recorded in history. None means no snapshot.
     levels: int | None = None
     recorded_levels: int | None = None
+    sent_last = False  # its message follows the instrument's other messages of the same log entry
 
     def __init__(self, backend: Backend, instrument_id: str) -> None:
         self.backend = backend

@@ -56,6 +56,8 @@ class Market:
         feed = feeds.get(key)
         if feed is None:
             feed = feeds[key] = open_feed(self, instrument_id, key)
+            for last in [other for other in feeds if feeds[other].sent_last]:
+                feeds[last] = feeds.pop(last)
             self._update_subscription(instrument_id)
             if isinstance(feed, KlineFeed):
                 self.klines.add(feed)

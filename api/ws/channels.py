@@ -116,9 +116,12 @@ def _last_price(now: MarketSnapshot) -> Broadcast:
 
 
 class TickFeed(Feed):
-    """A feed of the best prices and daily statistics, sent when they or the session phase change."""
+    """A feed of the best prices and daily statistics, sent when they or the session phase change, and for every
+    snapshot of a recording.
+    """
 
     levels = 1
+    sent_last = True  # a client can then combine a tick with its copy of the book
 
     def __init__(self, backend: Backend, instrument_id: str) -> None:
         super().__init__(backend, instrument_id)
@@ -130,9 +133,9 @@ class TickFeed(Feed):
     def touched(self, update: BookUpdate) -> None:
         assert update.picture is not None
         best = _best(update.picture)
-        if update.trades or best != self._best:
+        if update.trades or update.played or best != self._best:
             self._best = best
-            self.send(_tick(update.picture))
+            self.send(_tick(update.picture, update.played))
 
     def redefined(self) -> None:
         self.send(self.state())
@@ -143,8 +146,11 @@ def _best(now: MarketSnapshot) -> list[tuple[int, int]]:
     return [(level[0], level[1]) for side in (now.bids, now.asks) for level in side[:1]]
 
 
-def _tick(now: MarketSnapshot) -> Broadcast:
-    return Broadcast(messages.Tick(*render.tick_fields(now, now.bids, now.asks, now.time_ns, now.log_index)))
+def _tick(now: MarketSnapshot, played: bool = False) -> Broadcast:
+    tick = messages.Tick(*render.tick_fields(now, now.bids, now.asks, now.time_ns, now.log_index))
+    if played:
+        tick.played = True
+    return Broadcast(tick)
 
 
 class BarFeed(KlineFeed):

@@ -103,7 +103,11 @@ class Reset(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_field="type
 
 
 class Tick(market.Tick, tag_field="type", tag="tick"):
-    """The best prices and daily statistics of an instrument, sent when they change."""
+    """The best prices and daily statistics of an instrument, sent when they change. Each snapshot of a recording is
+    sent with `played` set to true.
+    """
+
+    played: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class LastPrice(market.LastPrice, tag_field="type", tag="last_price"):

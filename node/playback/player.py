@@ -40,8 +40,7 @@ RETRY_S: Final = 0.05
 PROBLEM_RETRY_S: Final = 5.0
 REJECTED_RETRY_S: Final = 60.0  # each rejected attempt adds a row to the audit trail
 LAG_S_MAX: Final = 1.0  # a playback that falls further behind continues at its pace instead of catching up
-# in a step up to this long, each snapshot gets its own log entry, and therefore its own tick
-SHORT_STEP_NS: Final = 10 * SECOND_NS
+SHORT_STEP_NS: Final = 10 * SECOND_NS  # no longer used; kept for programs that import it
 SPEED_WINDOW_S: Final = 3.0
 IMPORTS: Final = ("ImportBars", "ImportTicks")
 TRANSIENT: Final = (rejects.SNAPSHOT_OUT_OF_ORDER.code, rejects.SETTLEMENT_IN_PROGRESS.code, rejects.NO_PLAYBACK.code)
@@ -288,7 +287,7 @@ class Player:
             await self._sleep(wait_s)
             return
         due = [first]
-        if not 0 < playback.until_ns <= playback.position_ns + SHORT_STEP_NS:
+        if not playback.until_ns:  # in a step, each snapshot gets its own log entry, and therefore its own tick
             for command in commands:
                 if not isinstance(command, PlayMoment) or self._pacer.wait_s(command, speed) > 0:
                     break

@@ -18,19 +18,22 @@ import vnpy
 from vnpy.event import Event, EventEngine
 from vnpy.trader.constant import Direction, Exchange, Interval, Offset, OrderType, Status
 from vnpy.trader.engine import MainEngine
-from vnpy.trader.event import EVENT_LOG, EVENT_ORDER
+from vnpy.trader.event import EVENT_LOG, EVENT_ORDER, EVENT_TICK
 from vnpy.trader.object import HistoryRequest, OrderData, OrderRequest, SubscribeRequest
 from vnpy.trader.utility import extract_vt_symbol
 
 from api.client import NewOrder, TrioClient
 from api.client.vnpy import QaexchangeGateway, contracts
 from api.client.vnpy.translation import CHINA
+from node.cli.operations import up_play
 from node.local.cluster import LocalCluster
 from node.local.ports import free_ports
+from node.recordings.options import ReadOptions
 from node.security.secrets import ADMIN_USERNAME
 from tests.api.client.real import PASSWORD, Cluster, all_orders, order, trader, until
 from tests.examples.programs import run_example
 from tests.install.pythons import ROOT
+from tests.node.playback import ticks
 from tests.raft_timings import RELAXED_TIMINGS
 
 os.environ.pop("PYTHONPATH", None)  # nodes start faster without vn.py's packages
@@ -404,6 +407,66 @@ async def test_the_example_program_buys_one_lot(cluster: Cluster) -> None:
         (trade,) = (await buyer.trades(account)).items
     assert {"m2701.DCE: ask 3001.0", "ALLTRADED: bought 1 of 1"} <= set(lines)
     assert (trade.direction, trade.price, trade.volume) == ("BUY", 3_001, 1)
+
+
+async def test_a_recording_gives_warm_up_bars_and_every_snapshot(
+    desk: Desk, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rows = ticks.day_rows("20210310", "20210309", 14_000, 14_015, count=240)
+    rows[11] = rows[10].replace("21:00:05,0,", "21:00:05,500,")  # a snapshot that changes nothing
+    path = ticks.write(tmp_path / "rubber.csv", rows)
+    earlier = ticks.write(tmp_path / "earlier.csv", ticks.day_rows("20210309", "20210308", 13_980, 14_000))
+    made = LocalCluster.temporary(tmp_path / "exchange", 1)
+    monkeypatch.setenv(up_play.DATA_DIR, "")
+    asked = up_play.PlayRequest(files=[path], options=ReadOptions(), history=[earlier], paused=True)
+    nodes = LocalCluster(up_play.prepare(made.config, asked))
+    urls, seen = [node.api_url for node in nodes.config.nodes], []
+    desk.engine.event_engine.register(f"{EVENT_TICK}ru2105.SHFE", lambda event: seen.append(event.data))
+    async with nodes, TrioClient(urls, timeout_s=60) as admin, TrioClient(urls) as user:
+        await nodes.wait_until_ready()
+        await admin.login(ADMIN_USERNAME, str(made.administrator_password))
+        await admin.step_playback(1)
+        await trader(user, "quant")
+        desk.connect("quant", Servers=urls[0])
+        await desk.hears("quant", "Connected to")
+
+        async def bar_times(start: datetime, end: datetime | None) -> list[str]:
+            request = HistoryRequest("ru2105", Exchange.SHFE, start, end, Interval.MINUTE)
+            found = await trio.to_thread.run_sync(desk.engine.query_history, request, "quant")
+            return [f"{bar.datetime:%d %H:%M}" for bar in found]
+
+        now, morning = datetime.now(CHINA), datetime(2021, 3, 9, 9, tzinfo=CHINA)
+        assert await bar_times(now - timedelta(10), now) == ["08 21:00", "09 14:59"]
+        assert await bar_times(now - timedelta(hours=12), None) == await bar_times(morning, now) == ["09 14:59"]
+        assert await bar_times(now - timedelta(10), now - timedelta(1)) == []
+
+        async with user.open_socket() as socket:
+            feed = await socket.subscribe("tick", ticks.RUBBER)
+            desk.engine.subscribe(SubscribeRequest("ru2105", Exchange.SHFE), "quant")
+            await until(lambda: seen)
+            seen.clear()
+            await admin.step_playback(120)
+            recorded = [row.split(",") for row in rows[1:241]]
+            await until(lambda: seen and seen[-1].volume == int(recorded[-1][7]) and len(feed) > 240)
+            played = [one for one in [await anext(feed) for _ in range(len(feed))] if one.played]
+        await trio.to_thread.run_sync(desk.engine.gateways["quant"].close)
+    opening = datetime(2021, 3, 9, 21, tzinfo=CHINA)
+    assert [one.volume for one in played] == [int(row[7]) for row in recorded]
+    assert (
+        [
+            (
+                f"{one.datetime:%H:%M:%S}",
+                one.volume,
+                one.bid_price_1,
+                one.bid_volume_1,
+                one.ask_price_1,
+                one.ask_volume_1,
+            )
+            for one in seen
+            if one.datetime > opening  # the start of continuous trading may have a tick of its own
+        ]
+        == [(row[13], int(row[7]), *map(int, row[15:19])) for row in recorded]
+    )
 
 
 async def test_errors_are_logged(cluster: Cluster, desk: Desk) -> None:

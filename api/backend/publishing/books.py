@@ -171,6 +171,7 @@ class Books:
                     recorded,
                     snapshot,
                     instrument_id in busted,
+                    self._was_played(instrument_id, index),
                 )
                 for listener in tuple(listeners):
                     listener.touched(update)
@@ -181,6 +182,10 @@ class Books:
             for instrument_id, phase in tuple(self._phases.items()):
                 if self._machine.instruments[instrument_id].phase != phase:
                     self._redefine(instrument_id)
+
+    def _was_played(self, instrument_id: str, index: int) -> bool:
+        played = self._machine.instruments[instrument_id].played
+        return played is not None and played.index == index and self._machine.playback.plays(instrument_id)
 
     def _publish_postponed(self, instrument_id: str, index: int, time_ns: int) -> None:
         """Publish an order book snapshot that the market data history records late, at a log entry that left the book

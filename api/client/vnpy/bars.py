@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import time
 from typing import Final
 
 from vnpy.trader.constant import Interval
 from vnpy.trader.object import BarData, HistoryRequest
 
 from api.client.calls import Period
+from api.client.errors import NotFound
 from api.client.rest import TrioClient
 from api.client.vnpy.translation import instrument_id_of, moment, nanoseconds
 
 PERIODS: Final[dict[Interval, Period]] = {Interval.MINUTE: "1m", Interval.HOUR: "60m", Interval.DAILY: "1d"}
 _ROWS_MAX: Final = 10_000  # per response
+_PRESENT_NS: Final = 300 * 10**9  # a request that ends this close to the computer's time ends now
+_DAY_NS: Final = 86_400 * 10**9
 
 
 async def bars(client: TrioClient, request: HistoryRequest, gateway_name: str) -> list[BarData]:
@@ -25,8 +29,7 @@ async def bars(client: TrioClient, request: HistoryRequest, gateway_name: str) -
         raise ValueError(
             f"interval {interval.value} is not supported; use one of {', '.join(i.value for i in PERIODS)}"
         )
-    start_ns = nanoseconds(request.start)
-    end_ns = nanoseconds(request.end) if request.end is not None else None
+    start_ns, end_ns = await _range(client, request)
     found: list[BarData] = []
     while True:
         answer = await client.klines(
@@ -57,3 +60,26 @@ async def bars(client: TrioClient, request: HistoryRequest, gateway_name: str) -
             )
         if not (answer.truncated and answer.rows):
             return found
+
+
+async def _range(client: TrioClient, request: HistoryRequest) -> tuple[int, int | None]:
+    """Return the requested times on the exchange's clock, which shows a recording's dates while that is played.
+
+    A request that ends at the computer's present ends at the exchange's. Its start moves too if it was counted back in
+    whole days, as `load_bar` does, or if it is in the exchange's future.
+    """
+    start_ns, now_ns = nanoseconds(request.start), time.time_ns()
+    end_ns = None if request.end is None else nanoseconds(request.end)
+    if end_ns is not None and abs(end_ns - now_ns) > _PRESENT_NS:
+        return start_ns, end_ns
+    try:
+        playback = await client.playback()
+    except NotFound:  # a release without playbacks
+        return start_ns, end_ns
+    exchange_ns = playback.time_ns if playback.recorded_time else None
+    if exchange_ns is None:
+        return start_ns, end_ns
+    length_ns = (end_ns or now_ns) - start_ns
+    if start_ns > exchange_ns or length_ns % _DAY_NS < 10**9:
+        start_ns = max(0, exchange_ns - length_ns)
+    return start_ns, None

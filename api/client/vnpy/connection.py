@@ -14,6 +14,8 @@ from contextlib import suppress
 from functools import partial
 
 import trio
+from vnpy.event import Event
+from vnpy.trader.event import EVENT_TICK
 from vnpy.trader.gateway import BaseGateway
 from vnpy.trader.object import BarData, HistoryRequest, OrderData, OrderRequest
 
@@ -52,6 +54,7 @@ class Connection:
         self._setting = setting
         self._wanted = wanted
         self._unsent: dict[str, OrderData] = {}
+        self._ticks_sent = self._ticks_handled = 0  # each is written by one thread
         self._jobs, self._next = trio.open_memory_channel[Job](math.inf)
         self._scope = trio.CancelScope()
         self._begun = threading.Event()
@@ -105,6 +108,9 @@ class Connection:
             self._token.run_sync_soon(self._scope.cancel)
         self._thread.join(LEAVE_S)
 
+    def _count_tick(self, event: Event) -> None:
+        self._ticks_handled += event.data.gateway_name == self._gateway.gateway_name
+
     def _post(self, job: Job) -> bool:
         try:
             self._token.run_sync_soon(self._take, job)
@@ -120,9 +126,11 @@ class Connection:
     # Run in the connection's thread
 
     def _run(self) -> None:
+        self._gateway.event_engine.register(EVENT_TICK, self._count_tick)
         try:
             trio.run(self._main)
         finally:
+            self._gateway.event_engine.unregister(EVENT_TICK, self._count_tick)
             self.ready = False
             self._begun.set()
             self._reject_unsent()
@@ -176,6 +184,7 @@ class Connection:
                     socket, account_id, gateway, self._blotter.recount_frozen, self._blotter.follow_position
                 )
                 self._quotes = Quotes(client, socket, self._publish_tick)
+                self._quotes.backlog = lambda: self._ticks_sent - self._ticks_handled
                 self._funds.include(await self._blotter.begin())
                 await self._funds.refresh()
                 self.ready = True
@@ -268,6 +277,7 @@ class Connection:
             self._funds.ask()
 
     def _publish_tick(self, day: TickEvent, bids: list[Level], asks: list[Level], terms: Instrument | None) -> None:
+        self._ticks_sent += 1
         self._gateway.on_tick(translation.tick(day, bids, asks, terms, self._gateway.gateway_name))
 
     def _log(self, text: str) -> None:

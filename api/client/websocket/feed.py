@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from typing import Final, Literal
 
 from api.client.websocket.inbox import Inbox
@@ -57,6 +58,7 @@ class Feed(Inbox[FeedMessage]):
         super().__init__()
         self.key = key
         self.dropped = 0
+        self.on_arrival: Callable[[FeedMessage], None] | None = None  # called before the next message is handled
         self._notices_seen: deque[tuple[str, int]] = deque(maxlen=NOTICES_REMEMBERED)
 
     def take(self, message: FeedMessage) -> None:
@@ -69,6 +71,8 @@ class Feed(Inbox[FeedMessage]):
             self._buffer.popleft()
             self.dropped += 1
         self._put(message)
+        if self.on_arrival is not None:
+            self.on_arrival(message)
 
 
 def keys_of(message: FeedMessage) -> tuple[FeedKey, ...]:

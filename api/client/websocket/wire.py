@@ -173,6 +173,8 @@ class Reset(Message, tag="reset"):
 class TickEvent(market.Tick, tag="tick", tag_field="type"):
     """An update to an instrument's best prices or daily statistics."""
 
+    played: bool = False  # True for a snapshot of a recording
+
 
 class LastPriceEvent(market.LastPrice, tag="last_price", tag_field="type"):
     """A message of the `last_price` channel."""

@@ -20,7 +20,14 @@ from api.ports import RecordingRefused
 from consensus.errors import ConsensusError
 from node.exchange import commands, invariants, rejects
 from node.exchange.codec import encode_command
-from node.exchange.events import CommandRejected, Event, InstrumentSettled, LiquidationStarted, TradeExecuted
+from node.exchange.events import (
+    CommandRejected,
+    Event,
+    InstrumentSettled,
+    LiquidationStarted,
+    SnapshotPlayed,
+    TradeExecuted,
+)
 from node.exchange.levels.rules import LEVELS
 from node.exchange.machine import Machine
 from node.exchange.trading_day import timers
@@ -235,6 +242,16 @@ async def test_a_step_counts_only_open_hours(tmp_path: Path, virtual_time: trio.
     async with exchange.playing():
         await exchange.step(1 + 2 * 3_600 + 10)  # the auction's last second, the night, and ten seconds of the morning
     assert exchange.machine.time_ns == 1_615_338_010 * SECOND  # 2021-03-10 09:00:10
+
+
+async def test_a_long_step_gives_each_snapshot_its_own_entry(tmp_path: Path, virtual_time: trio.abc.Clock) -> None:
+    exchange = Exchange(tmp_path)
+    exchange.start(exchange.pack(ticks.one_day(tmp_path)), paused=True)
+    async with exchange.playing():
+        await exchange.step(1)
+        index, played = exchange.machine.index, len(exchange.of_kind(SnapshotPlayed))
+        await exchange.step(120)
+    assert exchange.machine.index - index >= len(exchange.of_kind(SnapshotPlayed)) - played == 40
 
 
 async def stepped(directory: Path, seed: int) -> list[tuple[int, Event]]:
