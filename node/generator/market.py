@@ -145,9 +145,12 @@ class _Product:
         month = self._months.get(instrument.instrument_id)
         if month is not None and month.tick_units == instrument.terms.tick_units:
             return month
-        if instrument.played is not None and has_quotes(instrument):
-            price = instrument.played.price_ticks  # unlike the last price, users cannot have moved this one
-        elif instrument.played is not None or instrument.day_volume:
+        played = instrument.played
+        if played is not None and (
+            instrument.contested or played.bid_ticks or played.ask_ticks or has_quotes(instrument)
+        ):
+            price = played.mark_ticks or played.price_ticks  # unlike the last price, users cannot have moved these
+        elif played is not None or instrument.day_volume:
             price = instrument.last_ticks
         else:  # a new contract month starts with the same relative change today as the nearest month
             change = 1 if nearest.played is None else nearest.played.price_ticks / nearest.pre_settlement_ticks

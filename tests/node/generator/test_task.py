@@ -15,10 +15,14 @@ from node.config import default
 from node.config.loader import config_of
 from node.config.schema import DemoConfig
 from node.exchange import rejects
+from node.exchange.admin.contests import Status
 from node.exchange.codec import decode_command
 from node.exchange.commands import (
+    CreateContest,
     ImportBars,
     PlaySnapshot,
+    RegisterUser,
+    SetContestStatus,
     SetGenerator,
     SetGeneratorProfile,
     SetScenario,
@@ -228,6 +232,27 @@ async def test_a_new_leader_continues_from_the_markets_own_price(running: Exchan
     assert running.machine.instruments[NEAR].last_ticks == 7_600
     running.elect()
     assert abs((await running.play(2))[-1][NEAR] - before) < 10
+
+
+@pytest.mark.parametrize("stops", [True, False])
+async def test_users_cannot_set_the_price_from_which_the_market_continues(stops: bool) -> None:
+    exchange = Exchange(level=8)
+    exchange.do(SetGenerator(True, 7))
+    before = (await exchange.play(2))[-1][NEAR]
+    if stops:  # as when `up` ends between two lessons
+        exchange.do(RegisterUser("root", "$2b$hash", 0x80))
+        exchange.do(CreateContest("cup", 100_000 * YUAN, by="U00000001"))
+        exchange.do(SetContestStatus(1, 1, Status.OPEN))
+        exchange.do(SetGenerator(False))
+        await exchange.play(0.5)
+    for direction in (SELL, SELL, BUY, BUY):  # users take both sides of the book
+        exchange.place(exchange.account(10**9), direction, 500, 7_000 + 500 * direction, time_condition=1)
+    exchange.place(exchange.account(10**9), SELL, 1, 7_600)
+    exchange.place(exchange.account(10**9), BUY, 1, 7_600)
+    assert (exchange.levels(NEAR), exchange.machine.instruments[NEAR].last_ticks) == ((0, 0), 7_600)
+    exchange.do(SetGenerator(True, 7))
+    exchange.elect()
+    assert abs((await exchange.play(0.5))[-1][NEAR] - before) < 10
 
 
 async def test_a_trend_moves_one_product_by_its_change(running: Exchange) -> None:
