@@ -72,9 +72,22 @@ def _has_source(state: State, instrument: Instrument) -> bool:
 
 def _contests(state: State, instrument: Instrument) -> list[Contest]:
     """Return the running contests that include an instrument, if a played market has given it a mark. It stays
-    contested after that market has ended, until no running contest includes it.
+    contested after that market has ended, until no running contest includes it. If the organiser takes it out, it stays
+    contested while an entrant holds it.
     """
     played = instrument.played
     if played is None or not played.mark_ticks or not (instrument.has_source or instrument.contested):
         return []
-    return [contest for contest in state.contests.by_id.values() if contest.running and contest.includes(instrument)]
+    running = [contest for contest in state.contests.by_id.values() if contest.running]
+    including = [contest for contest in running if contest.includes(instrument)]
+    if including or not instrument.contested:
+        return including
+    return [contest for contest in running if _holds(contest, instrument)]
+
+
+def _holds(contest: Contest, instrument: Instrument) -> bool:
+    for entrant in contest.entrants.values():
+        position = entrant.account.positions.get(instrument.instrument_id)
+        if position is not None and (position.long.volume or position.short.volume):
+            return True
+    return False

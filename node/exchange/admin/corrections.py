@@ -11,7 +11,7 @@ from typing import Final
 
 from node.exchange import rejects
 from node.exchange.admin import contest_results
-from node.exchange.admin.contests import check_not_in_contest
+from node.exchange.admin.contests import Status, check_not_in_contest
 from node.exchange.codec import request_bytes
 from node.exchange.codes import BY_ADMINISTRATOR, LIQUIDATION, NO_LONGER_RESERVED, OPEN
 from node.exchange.commands import (
@@ -154,6 +154,9 @@ def plan_adjustment(state: State, command: AdjustCash) -> CashAdjusted:
     check_reason(command.reason)
     account, amount, words = _open_account(state, command.account_id), command.amount_units, state.rules.words
     if not (state.rules.fair_contests and contest_results.correctable(state, account.account_id)):
+        contest = None if account.entrant is None else account.entrant.contest
+        if state.rules.fair_contests and contest is not None and contest.status == Status.FINISHED:
+            raise Refused(rejects.CONTEST_ACCOUNT, Message("contest_result_final", name=contest.name))
         check_not_in_contest(account)
     if not 1 <= abs(amount) <= TRANSFER_UNITS_MAX:
         raise Refused(

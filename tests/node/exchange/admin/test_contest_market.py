@@ -165,6 +165,20 @@ def test_a_month_without_the_market_is_closed_unless_the_contest_names_it(cup: P
     cup.order_id(cup.place(cup.ada, BUY, 1, 7_000, instrument=other))
 
 
+def test_an_instrument_that_leaves_the_contest_is_protected_while_an_entrant_holds_it(cup: PlayedCup) -> None:
+    cup.place(cup.ada, BUY, 1, 7_002)
+    before = cup.scores()[0].equity_units
+    cup.do(commands.ModifyContest(1, "cup", ["IF"], 0, 0))
+    cup.print_at(7_600)
+    cup.let_pass(6)
+    assert cup.scores()[0].equity_units == before
+    cup.place(cup.friend, BUY, 1, 7_600)
+    cup.check_snapshot()
+    assert fills(cup.place(cup.ada, SELL, 1, 6_990, offset=CLOSETODAY)) == [(6_998, 1)]
+    cup.let_pass(6)
+    assert not cup.instrument.contested
+
+
 def test_entrants_trade_with_users_again_after_the_round(cup: PlayedCup) -> None:
     cup.place(cup.ada, BUY, 1, 7_002)
     cup.status(Status.FINISHED)

@@ -12,6 +12,7 @@ from node.exchange.admin.contests import Score, Status
 from node.exchange.admin.equity_curve import SAMPLES_KEPT, EquityCurve, Sample, fall_from
 from node.exchange.commands import AdjustCash, DisqualifyEntrant, FinalizeContest, SetContestStatus
 from node.exchange.types import Comparison, ConditionType, InstrumentStatus
+from node.messages.render import english
 from tests.node.exchange.admin.test_contests import ADMIN, CAPITAL, CU, FEE, Cup
 from tests.node.exchange.busts import DayTrades
 from tests.node.exchange.driver import BUY, CLOSETODAY, OPEN, SELL, YUAN, code
@@ -132,6 +133,7 @@ def test_decisions_are_checked_and_end_with_the_final_result(cup: Cup) -> None:
     cup.do(FinalizeContest(1, 1))
     refused(cup, DisqualifyEntrant(1, 1, user_id, "late"), rejects.CONTEST_CONFLICT)
     refused(cup, AdjustCash(cup.ada, 1, "late"), rejects.CONTEST_ACCOUNT)
+    assert "is final" in english(cup.do(AdjustCash(cup.ada, 1, "late"))[0].detail)
     refused(Cup(level=7), FinalizeContest(1, 1), rejects.RULES_NOT_RAISED)
 
 
