@@ -17,7 +17,7 @@ import typer
 
 from api.rest.admin.playback import speed_units
 from node.cli.markets.market_files import findings, progress_bar, read_files
-from node.cli.markets.playback import name_of, parse_speed
+from node.cli.markets.playback import name_of, parse_speed, play_warnings
 from node.cli.markets.read_options import with_read_options
 from node.config.loader import ClusterConfig, load_config
 from node.errors import OperatorError
@@ -123,7 +123,7 @@ def pack(config: ClusterConfig, asked: PlayRequest, packed: Store) -> str:
     Raises OperatorError.
     """
     with read_files(asked.files, asked.options) as recording, progress_bar() as progress:
-        for line in findings(recording.report):
+        for line in (*findings(recording.report), *play_warnings(recording.days)):
             typer.echo(line)
         days = recording.days
         disguise = Disguise(days) if asked.blind else None

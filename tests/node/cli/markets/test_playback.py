@@ -105,6 +105,18 @@ def test_up_gives_each_recording_its_own_exchange(
 
 
 @pytest.mark.integration
+async def test_ticks_played_with_bars_give_a_warning(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    config, store = load_config(default.path(), {}), Exchange(tmp_path).store
+    bars = tmp_path / "ru2109.csv"
+    rows = (f"2021-03-10 09:{minute:02}:00,14000,14010,13990,14005,7" for minute in range(0, 60, 5))
+    bars.write_text("\n".join(["datetime,open,high,low,close,volume", *rows]))
+    up_play.pack(config, PlayRequest(files=[bars], options=ReadOptions()), store)
+    assert "Warning" not in capsys.readouterr().out
+    up_play.pack(config, PlayRequest(files=[bars, ticks.one_day(tmp_path)], options=ReadOptions()), store)
+    assert "Warning: SHFE.ru2105 has ticks, but SHFE.ru2109 has 5m bars." in capsys.readouterr().out
+
+
+@pytest.mark.integration
 async def test_a_blind_exchange_never_learns_what_it_plays(
     tmp_path: Path,
     virtual_time: trio.abc.Clock,  # noqa: F811
