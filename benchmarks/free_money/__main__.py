@@ -18,7 +18,7 @@ from typing import Final
 
 from benchmarks.free_money import markets
 from benchmarks.free_money.scores import RETAKEN_MAX, T_MAX, Score, retaken, scores
-from benchmarks.free_money.strategies import calendar_spread, lagging_month
+from benchmarks.free_money.strategies import calendar_spread, lagging_month, quoting_inside
 from benchmarks.report import Figure, show
 
 PARTS: Final = ("generated", "spread", "ticks", "bars", "real")
@@ -35,6 +35,8 @@ def measure(part: str, runs: int) -> Iterator[tuple[str, dict[str, Score]]]:
     if part == "generated":
         for product in markets.PRODUCTS:
             yield f"generated {product}", scores(markets.generated(product, MINUTES, seed) for seed in seeds)
+        samples = (markets.generated("index", MINUTES, seed) for seed in seeds)  # the others' spread is one tick
+        yield "generated index", scores(samples, {"quoting inside the spread": quoting_inside})
     elif part == "spread":
         samples = (markets.generated("index", SPREAD_MINUTES, seed, months=2, every=20) for seed in seeds)
         yield "generated index", scores(samples, {"calendar spread": calendar_spread})

@@ -49,6 +49,17 @@ def quoting(desk: Desk) -> Iterator[None]:
         yield
 
 
+def quoting_inside(desk: Desk) -> Iterator[None]:
+    """Improve the best bid and offer by a tick, where that is still a tick from the price that their sizes suggest."""
+    month = desk.months[0]
+    while True:
+        (bid, bid_lots), (offer, offer_lots) = desk.touch(month, 1), desk.touch(month, -1)
+        fair = bid + (offer - bid) * bid_lots / max(1, bid_lots + offer_lots)
+        for direction, price in ((1, bid + 1), (-1, offer - 1)):
+            desk.quote(direction, price, int(direction * (fair - price) >= 1 and direction * desk.net(month) < 1))
+        yield
+
+
 def repeated_taking(desk: Desk) -> Iterator[None]:
     """Take the thin side of an unbalanced book, again and again while it stays thin."""
     month = desk.months[0]

@@ -116,7 +116,9 @@ class GeneratedBook:
         lots = _poisson(rng, STEADY_SHARE * mean * activity * rng.gammavariate(0.5, 2))
         buys = rng.random() < 0.35 + 0.3 * lean
         minority = round(lots * 0.4 * rng.random())
-        at_ask, at_bid = (self._ask, BUY), (self._bid, SELL)
+        # Inside a wide spread, these trades stay next to the fair price. At the quotes, they would pay any user
+        # who improves on those by a tick.
+        at_ask, at_bid = (self._floor + 1, BUY), (self._floor, SELL)
         first, last = (at_bid, at_ask) if buys else (at_ask, at_bid)
         trades += [(price, part, side) for (price, side), part in ((first, minority), (last, lots - minority)) if part]
         return trades

@@ -81,14 +81,15 @@ def of_product(state: State, product: str, nearest: Instrument) -> Profile:
 
 def of_month(profile: Profile, rank: int) -> Profile:
     """Adjust a product's market simulation parameters for one contract month. `rank` is 0 for the nearest expiry; later
-    months get less volume and depth, and a wider spread.
+    months get less volume and depth, and a wider spread. A spread of one tick stays, because an order in a gap there
+    would be first in a long queue, and earn without risk.
     """
     if not rank:
         return profile
     share = max(0.05, 0.35**rank)
     return msgspec.structs.replace(
         profile,
-        spread=profile.spread + 0.1 * min(rank, 10),
+        spread=1 + (profile.spread - 1) * (1 + 0.1 * min(rank, 10)),
         depth=max(1.0, profile.depth * share**0.5),
         volume=profile.volume * share,
     )

@@ -12,7 +12,8 @@ from msgspec.structs import replace
 from benchmarks.free_money import markets
 from benchmarks.free_money.markets import Run
 from benchmarks.free_money.scores import RETAKEN_MAX, T_MAX, retaken, scores
-from benchmarks.free_money.strategies import SINGLE_MONTH, calendar_spread, lagging_month
+from benchmarks.free_money.strategies import SINGLE_MONTH, calendar_spread, lagging_month, quoting_inside
+from node.generator.profile import Profile
 from node.recordings import bar_paths
 from node.recordings.model import BUY, Bar, Snapshot
 from node.recordings.trades import book_around
@@ -44,6 +45,12 @@ def quotes(prices: list[int]) -> list[Snapshot]:
 )
 def test_no_naive_strategy_wins(market: Callable[[int], Run], strategies: dict) -> None:
     assert winners(market, strategies) == []
+
+
+def test_quoting_inside_a_wide_spread_does_not_win(monkeypatch: pytest.MonkeyPatch) -> None:
+    wide = Profile(volatility=0.0002, spread=8, depth=3, volume=300, clustering=0)
+    monkeypatch.setattr("node.generator.market.of_product", lambda *_: wide)
+    assert winners(lambda seed: markets.generated("index", 1, seed), {"inside": quoting_inside}) == []
 
 
 def test_momentum_wins_on_bars_that_are_drawn_as_straight_lines(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -50,6 +50,11 @@ def test_a_typical_day_resembles_a_real_one() -> None:
     assert found.volume_correlation > 0.5
 
 
+def test_a_later_month_with_a_large_tick_leaves_no_empty_price_at_which_to_jump_the_queue() -> None:
+    spreads = [one.asks[0][0] - one.bids[0][0] for one in fit.simulate(of_month(RUBBER, 3), 2_500, 10, seed=1)]
+    assert spreads.count(1) > 0.97 * len(spreads)
+
+
 def test_the_seed_decides_the_snapshots() -> None:
     first, again, other = (list(fit.simulate(RUBBER, 2_500, 2, seed)) for seed in (1, 1, 2))
     assert first == again != other
