@@ -35,8 +35,7 @@ def test_a_demo_user_gets_an_account_and_trades(open_page: OpenPage, market: Mar
     expect(page.locator(".cost")).to_contain_text("964,982.50")
     page.get_by_label("One-key orders").check()
     expect(page.locator(".ticket")).to_contain_text("One-key orders are on")
-    page.locator("h1").click()
-    page.keyboard.press("2")
+    page.keyboard.press("2")  # the box still has the focus
     page.keyboard.press("b")
     held = page.locator(".own tbody tr")
     expect(held).to_contain_text(["long"])

@@ -1,6 +1,6 @@
 /**
  * Customizable keyboard shortcuts of the terminal. They are inactive while a text field has the focus.
- * Letters and digits spell contract codes, so they are shortcuts only while one-key orders are on.
+ * Letters, digits and the space bar are for typing, so they are shortcuts only while one-key orders are on.
  */
 import { effect, signal } from '@preact/signals'
 import { token } from './session'
@@ -76,7 +76,7 @@ export function shortcutOf(event: KeyboardEvent): string {
 
 /** Return true if an action's key works now. An order needs one-key orders, whichever key it is bound to. */
 export const isEnabled = (action: Action): boolean =>
-  oneKeyOrders.value || !(ORDERS.includes(action) || CODE_CHARACTER.test(keyOf(action)))
+  oneKeyOrders.value || !(ORDERS.includes(action) || CODE_CHARACTER.test(keyOf(action)) || keyOf(action) === ' ')
 
 const hasModifier = (event: KeyboardEvent) => event.ctrlKey || event.altKey || event.metaKey
 
@@ -84,7 +84,7 @@ const hasModifier = (event: KeyboardEvent) => event.ctrlKey || event.altKey || e
 function belongsToField(event: KeyboardEvent): boolean {
   const into = event.target as HTMLElement
   if (/^[a-z]$/i.test(event.key) && into.closest('.ticket')) return false // the order type keeps the focus after it is chosen
-  if (/^\d$/.test(event.key) && into.closest('input')) return true
+  if (/^\d$/.test(event.key) && into.closest('input:not([type=checkbox])')) return true
   return Boolean(into.closest('input:not([type=number], [type=checkbox]), textarea, select, [contenteditable]'))
 }
 

@@ -173,17 +173,20 @@ export async function lockPosition(position: Position, side: Side, volume: numbe
   return summary
 }
 
+const PAGE_SIZE = 200
+
 /** Cancel those of an account's pending conditional orders that `unwanted` selects. Describe the result, if there were any. */
 async function cancelConditionals(
   account_id: string,
   unwanted: (one: Conditional) => boolean,
   result: Word,
 ): Promise<string> {
-  const { orders } = await call<{ orders: Conditional[] }>(
-    'GET',
-    `/api/order/conditional/list?account_id=${account_id}&status=PENDING&page_size=200`,
-  )
-  const chosen = orders.filter(unwanted)
+  const pending: Conditional[] = []
+  for (let page = 1; pending.length === (page - 1) * PAGE_SIZE; page++) {
+    const query = `account_id=${account_id}&status=PENDING&page=${page}&page_size=${PAGE_SIZE}`
+    pending.push(...(await call<{ orders: Conditional[] }>('GET', `/api/order/conditional/list?${query}`)).orders)
+  }
+  const chosen = pending.filter(unwanted)
   const failures: string[] = []
   for (const one of chosen)
     await call('DELETE', `/api/order/conditional/${one.conditional_order_id}`).catch((error: Error) =>

@@ -10,7 +10,7 @@ function storage() {
 
 /** The requests that changed something, as "METHOD path" and body. */
 export const writes: [string, any][] = []
-export const exchange = { answer: (_request: string, _body: any): unknown => ({}) }
+export const exchange = { answer: (_request: string, _body: any, _query: URLSearchParams): unknown => ({}) }
 
 export class Socket {
   static newest: Socket
@@ -32,7 +32,7 @@ for (const [name, value] of Object.entries({
   fetch: async (url: string, { method, body }: { method: string; body?: string }) => {
     const [request, sent] = [`${method} ${new URL(url).pathname}`, body && JSON.parse(body)]
     if (method !== 'GET') writes.push([request, sent])
-    return { json: async () => ({ success: true, data: exchange.answer(request, sent) }) }
+    return { json: async () => ({ success: true, data: exchange.answer(request, sent, new URL(url).searchParams) }) }
   },
 }))
   Object.defineProperty(globalThis, name, { value })

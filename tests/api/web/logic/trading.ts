@@ -44,12 +44,12 @@ beforeEach(() => {
 
 test('no key sends an order until one-key orders are on, and a logout turns them off', () => {
   rebind('buy', 'F2')
-  const actions = () => ['F2', 's', 'p', 'n', 'ArrowUp'].map((one) => actionOf(key(one)))
-  assert.deepEqual(actions(), [undefined, undefined, undefined, undefined, 'up'])
+  const actions = () => ['F2', 's', 'p', 'n', ' ', 'ArrowUp'].map((one) => actionOf(key(one)))
+  assert.deepEqual(actions(), [undefined, undefined, undefined, undefined, undefined, 'up'])
   assert.ok([...'sc2702'].every((one) => isTyping(key(one))))
   token.value = 'a token'
   oneKeyOrders.value = true
-  assert.deepEqual(actions(), ['buy', 'sell', 'priceMode', 'notifications', 'up'])
+  assert.deepEqual(actions(), ['buy', 'sell', 'priceMode', 'notifications', 'centre', 'up'])
   token.value = null
   assert.equal(oneKeyOrders.value, false)
 })
@@ -106,6 +106,16 @@ for (const buyers of [true, false])
     )
     assert.match(result, /Cancelled 1 conditional opening order\n/)
   })
+
+test('Close all cancels conditional orders beyond the first page', async () => {
+  hold(2)
+  const pending = Array.from({ length: 201 }, (_, i) => stop(`C${i}`, { offset: 'OPEN' }))
+  exchange.answer = (_request, _body, query) => {
+    const page = Number(query.get('page') ?? 1)
+    return { orders: pending.slice((page - 1) * 200, page * 200), positions: [], count: 0 }
+  }
+  assert.match(await closeAll(), /Cancelled 201 conditional opening orders/)
+})
 
 test('the steps of a liquidation make one notification', () => {
   startReports()
