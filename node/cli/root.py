@@ -46,7 +46,7 @@ _LAZY_COMMANDS: Final = {
     "settlements": ("admin.settle", "history", "List the settled trading days."),
     "announce": ("admin.announce", "app", "Publish an announcement to all users (administrators only)."),
     "fix-session": ("admin.fix_sessions", "app", "Manage FIX sessions: list, disconnect, reset, delete."),
-    "ctp": ("trading.ctp", "app", "Let unmodified CTP programs trade on this exchange: run, serve."),
+    "ctp": ("trading.ctp", "app", "Let unmodified CTP programs trade on this exchange: run, swap, serve."),
     "limits": ("trading.limits", "app", "Show your limits and current usage."),
     "announcements": ("admin.announce", "listed", "List announcements."),
     "service": ("operations.service", "app", "Run nodes as systemd services: install, show, uninstall."),

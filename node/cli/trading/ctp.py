@@ -11,6 +11,7 @@ import typer
 
 from api.ctp.errors import SetupError
 from node.cli.options import AsOption, ConfigOption
+from node.cli.trading import ctp_swap
 from node.errors import OperatorError
 
 app = typer.Typer(no_args_is_help=True, help="Let unmodified CTP programs trade on this exchange.")
@@ -95,3 +96,7 @@ def learn(
         version = str(found.pop())
     with reported():
         typer.echo(f"Added CTP {version} as {headers.learn(directory, version)}")
+
+
+app.command()(ctp_swap.swap)
+app.command()(ctp_swap.restore)
