@@ -22,6 +22,7 @@ import tomlkit
 
 from api.client import ClientError, SyncClient
 from node.local.ports import free_ports
+from tests.install import ctp_clients
 from tests.markdown_steps import Step, as_script, check_output, says, shell, steps_in
 from tests.raft_timings import RELAXED_TIMINGS
 
@@ -29,6 +30,7 @@ ROOT: Final = Path(__file__).parents[2]
 TUTORIALS: Final = ROOT / "docs/tutorials"
 PORTS: Final = ("8101", "8102", "8103", "7101", "7102", "7103")
 NUMBER: Final = r"-?\d[\d,.]*"
+CTP: Final = "first-ctp"
 CHAOS: Final = "qaexchange chaos"  # the reader stops the exchange before this command
 
 # Patterns for the parts of the output that vary from run to run. Everything else must match.
@@ -59,6 +61,7 @@ VARYING: Final = {
         rf"(?<=Ada Lovelace  –)( +{NUMBER}){{6}}(?= +1 +–$)",  # her score, equity, profits, return and drawdown
         r"(?<=Ada Lovelace,2027001)(,[-\d.]+){5}(?=,1,1\s*$)",
     ),
+    "first-ctp": (r"(?<=127\.0\.0\.1:)\d+", r"\bm\d{4}\b"),
 }
 
 
@@ -134,10 +137,12 @@ class Reader:
 @pytest.mark.timeout(600)
 def test_a_reader_completes_the_tutorials_one_after_another(tmp_path: Path, qaexchange: Path) -> None:
     reader = Reader(tmp_path, qaexchange)
-    told = {name: "".join(reader.follow(name)) for name in VARYING}
+    told = {name: "".join(reader.follow(name)) for name in VARYING if name != CTP}
     first, repeated = re.findall(r"\bO\d{10}\b", told["first-failover"])
     assert first == repeated
     assert len(list(tmp_path.glob("chaos-*/report.html"))) == 1
+    ctp_clients.install(tmp_path / "probe", "--only-binary", ":all:", "openctp-ctp==6.7.11.0")  # skips without it
+    reader.follow(CTP)
 
 
 def test_every_tutorial_is_tested_and_translated() -> None:

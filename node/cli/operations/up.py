@@ -12,8 +12,10 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Protocol, Self
+from urllib.parse import urlsplit
 
 import trio
 from rich.console import Console
@@ -25,7 +27,7 @@ from node.config.loader import CLASSROOM, ENVIRONMENT, ClusterConfig, NodeConfig
 from node.console.cluster_table import live_panel, plain_line
 from node.console.playback_line import PlaybackWatcher
 from node.exchange.levels.rules import LEVELS
-from node.local import demo_lock
+from node.local import ctp_front, demo_lock
 from node.local.classroom import EVERY_INTERFACE, network_addresses
 from node.local.cluster import LocalCluster, LocalClusterError, check_free, describe_exit
 from node.local.demo import DemoTraders
@@ -206,13 +208,16 @@ async def _trade_and_show(
     foreign: list[str] = []
     try:
         async with trio.open_nursery() as nursery, StatusPoller(cluster.config) as poller:
-            relay = LocalLeaderProxy(cluster.config, EVERY_INTERFACE if cluster.config.classroom else LOOPBACK)
+            host = EVERY_INTERFACE if cluster.config.classroom else LOOPBACK
+            relay = LocalLeaderProxy(cluster.config, host)
             await nursery.start(relay.run)
             screen.address = f"http://{LOOPBACK}:{relay.port}"
             if cluster.config.classroom:
                 screen.address = _announce_classroom(console, relay.port)
             else:
                 say(console, f"Open {screen.address} in a browser: it always reaches the leader.")
+            ctp_port = await nursery.start(partial(ctp_front.run, cluster.config, host))
+            say(console, f"CTP programs: the front is tcp://{urlsplit(screen.address).hostname}:{ctp_port}.")
             wanted = demo and cluster.config.demo.traders > 0 and not opening.is_requested(cluster.config)
             generated = wanted and seconds != 0 and await _start_market(cluster.config, poller, console, nursery)
             can_log_in = cluster.config.api.second_factor is not SecondFactor.EVERYBODY  # demo traders have no 2FA

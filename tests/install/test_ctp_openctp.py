@@ -1,15 +1,11 @@
-"""Unmodified CTP programs from their makers' packages, under `qaexchange ctp run`. They know only loopback."""
+"""An unmodified program for openctp-ctp, under `qaexchange ctp run`."""
 
 from __future__ import annotations
 
 import json
 import os
-import platform
-import shutil
-import subprocess
 import sys
 from pathlib import Path
-from typing import NoReturn
 
 import pytest
 import trio
@@ -17,7 +13,8 @@ import trio
 from node.exchange.commands import PlaceOrder
 from tests.api.diff.market import newest_exchange
 from tests.api.exchange import COPPER
-from tests.install.pythons import ENVIRON, ROOT, uv
+from tests.install.ctp_clients import install
+from tests.install.pythons import ENVIRON, ROOT
 from tests.node.exchange.driver import OPEN, SELL
 
 pytestmark = pytest.mark.integration
@@ -26,27 +23,10 @@ pytestmark = pytest.mark.integration
 OPENCTP = os.environ.get("QAEXCHANGE_OPENCTP", "6.3.15.7 6.7.11.0").split()
 
 
-def cannot(why: str) -> NoReturn:
-    """Skip the test, unless .ci/run requires it."""
-    (pytest.fail if os.environ.get("QAEXCHANGE_CTP_CLIENTS") == "required" else pytest.skip)(why)
-    raise AssertionError
-
-
-def install(folder: Path, *packages: str) -> None:
-    if platform.machine() != "x86_64" or shutil.which("cc") is None:
-        cannot("CTP programs need x86-64 and a C compiler")
-    wanted = ("--quiet", "--no-deps", "--only-binary", ":all:", "--target", folder, *packages)
-    if not uv("pip", "install", "--python", sys.executable, *wanted):
-        asked = (sys.executable, "-m", "pip", "install", "--retries", "0", "--no-compile", *wanted)
-        done = subprocess.run(asked, env=ENVIRON, capture_output=True, text=True, check=False)
-        if done.returncode:
-            cannot(f"pip cannot install {packages}: {done.stderr.strip()[-300:]}")
-
-
 @pytest.mark.parametrize("release", OPENCTP)
 async def test_openctp_trades(tmp_path: Path, release: str) -> None:
     packages = tmp_path / "packages"
-    install(packages, f"openctp-ctp=={release}")
+    install(packages, "--only-binary", ":all:", f"openctp-ctp=={release}")
     before = {path: path.stat().st_mtime_ns for path in packages.rglob("*.so")}
     async with newest_exchange(tmp_path) as cluster:
         node = await cluster.leader()

@@ -1,0 +1,38 @@
+"""The CTP front that `qaexchange up` offers."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+import trio
+
+from api.client import Conflict, TrioClient
+from api.ctp.front.server import Front
+from api.ctp.front.settings import FrontSettings
+from node.config.loader import ClusterConfig
+from node.local.demo import demo_secret, password_of
+from node.security import client_tls
+
+PORT_OFFSET: Final = 300  # from the lowest API port: 8401 with the shipped cluster.toml
+
+
+async def run(config: ClusterConfig, host: str, *, task_status: trio.TaskStatus[int]) -> None:
+    """Serve CTP programs until cancelled. Pass the port to `task_status.started`; a taken one is replaced."""
+    try:
+        listeners = await trio.open_tcp_listeners(min(node.api.port for node in config.nodes) + PORT_OFFSET, host=host)
+    except (OSError, OverflowError):
+        listeners = await trio.open_tcp_listeners(0, host=host)
+    async with TrioClient([node.api_url for node in config.nodes], ssl_context=client_tls.trust(config)) as client:
+        task_status.started(listeners[0].socket.getsockname()[1])
+        await Front(client, FrontSettings(), partial(_log_in, config)).serve(listeners)
+
+
+async def _log_in(config: ClusterConfig, client: TrioClient) -> None:
+    """Log in as a user without an account, who only reads market data. The first CTP program causes its creation."""
+    secret = demo_secret(config.secrets_dir / "demo.json")
+    name = f"ctp-front-{password_of(secret, 'ctp').encode().hex()[:6]}"  # nobody can register it in advance
+    with suppress(Conflict):
+        await client.register(name, password_of(secret, name))
+    await client.login(name, password_of(secret, name))

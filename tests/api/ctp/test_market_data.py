@@ -1,0 +1,138 @@
+"""Ticks and instrument status, and programs that are slow or broken."""
+
+from __future__ import annotations
+
+import struct
+import sys
+import threading
+from contextlib import suppress
+
+import pytest
+import trio
+
+from api.ctp.front import frames, link, server
+from node.exchange.commands import PlaceOrder
+from node.exchange.types import Role
+from tests.api.ctp.desk import Desk
+from tests.api.ctp.test_flow import fill, trade_ids
+from tests.api.exchange import COPPER, client
+from tests.node.exchange.driver import BUY, OPEN, SELL, copper
+
+pytestmark = pytest.mark.integration
+
+
+async def test_ticks_follow_the_book_and_the_exchanges_clock(desk: Desk) -> None:
+    await desk.node.apply(copper("SIM.hidden"))
+    quotes = desk.connect("Md")
+    await quotes.log_in("", "")
+    assert quotes.call("SubscribeMarketData", ["cu2701", "hidden", "cu"]) == 0
+    replies = await quotes.take("OnRspSubMarketData", 3)
+    assert [(one.error, one.is_last) for one in replies] == [(0, False), (16, False), (16, True)]
+    (tick,) = await quotes.rows("OnRtnDepthMarketData")
+    assert tick["BidPrice1"] == tick["OpenPrice"] == sys.float_info.max
+
+    async def next_tick() -> dict:
+        return (await quotes.rows("OnRtnDepthMarketData"))[0]
+
+    await desk.node.apply(*(PlaceOrder(desk.maker, COPPER, BUY, OPEN, n + 1, 0, 6_990 - n) for n in range(6)))
+    tick = await next_tick()
+    assert [(tick[f"BidPrice{n}"], tick[f"BidVolume{n}"]) for n in (1, 5)] == [(69_900, 1), (69_860, 5)]
+    await desk.quote(BUY, 6_988)  # behind the best price
+    assert (await next_tick())["BidVolume3"] == 4
+
+    desk.node.clock.offset_ns = 3_600 * 10**9
+    await desk.print_trade(7_001)
+    while (tick := await next_tick())["Volume"] == 0:
+        pass
+    assert (tick["LastPrice"], tick["Turnover"], tick["AveragePrice"]) == (70_010, 350_050, 350_050)
+    assert tick["UpdateMillisec"] in (0, 500) and tick["TradingDay"] == quotes.login["TradingDay"]
+    (trade,) = await desk.rest.market_trades(COPPER)
+    assert abs(seconds(tick["UpdateTime"]) - (trade.trade_time_ns // 10**9 + 8 * 3_600)) % 86_400 < 600
+
+    assert quotes.call("UnSubscribeMarketData", ["cu2701"]) == 0
+    await quotes.take("OnRspUnSubMarketData")
+    quotes.received.clear()
+    other = await desk.logged_in("Md", "6.3.15")
+    other.call("SubscribeMarketData", ["cu2701"])
+    await other.take("OnRtnDepthMarketData")
+    await desk.quote(SELL, 7_005)
+    await other.until(lambda: any(one.row.get("AskPrice1") == 70_050 for one in other.received))
+    assert quotes.received == []
+
+
+def seconds(time: str) -> int:
+    return sum(int(part) * unit for part, unit in zip(time.split(":"), (3_600, 60, 1), strict=True))
+
+
+async def test_status_contracts_and_limits_change_during_the_day(desk: Desk) -> None:
+    ada, quotes = await desk.logged_in(), await desk.logged_in("Md")
+
+    async def statuses(count: int) -> set[tuple[str, str]]:
+        return {
+            (row["InstrumentID"], row["InstrumentStatus"]) for row in await ada.rows("OnRtnInstrumentStatus", count)
+        }
+
+    assert await statuses(2) == {("cu", "2"), ("IF", "2")}
+    await desk.node.apply(copper("SHFE.cu2702"))
+    admin, path = (await desk.node.add_trader("root", 0, Role.ADMIN))[0], "/admin/instrument/SHFE.cu2702"
+    async with client(desk.node, admin) as http:
+        assert (await http.post(f"{path}/status", json={"status": "suspended"})).is_success
+        assert await statuses(1) == {("cu2702", "1")}
+        assert (await http.post(f"{path}/status", json={"status": "active"})).is_success
+        assert await statuses(1) == {("cu2702", "2")}
+        assert [row["InstrumentID"] for row in await ada.query("Instrument", ProductID="cu")] == ["cu2701", "cu2702"]
+        quotes.call("SubscribeMarketData", ["cu2702"])
+        await quotes.take("OnRtnDepthMarketData")
+        assert (await http.put(path, json={"limit_up_rate": 0.2})).is_success
+        await quotes.until(lambda: any(one.row.get("UpperLimitPrice") == 84_000 for one in quotes.received))
+
+
+async def test_a_slow_program_delays_only_itself(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(link, "PAUSE_BYTES", 10_000)
+    slow, quick, awake = await desk.logged_in(), await desk.logged_in(), threading.Event()
+    slow.program._receive = lambda callback: awake.wait() and slow.received.append(callback)
+    try:
+        for _ in range(30):
+            await fill(desk, 20)
+        assert await trade_ids(quick) == list(range(1, 601))
+    finally:
+        awake.set()
+    assert await trade_ids(slow) == list(range(1, 601))
+
+
+async def test_a_program_that_never_reads_is_disconnected() -> None:
+    ours, _ = trio.testing.lockstep_stream_pair()
+    with trio.CancelScope() as scope:
+        stuck = link.Link(ours, scope)
+        for _ in range(3_000):
+            stuck.send(bytes(1_000))
+        await trio.sleep_forever()
+    assert len(stuck._unsent) < link.UNSENT_BYTES_MAX["Md"] + 1_000
+
+
+def request(slot: int, data: bytes = b"") -> bytes:
+    return struct.pack("<5i", 16 + len(data), slot, 0, 1, 1) + data
+
+
+async def test_bad_input_closes_only_its_own_connection(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    ada = await desk.logged_in()
+
+    async def answer_to(data: bytes) -> bytes:
+        received = b""
+        async with await trio.open_tcp_stream("127.0.0.1", desk.port) as stream:
+            with suppress(trio.BrokenResourceError):
+                await stream.send_all(data)
+                async for more in stream:
+                    received += more
+        return received
+
+    hello = request(frames.HELLO, b"qaexchange-ctp 1\nTrader\nv6.7.11_x\n\nnot a cursor")
+    for data in (b"GET / HTTP/1.1\r\n\r\n", request(26), hello + request(999), hello + request(26, b"short")):
+        await answer_to(data)
+    assert b"'6.7.12' is unknown" in await answer_to(hello.replace(b"6.7.11", b"6.7.12"))
+    monkeypatch.setattr(server, "GREETING_S", 0.01)
+    assert await answer_to(b"") == b""
+    monkeypatch.setattr(server, "CONNECTIONS_MAX", 1)
+    assert await answer_to(hello) == b""
+    ada.insert()
+    assert await ada.states(2) == "a3"

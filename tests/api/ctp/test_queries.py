@@ -1,0 +1,162 @@
+"""Logins, queries, notices and transfers."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+import trio
+
+from api.ctp.front.settings import FrontSettings
+from api.ctp.interface.abi import abi_of
+from api.settings import Bank
+from tests.api.ctp.desk import Desk, open_desk
+from tests.api.exchange import COPPER, PASSWORD
+from tests.node.exchange.driver import BUY, SELL
+
+pytestmark = pytest.mark.integration
+
+
+def pick(rows: list[dict], *names: str) -> list[tuple]:
+    return [tuple(row[name] for name in names) for row in rows]
+
+
+async def test_logins(desk: Desk) -> None:
+    await desk.rest.open_account("second", init_cash=5)
+    ada = desk.connect()
+    await ada.until(lambda: ada.all("OnFrontConnected"))
+    assert (await ada.ask("ReqQryTradingAccount"))[0].error == 6
+    assert (await ada.ask("ReqUserLogin", UserID="ada", Password="wrong"))[0].error == 3
+    await ada.log_in(broker="second")
+    assert pick(await ada.query("TradingAccount"), "Balance", "AccountID", "BrokerID") == [(5, "ada", "second")]
+    assert (await ada.ask("ReqUserLogin", UserID="ada", Password=PASSWORD))[0].error == 5
+    assert (await ada.ask("ReqUserLogout"))[0].error == 0
+    await ada.take("OnFrontDisconnected")
+
+    key = (await desk.rest.create_key("ctp", password=PASSWORD)).key
+    await ada.until(lambda: ada.all("OnFrontConnected"))
+    assert (await ada.ask("ReqAuthenticate", AppID=key[:-40]))[0].error == 0
+    await ada.log_in("anyone", key[-40:])
+    assert pick(await ada.query("TradingAccount"), "Balance") == [(10**9,)]
+
+    maker = desk.connect()
+    await maker.log_in("maker")
+    assert (await maker.ask("ReqUserPasswordUpdate", OldPassword="wrong", NewPassword="a new password"))[0].error == 14
+    assert (await maker.ask("ReqUserPasswordUpdate", OldPassword=PASSWORD, NewPassword="a new password"))[0].error == 0
+    await desk.connect().log_in("maker", "a new password")
+
+
+async def test_a_private_front_needs_its_secret(
+    desk: Desk, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture
+) -> None:
+    await desk.stop_front()
+    await desk.start_front(FrontSettings(secret="sesame", account_id=desk.account))
+    stranger, said = desk.connect(), []
+    await stranger.until(lambda: said.append(capfd.readouterr().err) or "serves only the program" in "".join(said))
+    assert stranger.received == []
+    stranger.call("Release")
+    monkeypatch.setenv("QAEXCHANGE_CTP_FRONT", f"tcp://127.0.0.1:1,{desk.address}")
+    monkeypatch.setenv("QAEXCHANGE_CTP_SECRET", "sesame")
+    own = desk.connect()
+    await own.log_in("anyone", "anything")
+    assert pick(await own.query("TradingAccount"), "Balance") == [(10**9,)]
+
+
+@pytest.mark.parametrize("version", ["6.3.15", "6.7.13"])
+async def test_every_request_gets_an_answer(desk: Desk, version: str) -> None:
+    ada = await desk.logged_in(version=version)
+    errors = {}
+    for name, _ in abi_of(version, "Trader").requests:
+        if name.startswith("Req") and name != "ReqUserLogout":
+            errors[name] = (await ada.ask(name))[-1].error
+    assert errors["ReqQryExchangeRate"] == errors["ReqParkedOrderInsert"] == errors["ReqUserLoginWithOTP"] == 27
+    assert errors["ReqQryParkedOrder"] == errors["ReqQryInvestor"] == errors["ReqQryBrokerTradingParams"] == 0
+    assert not ada.all("OnFrontDisconnected")
+
+
+async def test_positions_lots_and_the_statement(desk: Desk) -> None:
+    ada = await desk.logged_in()
+    assert await ada.query("InvestorPosition") == await ada.query("SettlementInfo") == []
+    index = {"ExchangeID": "CFFEX", "InstrumentID": "IF2701"}
+    await desk.quote(SELL, 7_010, 3), await desk.quote(BUY, 19_000, 2, "CFFEX.IF2701")
+    ada.insert(LimitPrice=70_100.0, VolumeTotalOriginal=3)
+    ada.insert(LimitPrice=3_800.0, VolumeTotalOriginal=2, Direction="1", **index)
+    await ada.take("OnRtnTrade", 2)
+    first_day = ada.login["TradingDay"]
+    await desk.settle()
+    await ada.log_in()
+
+    await desk.quote(SELL, 7_020), await desk.quote(BUY, 7_005), await desk.quote(SELL, 19_001, 2, "CFFEX.IF2701")
+    ada.insert(LimitPrice=70_200.0)
+    ada.insert(LimitPrice=70_050.0, Direction="1", CombOffsetFlag="1", VolumeTotalOriginal=2)  # one lot rests
+    ada.insert(LimitPrice=3_800.2, VolumeTotalOriginal=2, CombOffsetFlag="3", **index)
+    await ada.take("OnRtnTrade", 3)
+    names = ("InstrumentID", "PositionDate", "Position", "YdPosition", "TodayPosition", "ShortFrozen", "CloseVolume")
+    expected = [("IF2701", "1", 0, 2, 0, 0, 2), ("cu2701", "1", 1, 0, 1, 0, 0), ("cu2701", "2", 2, 3, 0, 1, 1)]
+    for program in (ada, await desk.logged_in()):  # from the events, and from the lists
+        assert sorted(pick(await program.query("InvestorPosition"), *names)) == expected
+    rows = await ada.query("InvestorPosition", InstrumentID="cu2701")
+    assert pick(rows, "OpenCost", "PositionProfit", "UseMargin", "CloseProfit", "CloseAmount") == [
+        (701_000, -500, 70_000, -250, 350_250),
+        (351_000, -750, 35_000, 0, 0),
+    ]
+    lots = pick(await ada.query("InvestorPositionDetail"), "OpenDate", "OpenPrice", "Volume", "PositionProfitByDate")
+    assert lots == [(first_day, 70_100, 2, -500), (ada.login["TradingDay"], 70_200, 1, -750)]
+    funds = await desk.rest.account(desk.account)
+    wanted = tuple(map(float, (funds.balance, funds.available, funds.margin, funds.pre_balance)))
+    assert pick(await ada.query("TradingAccount"), "Balance", "Available", "CurrMargin", "PreBalance") == [wanted]
+    assert pick(await ada.query("Order", ExchangeID="SHFE"), "OrderStatus") == [("0",), ("1",)]
+    assert pick(await ada.query("Trade", InstrumentID="IF2701"), "Price", "Volume") == [(3_800.2, 2)]
+    assert await ada.query("Trade", TradeTimeStart="24:00:00") == []
+
+    statement = await desk.rest.statement_text(desk.account, f"{first_day[:4]}-{first_day[4:6]}-{first_day[6:]}")
+    pieces = await ada.query("SettlementInfo")
+    assert len(pieces) > 2 and "".join(row["Content"] for row in pieces) == statement.text
+    assert await ada.query("SettlementInfo", TradingDay=first_day) == pieces
+    assert await ada.query("SettlementInfo", TradingDay="20010105") == []
+    assert pick(await ada.query("InstrumentCommissionRate", InstrumentID="cu2701"), "OpenRatioByVolume") == [(17.5,)]
+    assert pick(await ada.query("InstrumentMarginRate", InstrumentID="cu2701"), "LongMarginRatioByVolume") == [
+        (35_000,)
+    ]
+    assert pick(await ada.query("DepthMarketData", InstrumentID="cu2701"), "AskPrice1", "Volume") == [(70_050, 2)]
+
+
+async def test_notices_and_transfers(tmp_path: Path, compiler: None) -> None:
+    async with open_desk(tmp_path, banks=(Bank(id="icbc", name="工商银行"),)) as desk:
+        ada = await desk.logged_in()
+        assert pick(await ada.query("ContractBank"), "BankID", "BankName") == [("1", "工商银行")]
+        assert (await ada.ask("ReqFromBankToFutureByFuture", BankID="1", TradeAmount=100.0))[0].error == 0
+        assert (await ada.ask("ReqFromFutureToBankByFuture", BankID="1", TradeAmount=30.0))[0].error == 0
+        assert pick(await ada.rows("OnRtnFromFutureToBankByFuture"), "TradeAmount", "ErrorID") == [(30, 0)]
+        for bank, amount, error in (("2", 1.0, 1002), ("1", -1.0, 15), ("1", 2e9, 31)):
+            assert (await ada.ask("ReqFromFutureToBankByFuture", BankID=bank, TradeAmount=amount))[0].error == error
+        assert pick(await ada.query("TransferSerial"), "TradeCode", "TradeAmount") == [("202001", 100), ("202002", 30)]
+        assert (await desk.rest.account(desk.account)).balance == 10**9 + 70
+
+        ada.insert(ContingentCondition="6", StopPrice=70_100.0, CombOffsetFlag="3")  # there is nothing to close
+        assert await ada.states(1) == "b"
+        await desk.print_trade(7_010)
+        assert await ada.states(1) == "5"
+        (notice,) = await ada.rows("OnRtnTradingNotice")
+        assert COPPER in notice["FieldContent"]
+        await desk.stop_front(), await desk.start_front(), await ada.log_in()
+        while not (listed := await ada.query("TradingNotice")):  # noqa: ASYNC110 (they follow the login)
+            await trio.sleep(0.01)
+        assert pick(listed, "FieldContent") == [(notice["FieldContent"],)]
+        assert not ada.all("OnRtnTradingNotice")
+
+
+async def test_a_strict_front(desk: Desk) -> None:
+    await desk.stop_front()
+    await desk.start_front(FrontSettings(strict=True))
+    ada = await desk.logged_in()
+    ada.insert()
+    assert (await ada.take("OnRspOrderInsert"))[0].error == 42
+    assert [ada.call("ReqQryTradingAccount", {}) for _ in range(2)] == [0, -2]  # the front has not run in between
+    await ada.take("OnRspQryTradingAccount")
+    results = []
+    await ada.until(lambda: 0 in results or results.append(ada.call("ReqQryInvestor", {})))
+    assert set(results[:-1]) <= {-3}
+    assert (await ada.ask("ReqSettlementInfoConfirm"))[0].row["ConfirmDate"] == ada.login["TradingDay"]
+    ada.insert()
+    assert await ada.states(2) == "a3"
