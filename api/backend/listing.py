@@ -41,7 +41,11 @@ def product(machine: Machine, key: str) -> Product | None:
 
 def import_version(machine: Machine, instrument_ids: list[str] | None) -> int:
     imports = machine.imports
-    return imports.rows if instrument_ids is None else sum(map(imports.version, instrument_ids))
+    return imports.rows + imports.removal_count if instrument_ids is None else sum(map(imports.version, instrument_ids))
+
+
+def removal_count(machine: Machine, instrument_ids: list[str]) -> int:
+    return sum(known.removal_count for name in instrument_ids if (known := machine.imports.contracts.get(name)))
 
 
 def bust_version(machine: Machine, instrument_ids: list[str] | None) -> int:

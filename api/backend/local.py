@@ -101,6 +101,7 @@ class LocalBackend:
             backend_queries.ImportVersion: lambda asked: listing.import_version(self._machine, asked.instrument_ids),
             backend_queries.TradingDay: lambda _: self._machine.trading_day,
             backend_queries.DayBegan: self._day_began,
+            backend_queries.RemovalCount: lambda asked: listing.removal_count(self._machine, asked.instrument_ids),
             backend_queries.BustVersion: lambda asked: listing.bust_version(self._machine, asked.instrument_ids),
             backend_queries.OpenBar: lambda query: self._candles.current(query.instrument_id, query.period),
             backend_queries.ClosedBars: self._closed_bars,

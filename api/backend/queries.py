@@ -180,13 +180,19 @@ class TradingDay(Query[int], frozen=True):
 
 
 class ImportVersion(Query[int], frozen=True):
-    """Query for a counter that grows whenever historical market data is imported for one of the instruments (None means
-    any instrument).
+    """Query for a counter that grows whenever historical market data is imported or removed for one of the instruments
+    (None means any instrument).
 
     The counter is 0 if nothing has been imported.
     """
 
     instrument_ids: list[str] | None = None
+
+
+class RemovalCount(Query[int], frozen=True):
+    """Query for the number of times that imported history of the instruments has been removed."""
+
+    instrument_ids: list[str]
 
 
 class BustVersion(Query[int], frozen=True):

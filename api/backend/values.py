@@ -140,7 +140,7 @@ class BookUpdate(msgspec.Struct, frozen=True, gc=False):
     trades: Sequence[TradeExecuted]  # in execution order
     recorded: bool  # history stores the book as of this entry
     picture: MarketSnapshot | None  # after the entry; None if no listener wants levels
-    busted: bool = False  # the entry busted one of its trades
+    busted: bool = False  # the entry busted one of its trades, or removed imported history
     played: bool = False  # the entry played a snapshot of a recording
 
 

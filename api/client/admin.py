@@ -8,6 +8,9 @@ from api.bodies.accounts import Account as Account
 from api.bodies.admin.fix_sessions import FixSession as FixSession
 from api.bodies.admin.fix_sessions import FixSessionPage as FixSessionPage
 from api.bodies.admin.history_import import BarImport as BarImport
+from api.bodies.admin.history_import import ImportedDay as ImportedDay
+from api.bodies.admin.history_import import ImportedHistory as ImportedHistory
+from api.bodies.admin.history_import import ImportRemoval as ImportRemoval
 from api.bodies.admin.history_import import TickImport as TickImport
 from api.bodies.admin.managed import AccountDetail as AccountDetail
 from api.bodies.admin.managed import AccountLimits as AccountLimits

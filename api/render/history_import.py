@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from node.exchange.events import BarsImported, Event, TicksImported
+from api.render.objects import day
+from node.exchange.events import BarsImported, Event, ImportRemoved, TicksImported
 from node.exchange.markets.history_import import TOO_LATE
 
 
@@ -26,4 +27,19 @@ def ticks(events: list[Event]) -> dict[str, Any]:
     return {"instrument_id": event.instrument_id, "ticks_imported": event.count, "too_late": event.too_late}
 
 
-BY_EVENT: Final[dict[type[Event], Callable[[list[Event]], Any]]] = {BarsImported: bars, TicksImported: ticks}
+def removal(events: list[Event]) -> dict[str, Any]:
+    event = events[0]
+    assert isinstance(event, ImportRemoved)
+    return {
+        "instrument_id": event.instrument_id,
+        "days_removed": event.days,
+        "first_day": day(event.first_day),
+        "last_day": day(event.last_day),
+    }
+
+
+BY_EVENT: Final[dict[type[Event], Callable[[list[Event]], Any]]] = {
+    BarsImported: bars,
+    TicksImported: ticks,
+    ImportRemoved: removal,
+}

@@ -76,3 +76,13 @@ class ImportTicks(Body, frozen=True, kw_only=True):
     trading_day: Day
     ticks: Annotated[list[PastTick], Meta(min_length=1, max_length=TICKS_MAX)]
     simulated: bool = False
+
+
+class RemoveImport(Body, frozen=True, kw_only=True):
+    """A request to remove an instrument's imported history. The range of trading days includes both ends, and a missing
+    end means no bound.
+    """
+
+    instrument_id: Id
+    first_day: Day | None = None
+    last_day: Day | None = None

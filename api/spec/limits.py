@@ -220,6 +220,7 @@ LIMITS: Final = (
     LimitSpec("announcements", "announcements", EXCHANGE, types.ANNOUNCEMENTS_MAX, REFUSED),
     LimitSpec("public_trades", "recent trades per instrument", EXCHANGE, tape.PUBLIC_TRADES_MAX, OLDEST_EVICTED),
     LimitSpec("imported_days", "imported trading days per instrument", EXCHANGE, history_import.DAYS_MAX, REFUSED),
+    LimitSpec("import_removals", "import removals per instrument", EXCHANGE, history_import.REMOVALS_MAX, REFUSED),
     LimitSpec("calendars", "calendars", EXCHANGE, types.CALENDARS_MAX, REFUSED),
     LimitSpec("alerts", "risk alerts in memory", EXCHANGE, types.ALERTS_KEPT, "the oldest is evicted"),
     LimitSpec("liquidations", "finished liquidations in memory", EXCHANGE, types.LIQUIDATIONS_KEPT,

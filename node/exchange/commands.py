@@ -1239,6 +1239,16 @@ class ImportTicks(Command, frozen=True, tag=81):
     origin: str = ""
 
 
+class RemoveImport(Command, frozen=True, tag=200):
+    """Remove an instrument's imported bars and ticks of a range of trading days, so that they can be imported again."""
+
+    instrument_id: str
+    first_day: int  # YYYYMMDD, inclusive; 0: no bound
+    last_day: int
+    by: str = ""
+    origin: str = ""
+
+
 class RejectCommand(Command, frozen=True, tag=126):
     """Reject the command that this one replaces, because that raises an exception. Valid at every rules level."""
 
@@ -1337,6 +1347,7 @@ AnyCommand = (
     | BustTrade
     | BustDetailedTrade
     | CorrectSettlement
+    | RemoveImport
     | ImportBars
     | ImportTicks
     | PlaySnapshot

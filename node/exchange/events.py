@@ -925,6 +925,15 @@ class TicksImported(Event, frozen=True, tag=81):
     volume_multiple: int
 
 
+class ImportRemoved(Event, frozen=True, tag=200):
+    """Imported trading days of an instrument were removed. All numbers are 0 if the range had none."""
+
+    instrument_id: str
+    days: int
+    first_day: int
+    last_day: int
+
+
 AnyEvent = (
     CommandRejected
     | RequestRepeated
@@ -1017,6 +1026,7 @@ AnyEvent = (
     | HistoryLotsClosed
     | SettlementCorrected
     | StatementCorrected
+    | ImportRemoved
     | BarsImported
     | TicksImported
     | SnapshotPlayed

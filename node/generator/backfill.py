@@ -96,4 +96,4 @@ def _is_new(state: State, instrument: Instrument) -> bool:
 def _has_only_today(state: State, instrument_id: str) -> bool:
     """Return True if a contract's earlier days are still missing, as they are if a failover interrupts their import."""
     known = state.imports.contracts.get(instrument_id)
-    return known is not None and len(known.periods) == 1 and state.trading_day in known.periods
+    return known is not None and list(known.periods) == [state.trading_day] and not known.removals

@@ -257,6 +257,7 @@ class QueryPool:
                 archived=self._history.archive.files([table.name for table in tables]),
                 names={} if form == "page" else _names(self._machine),
                 pruned=self._history.archive.pruned(),
+                removals=[] if form == "page" else _removals(self._machine),
             )
             question = await trio.to_thread.run_sync(_encode_job, job, view)
             header, body = await self._ask_process(question, bytes_max)
@@ -313,6 +314,10 @@ class QueryPool:
 
 def _rows_of(accounts: list[str] | SettledScope | None) -> list[str] | jobs.Settled | None:
     return jobs.Settled(*accounts) if isinstance(accounts, SettledScope) else accounts
+
+
+def _removals(machine: Machine) -> list[jobs.Removal]:
+    return [(name, *removal) for name, known in machine.imports.contracts.items() for removal in known.removals]
 
 
 def _names(machine: Machine) -> dict[str, str]:

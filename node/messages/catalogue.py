@@ -638,6 +638,11 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         ),
         "交易日 {day} 第 {number} 根 K 线：起始时间须为 {period} 秒的整数倍（日线为北京时间零点）",
     ),
+    "import_removals_full": (
+        "{instrument_id} has reached the limit of {most} removals of imported days; remove a range that covers an "
+        "earlier removal, or all days",
+        "{instrument_id} 删除导入历史的次数已达上限 {most} 次；请删除一个涵盖此前某次删除的日期范围，或删除全部交易日",
+    ),
     "import_days_full": (
         "{instrument_id} has reached the limit of {most} imported trading days",
         "{instrument_id} 导入的交易日已达上限 {most} 个",

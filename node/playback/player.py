@@ -12,7 +12,7 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import trio
 
@@ -261,7 +261,7 @@ class Player:
 
     async def _prepare(self, manifest: Manifest) -> None:
         """Set the playback speed that `qaexchange up` asked for, and import the bars and ticks that precede the
-        recording. Repeating the import is harmless.
+        recording. Repeating the import is harmless, unless an administrator has removed it.
         """
         playback = self._machine.playback
         if (pace := opening.requested_pace(self._data_dir)) is not None:
@@ -272,7 +272,9 @@ class Player:
                 commands = [decode_command(raw) for raw in await self._files.load(digest, list[bytes])]
             except CodecError as error:
                 raise BadFile(f"file {digest}: {error}") from None
-            await self._propose([command for command in commands if type(command).__name__ in IMPORTS])
+            removed = {name for name, known in self._machine.imports.contracts.items() if known.removals}
+            imports: list[Any] = [command for command in commands if type(command).__name__ in IMPORTS]
+            await self._propose([command for command in imports if command.instrument_id not in removed])
 
     async def _advance(self, commands: Iterator[Command]) -> None:
         playback, first = self._machine.playback, next(commands, None)

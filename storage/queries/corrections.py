@@ -1,13 +1,14 @@
-"""Applies trade busts to the market data that queries read. Stored rows never change; later rows correct them."""
+"""Applies trade busts and removals of imports to the market data that queries read. Stored rows never change."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 import polars as pl
 
 from storage import history
+from storage.queries.jobs import Removal
 from storage.schema import Table
 
 BAR: Final = ("trading_day", "instrument_id", "period", "timestamp")
@@ -38,6 +39,18 @@ def drop_busted(trades: pl.LazyFrame, corrections: pl.DataFrame) -> pl.LazyFrame
     """Leave out the busted trades. Corrected settlement prices have no trade id, so they match nothing."""
     key = ("trading_day", "instrument_id", "trade_id")
     return trades.join(corrections.lazy().select(key), on=key, how="anti", maintain_order="left")
+
+
+def drop_removed(rows: pl.LazyFrame, removals: Sequence[Removal]) -> pl.LazyFrame:
+    """Leave out the removed instruments and days. `rows` must come from import parts that the removals cover."""
+    by_days: dict[tuple[int, int], list[str]] = {}
+    for instrument_id, first_day, last_day, _ in removals:
+        by_days.setdefault((first_day, last_day), []).append(instrument_id)
+    removed = [
+        pl.col("trading_day").is_between(*days) & pl.col("instrument_id").is_in(names)
+        for days, names in by_days.items()
+    ]
+    return rows.filter(~pl.any_horizontal(removed)) if removed else rows
 
 
 # (the name in the query, a table that it reads) -> the table of corrections, and how to apply them

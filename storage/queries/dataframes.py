@@ -33,13 +33,13 @@ import pyarrow.parquet as pq
 from storage import history, keys
 from storage.archive import File, matches_digest
 from storage.errors import DamagedHistory
-from storage.queries.corrections import CORRECTED
-from storage.queries.jobs import Settled
+from storage.queries.corrections import CORRECTED, drop_removed
+from storage.queries.jobs import Removal, Settled
 from storage.queries.literals import NameResolver
 from storage.queries.omissions import ALL_DAYS, DayRange, Omissions
 from storage.queries.segments import ANY, EMPTY, RANGED, UNBOUNDED, Bounds, Segment, Span, Top, leading, within
 from storage.row_blocks import BLOCK_START, NEW_INSTRUMENT, Block, Layout, decode_block
-from storage.schema import MALFORMED, SCALE, Column, Kind, Table
+from storage.schema import MALFORMED, SCALE, Column, Kind, Table, is_import_part
 
 CHUNK_ROWS: Final = 32_768  # rows decoded at a time
 # Peak bytes of memory per byte of keys and values decoded, when many rows share a key. A million rows peak at about 150
@@ -448,6 +448,7 @@ class HistoryFrames:
         memory_bytes: int,
         names: Mapping[str, str] | None = None,
         pruned: Mapping[str, Sequence[int]] | None = None,
+        removals: Sequence[Removal] = (),
     ) -> None:
         """Create the view. `memory_bytes` limits the total size of all frames, including cached ones. `names` maps
         short or lowercase instrument names to instrument ids.
@@ -456,6 +457,7 @@ class HistoryFrames:
         self.omissions = Omissions()
         self.has_pruned_days = bool(pruned)
         self._pruned = pruned or {}
+        self._removals = removals
         self._sources = sources
         self._archived = archived
         self.cache = cache
@@ -565,10 +567,18 @@ class HistoryFrames:
         return frame if corrections is None or corrections.is_empty() else apply(frame, corrections)
 
     def _of(self, table: Table, scan: TableScan, segments: Sequence[Segment]) -> pl.LazyFrame:
-        files = [segment.id for segment in segments if isinstance(segment, _ArchivedSegment)]
-        alike = groupby(files, lambda file: self.cache.check(file).schema)
-        parts = [_parquet(table, list(group), schema) for schema, group in alike]
-        parts += [segment.frame() for segment in segments if not isinstance(segment, _ArchivedSegment)]
+        removals = [one for one in self._removals if scan.only is None or one[0] in scan.only]
+
+        def covering(segment: Segment) -> list[Removal]:
+            return [one for one in removals if segment.day < one[3]] if is_import_part(segment.day) else []
+
+        archived = [segment for segment in segments if isinstance(segment, _ArchivedSegment)]
+        alike = groupby(archived, lambda one: (self.cache.check(one.id).schema, covering(one)))
+        parts = [
+            drop_removed(_parquet(table, [one.id for one in group], schema), removed)
+            for (schema, removed), group in alike
+        ]
+        parts += [drop_removed(one.frame(), covering(one)) for one in segments if not isinstance(one, _ArchivedSegment)]
         present = pl.concat(parts) if parts else pl.LazyFrame(schema=schema_of(table.name))
         if scan.only is not None:
             column = "account_id" if scan.accounts else "instrument_id"

@@ -24,6 +24,8 @@ END: Final = LENGTH.pack(0)
 
 Form = Literal["rows", "csv", "parquet", "json", "page"]
 Kind = Literal["", "bad", "forbidden", "too_much", "failed", "damaged"]
+# An instrument, a first and a last trading day, and an import part: those rows are removed from all earlier parts.
+Removal = tuple[str, int, int, int]
 
 
 class Export(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,6 +75,7 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
     pruned: dict[str, list[int]] = {}  # table -> trading days
     export: Export | None = None
     piece: RowRange | None = None
+    removals: list[Removal] = []
 
 
 class Header(msgspec.Struct, frozen=True, kw_only=True):

@@ -176,7 +176,9 @@ class JobRunner:
             table: frozenset(accounts) if isinstance(accounts, list) else accounts
             for table, accounts in job.scope.items()
         }
-        history = HistoryFrames(sources, job.archived, self._cache, self._memory_bytes, job.names, job.pruned)
+        history = HistoryFrames(
+            sources, job.archived, self._cache, self._memory_bytes, job.names, job.pruned, job.removals
+        )
         return history, scope
 
 

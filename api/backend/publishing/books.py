@@ -17,6 +17,7 @@ from node.exchange.events import (
     AnnouncementWithdrawn,
     DaySettled,
     Event,
+    ImportRemoved,
     InstrumentModified,
     InstrumentSettled,
     InstrumentStatusChanged,
@@ -148,6 +149,9 @@ class Books:
                     touched[instrument_id] = []
                 if kind is TradeBusted:
                     busted.append(instrument_id)
+            elif type(event) is ImportRemoved and event.days:  # charts reload their bars, as after a bust
+                touched.setdefault(event.instrument_id, [])
+                busted.append(event.instrument_id)
             elif kind in REDEFINING:
                 self._redefine(event.instrument_id)  # type: ignore[attr-defined]
             elif kind is SessionChanged or kind is DaySettled:

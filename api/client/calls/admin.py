@@ -241,6 +241,18 @@ class AdminCalls:
         skipped.
         """
 
+    @get("/admin/market/history/imported/<instrument_id>")
+    def imported_history(self, instrument_id: str) -> o.ImportedHistory:
+        """Return an instrument's imported trading days, and the first day that is too late to import."""
+
+    @write("POST", "/admin/market/history/remove")
+    def remove_import(
+        self, instrument_id: str, *, first_day: str | int | None = None, last_day: str | int | None = None
+    ) -> o.ImportRemoval:
+        """Remove an instrument's imported bars and ticks: all, or those of the trading days from `first_day` to
+        `last_day`. These days can then be imported again. The exchange's own history stays.
+        """
+
     @write("PUT", "/admin/instrument/<instrument_id>/price-band")
     def set_price_band(self, instrument_id: str, price_band_rate: m.Amount) -> o.PriceBand:
         """Limit how far from the last price an incoming order may trade, as a fraction of that price.

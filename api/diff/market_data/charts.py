@@ -7,7 +7,7 @@ from typing import Any, Final, cast
 
 import msgspec
 
-from api.backend.queries import BustVersion, ImportVersion, Listed, TradingDay
+from api.backend.queries import BustVersion, ImportVersion, Listed, RemovalCount, TradingDay
 from api.diff import requests as rq
 from api.diff.errors import malformed
 from api.diff.market_data import chart_quota, continuous
@@ -15,6 +15,7 @@ from api.diff.market_data.bars import HELD_MAX
 from api.diff.market_data.continuous import Continuous
 from api.diff.market_data.index_feeds import IndexBarsFeed, IndexTickFeed
 from api.diff.market_data.klines import BarsFeed, chart_key
+from api.diff.market_data.numbering import Edition, Key, Numbering
 from api.diff.market_data.ticks import KEY as TICKS
 from api.diff.market_data.ticks import NOTHING as NO_TICK
 from api.diff.market_data.ticks import TickFeed
@@ -66,6 +67,14 @@ class Chart:
             raise malformed(f"ins_list 中的 {unknown[0]!r} 未上市")
         self._names = names
         self._versions = self._history_versions()
+        self._numbering: Numbering = subscriber.numbering
+        self.editions: dict[Key, Edition] = {
+            (name, asked.duration): Edition(
+                self._versions[name][0], self._versions[name][0] and shared.services.backend.ask(RemovalCount(own))
+            )
+            for name, own in self._sources().items()
+        }
+        self.held = False  # True while other charts of the same series are still loading
         self.feeds: list[ChartFeed] = []
         self._older: dict[int, dict[int, msgspec.Raw]] = {}  # bars older than the feeds hold, by instrument index
         self._left = self._right = -1
@@ -103,9 +112,9 @@ class Chart:
     def outdated(self) -> bool:
         """True if the chart must be reopened, because its past bars have changed.
 
-        This happens when history is imported or a trade is busted in one of its instruments, or when it shows a
-        continuous series (`KQ.m@` or `KQ.i@`) whose definition changes, for example because another contract becomes
-        the product's most active one.
+        This happens when history is imported or removed or a trade is busted in one of its instruments, or when it
+        shows a continuous series (`KQ.m@` or `KQ.i@`) whose definition changes, for example because another contract
+        becomes the product's most active one.
         """
         if self._history_versions() != self._versions:
             return True
@@ -116,12 +125,25 @@ class Chart:
         """Return, for each instrument in the chart, the counters of its imports and busts. The chart is reopened when
         one changes.
         """
-        ask, spliced = self._shared.services.backend.ask, self._continuous
-        contracts = {name: spliced[name].product.contracts if name in spliced else [name] for name in self._names}
+        ask = self._shared.services.backend.ask
         return {
             name: (ask(ImportVersion(own)), ask(BustVersion(own)) if self._seconds else 0)
-            for name, own in contracts.items()
+            for name, own in self._sources().items()
         }
+
+    def _sources(self) -> dict[str, list[str]]:
+        """Return the instruments whose history each name in the chart reads."""
+        spliced = self._continuous
+        return {name: spliced[name].product.contracts if name in spliced else [name] for name in self._names}
+
+    @property
+    def stale(self) -> list[Key]:
+        """The chart's series that the client must get again under new ids."""
+        return [key for key, edition in self.editions.items() if self._numbering.is_stale(key, edition)]
+
+    def _offset(self, name: str) -> int:
+        key = name, self.asked.duration
+        return self._numbering.offset(key, self.editions[key])
 
     def _subscribe(self, instrument_id: str, source: Continuous | None) -> ChartFeed:
         market = self._shared.services.market
@@ -161,7 +183,7 @@ class Chart:
         """Determine the range of bar ids that the chart shows."""
         asked = self.asked
         if asked.left_kline_id is not None:
-            self._left = max(0, asked.left_kline_id)
+            self._left = max(0, asked.left_kline_id - self._offset(self._names[0]))
         elif asked.focus_datetime is not None:
             count = await _begun_until(first, asked.focus_datetime)
             self._left = max(0, count - 1 - asked.focus_position)
@@ -189,7 +211,7 @@ class Chart:
         """Return a JSON merge patch with the chart's changes since the last call, or None if the chart is not open yet
         or must be reopened.
         """
-        if not self._opened:
+        if not self._opened or self.held or (self.stale and self.outdated):
             return None
         if self._continuous and (day := self._shared.services.backend.ask(TradingDay())) != self._day:
             if self.outdated:  # its feeds would give ids to bars that are not part of the series
@@ -201,19 +223,24 @@ class Chart:
             self._left, self._right = max(0, last_id - self._width + 1), last_id
         begin = self._left if self._last_sent_id < 0 else max(self._left, self._last_sent_id)
         end = min(self._right, last_id)
-        chart: dict[str, Any] = {"left_id": self._left, "right_id": self._right}
+        offsets = [self._offset(name) for name in self._names]
+        offset = offsets[0]
+        chart: dict[str, Any] = {"left_id": self._left + offset, "right_id": self._right + offset}
         if not self._ready:
             self._ready = True
             chart |= {"ready": True, "more_data": False, "state": self.pack}
         rendered = {number: self._item(0, number) for number in range(begin, end + 1)}
         main: dict[str, Any] = {
-            "last_id": last_id,
-            "data": {str(number): item for number, item in rendered.items() if item is not None},
+            "last_id": last_id + offset,
+            "data": {str(number + offset): item for number, item in rendered.items() if item is not None},
         }
         series = {self._names[0]: main}
-        for name, feed in zip(self._names[1:], self.feeds[1:], strict=True):
-            binding, series[name] = self._align(feed, begin, end)
+        for name, feed, own in zip(self._names[1:], self.feeds[1:], offsets[1:], strict=True):
+            binding, series[name] = self._align(feed, begin, end, offset, own)
             main.setdefault("binding", {})[name] = binding
+        for name, own in zip(self._names, offsets, strict=True):
+            key = name, self.asked.duration
+            self._numbering.record(key, self.editions[key], own, series[name]["last_id"])
         self._last_sent_id = max(self._last_sent_id, end)
         self._older.clear()
         charts = {self.asked.chart_id: chart}
@@ -229,7 +256,9 @@ class Chart:
             return nothing if number == 0 else None
         return series.at(number) or self._older.get(place, {}).get(number)
 
-    def _align(self, feed: ChartFeed, begin: int, end: int) -> tuple[dict[str, int], dict[str, Any]]:
+    def _align(
+        self, feed: ChartFeed, begin: int, end: int, first_offset: int, offset: int
+    ) -> tuple[dict[str, int], dict[str, Any]]:
         """Align another instrument's bars with those of the chart's first instrument, by start time.
 
         Return the mapping between their bar ids, and the matching bars.
@@ -242,9 +271,9 @@ class Chart:
             found = other.begun_at(start_ns) if start_ns is not None else None
             item = other.at(found) if found is not None else None
             if found is not None and item is not None:
-                binding[str(number)] = found
-                data[str(found)] = item
-        return binding, {"last_id": max(other.last_id, 0), "data": data}
+                binding[str(number + first_offset)] = found + offset
+                data[str(found + offset)] = item
+        return binding, {"last_id": max(other.last_id, 0) + offset, "data": data}
 
 
 async def _begun_until(feed: ChartFeed, moment_ns: int) -> int:

@@ -13,11 +13,12 @@ from api.diff import requests as rq
 from api.diff.codec import frame
 from api.diff.errors import malformed
 from api.diff.market_data import continuous
-from api.diff.market_data.charts import Chart
+from api.diff.market_data.charts import INSTRUMENTS_MAX, Chart
 from api.diff.market_data.continuous import INDEX_PREFIX, MAIN_PREFIX, Continuous
 from api.diff.market_data.index_feeds import IndexQuoteFeed
 from api.diff.market_data.main_contracts import KEY as MAIN
 from api.diff.market_data.main_contracts import MainFeed
+from api.diff.market_data.numbering import Numbering
 from api.diff.market_data.quotes import QuoteFeed
 from api.diff.merge_patch import ObjectState
 from api.diff.shared_state import SharedState
@@ -48,6 +49,8 @@ class Market:
         self._sent: dict[QuoteFeed, ObjectState | None] = {}  # last state sent to the client
         self._changed: dict[QuoteFeed, None] = {}
         self._charts: dict[str, Chart] = {}
+        self._loading: dict[Chart, None] = {}
+        self.numbering = Numbering()
         self._moved: dict[Chart, None] = {}
         self._ended: dict[str, None] = {}
         self._opening = trio.Lock()
@@ -193,13 +196,33 @@ class Market:
         self._close(asked.chart_id)
         self._ended.pop(asked.chart_id, None)
         self._charts[asked.chart_id] = chart
+        chart.held = bool(chart.stale)
+        if len(self.numbering) > 2 * CHARTS_MAX * INSTRUMENTS_MAX:
+            self.numbering.keep_only({key for one in self._charts.values() for key in one.editions})
         self._shared.mains.listeners[self] = None  # a roll, an import or a bust reopens the chart
+        self._loading[chart] = None
         self._client.run(self._open_chart, chart)
 
     async def _open_chart(self, chart: Chart) -> None:
         """Load a chart's history and schedule its first update. A client's charts load one at a time, because the
         loaded bars stay in memory until they are sent.
         """
+        try:
+            await self._load(chart)
+        finally:
+            del self._loading[chart]
+            if not any(one.held for one in self._loading):
+                self._release_held()
+
+    def _release_held(self) -> None:
+        """Send all renumbered charts in one update, because TqSdk reads a series together with each of its charts."""
+        for chart in self._charts.values():
+            if chart.held:
+                chart.held = False
+                self._moved[chart] = None
+                self._shared.scheduler.push_soon(self._client)
+
+    async def _load(self, chart: Chart) -> None:
         asked_at = trio.current_time()
         async with self._opening:
             await self._shared.cleared(self.payer, asked_at)

@@ -1,18 +1,22 @@
-"""Routes that import historical bars and ticks for the time before an instrument first traded on this exchange."""
+"""Routes that import and remove historical bars and ticks, for the time before an instrument first traded here."""
 
 from __future__ import annotations
 
 from itertools import groupby
 from typing import Final
 
+from api.bodies.admin.history_import import ImportedDay, ImportedHistory
 from api.commands.trading import check_rules
 from api.identity.permissions import P, any_of
 from api.queries import state as queries_state
-from api.rest.route import Call, Result, Route, write
+from api.render import objects as render
+from api.rest.route import Call, Result, Route, read, write
 from api.schemas import history_import as schemas
 from api.schemas.trading import PERIODS, day_number
-from node.exchange.commands import Command, ImportBars, ImportedBar, ImportedTick, ImportTicks
+from node.exchange.commands import Command, ImportBars, ImportedBar, ImportedTick, ImportTicks, RemoveImport
 from node.exchange.identity.logins import check_known
+from node.exchange.markets import history_import
+from node.exchange.markets.imported_days import ImportedContract
 
 IMPORT: Final = any_of(P.CREATE_INSTRUMENT)
 
@@ -22,7 +26,7 @@ async def import_bars(call: Call) -> Result:
     them.
 
     A trading day's bars of one interval are imported only once, so a retry is safe. Days from the instrument's first
-    trade on are skipped. An import cannot be undone.
+    trade on are skipped.
     """
     body: schemas.ImportBars = call.body
     name = queries_state.contract(call.context.machine, body.instrument_id).instrument_id
@@ -35,7 +39,7 @@ async def import_ticks(call: Call) -> Result:
     """Add past ticks to an instrument's history, with their trades and 3-second bars. Import longer bars separately.
 
     Ticks that are not later than those already imported for their day are skipped, so a retry is safe. Days from the
-    instrument's first trade on are skipped too. An import cannot be undone.
+    instrument's first trade on are skipped too.
     """
     body: schemas.ImportTicks = call.body
     name = queries_state.contract(call.context.machine, body.instrument_id).instrument_id
@@ -43,6 +47,33 @@ async def import_ticks(call: Call) -> Result:
     return await _submit(
         call, ImportTicks(name, day_number(body.trading_day), ticks, body.simulated, call.principal.user_id)
     )
+
+
+async def imported(call: Call) -> Result:
+    """List an instrument's imported trading days, and the first day that is too late to import."""
+    machine = call.context.machine
+    name = queries_state.contract(machine, call.path["instrument_id"]).instrument_id
+    known = machine.imports.contracts.get(name) or ImportedContract()
+    bits = {period: 1 << history_import.PERIODS.index(seconds) for period, seconds in PERIODS.items()}
+    days = [
+        ImportedDay(str(render.day(day)), [one for one, bit in bits.items() if mask & bit], known.ticks_until.get(day))
+        for day, mask in sorted(known.periods.items())
+    ]
+    end_day, takes_bars = history_import.bounds(machine, machine.instruments[name])
+    return Result(ImportedHistory(name, days, str(render.day(end_day)), takes_bars))
+
+
+async def remove_import(call: Call) -> Result:
+    """Remove an instrument's imported bars and ticks: all, or those of a range of trading days. These days can then be
+    imported again. The exchange's own history stays, and a retry removes nothing more.
+    """
+    body: schemas.RemoveImport = call.body
+    machine = call.context.machine
+    name = queries_state.contract(machine, body.instrument_id).instrument_id
+    first_day, last_day = (0 if day is None else day_number(day) or -1 for day in (body.first_day, body.last_day))
+    command = RemoveImport(name, first_day, last_day, call.principal.user_id)
+    check_rules(lambda state: check_known(state, command, state.rules.removes_imports), machine)
+    return await call.submit(command)
 
 
 async def _submit(call: Call, command: Command) -> Result:
@@ -80,4 +111,6 @@ def _tick(tick: schemas.PastTick) -> ImportedTick:
 ROUTES: Final[tuple[Route, ...]] = (
     write("POST", "/admin/market/history/bars", IMPORT, import_bars, schemas.ImportBars),
     write("POST", "/admin/market/history/ticks", IMPORT, import_ticks, schemas.ImportTicks),
+    write("POST", "/admin/market/history/remove", IMPORT, remove_import, schemas.RemoveImport),
+    read("/admin/market/history/imported/<instrument_id>", IMPORT, imported),
 )

@@ -1,4 +1,6 @@
-"""`qaexchange market import`: adds recorded bars and ticks to the history of a running exchange."""
+"""`qaexchange market import` and `market remove-import`: add recorded bars and ticks to the history of a running
+exchange, and remove them.
+"""
 
 from __future__ import annotations
 
@@ -12,13 +14,16 @@ import msgspec
 import typer
 
 from api.client import SyncClient
-from api.client.admin import PastBar, PastTick
-from api.schemas.trading import PERIODS
+from api.client.admin import ImportRemoval, PastBar, PastTick
+from api.schemas.trading import PERIODS, day_number
+from node.cli.admin.correct import Yes, confirmed
 from node.cli.cluster import RequestFailed
+from node.cli.markets import import_preview
 from node.cli.markets.market_files import NAMES_SHOWN, Files, findings, progress_bar, read_files
-from node.cli.markets.read_options import with_read_options
+from node.cli.markets.read_options import parse_day, with_read_options
 from node.cli.subcommands import group, subcommand
 from node.exchange.commands import ImportedBar, ImportedTick
+from node.exchange.trading_day.calendar import DAY_MAX
 from node.exchange.types import MONEY_SCALE
 from node.recordings.model import BUY, Bar, Day
 from node.recordings.options import ReadOptions
@@ -39,7 +44,13 @@ class Imported(msgspec.Struct):
     too_late: int = 0  # days that are not before the instrument's own history
 
 
-@subcommand(app, "instrument_id days ticks already_imported too_late", timeout_s=60.0)
+@subcommand(
+    app,
+    "instrument_id days ticks already_imported too_late",
+    draw=import_preview.draw,
+    draws=import_preview.Preview,
+    timeout_s=60.0,
+)
 @with_read_options
 def import_(
     client: SyncClient,
@@ -64,28 +75,76 @@ def import_(
     simulated: Annotated[
         bool, typer.Option("--simulated", help="Label the imported rows as SIMULATED instead of RECORDED.")
     ] = False,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Show what would be imported or skipped, without changing anything.")
+    ] = False,
 ) -> Any:
     """Import recorded bars or ticks as the history before an instrument's first trade.
 
-    An import cannot be undone, so check the files with `market inspect` first. Days that are already imported are
-    skipped, so you can repeat an interrupted import.
+    Days that are already imported are skipped, so you can repeat an interrupted import. To replace them, use `market
+    remove-import` first.
     """
     target = client.instrument(into).instrument_id if into else None
     listed = {instrument.instrument_id for instrument in client.instruments()}
     with read_files(files, options) as recording:
-        chosen = _choose(recording.days, listed, target, incomplete)
+        found = _by_instrument(recording.days, target)
+        chosen = _choose(found, listed, incomplete)
         for line in findings(recording.report):
             typer.echo(line, err=True)
+        if dry_run:
+            typer.echo("Dry run: nothing was imported.", err=True)
+            return import_preview.preview(client, recording, found, chosen, with_ticks=not bars_only)
         total, done = sum(len(days) for days in chosen.values()), iter(range(1, 2**62))
         with progress_bar() as progress:
             sender = _Sender(client, recording, simulated, lambda: progress("Importing", next(done), total))
             return [sender.send(name, days, with_ticks=not bars_only) for name, days in chosen.items()]
 
 
-def _choose(days: Sequence[Day], listed: set[str], target: str | None, incomplete: bool) -> dict[str, list[Day]]:
-    """Return the trading days of market data to import, grouped by instrument, and print what is skipped. Raises
-    RequestFailed.
+def _day_option(name: str, text: str) -> Any:
+    return typer.Option(name, metavar="DATE", parser=parse_day, help=text)
+
+
+@subcommand(app, timeout_s=60.0)
+def remove_import(
+    client: SyncClient,
+    instrument: Annotated[str, typer.Argument(metavar="INSTRUMENT", help="Instrument id or code, such as cu2701.")],
+    first_day: Annotated[
+        int | None, _day_option("--from", "The first trading day to remove. Default: the oldest.")
+    ] = None,
+    last_day: Annotated[int | None, _day_option("--to", "The last trading day to remove. Default: the newest.")] = None,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Show what would be removed, without changing anything.")
+    ] = False,
+    yes: Yes = False,
+) -> Any:
+    """Remove an instrument's imported bars and ticks, so that those days can be imported again.
+
+    The exchange's own history stays.
     """
+    if first_day and last_day and first_day > last_day:
+        raise typer.BadParameter(f"{first_day} is after --to {last_day}", param_hint="--from")
+
+    def send(dry_run: bool = False, request_id: str | None = None) -> Any:
+        if not dry_run:
+            return client.remove_import(instrument, first_day=first_day, last_day=last_day)
+        known = client.imported_history(instrument)
+        days = [one.trading_day for one in known.days]
+        days = [day for day in days if (first_day or 0) <= day_number(day) <= (last_day or DAY_MAX)]
+        return ImportRemoval(known.instrument_id, len(days), min(days, default=None), max(days, default=None))
+
+    result = confirmed(send, _to_remove, dry_run, yes, None)
+    if dry_run:
+        typer.echo("Dry run: nothing was removed.", err=True)
+    return result
+
+
+def _to_remove(removal: ImportRemoval) -> str:
+    days = f"{removal.days_removed}, from {removal.first_day} to {removal.last_day}" if removal.days_removed else "none"
+    return f"Imported days of {removal.instrument_id} to remove: {days}"
+
+
+def _by_instrument(days: Sequence[Day], target: str | None) -> dict[str, list[Day]]:
+    """Group the trading days of market data by the instrument that they are imported for. Raises RequestFailed."""
     found: dict[str, list[Day]] = defaultdict(list)
     for day in days:
         found[day.contract.instrument_id].append(day)
@@ -94,7 +153,12 @@ def _choose(days: Sequence[Day], listed: set[str], target: str | None, incomplet
             raise RequestFailed(
                 f"--into needs data of one contract, but the files have {_names(found)}; choose one with --instrument"
             )
-        found = {target: list(days)}
+        return {target: list(days)}
+    return found
+
+
+def _choose(found: dict[str, list[Day]], listed: set[str], incomplete: bool) -> dict[str, list[Day]]:
+    """Return each instrument's trading days to import, and print what is skipped. Raises RequestFailed."""
     if unlisted := [name for name in found if name not in listed]:
         if len(unlisted) == len(found):
             raise RequestFailed(
@@ -102,7 +166,7 @@ def _choose(days: Sequence[Day], listed: set[str], target: str | None, incomplet
                 "`qaexchange market create`"
             )
         typer.echo(f"Skipped {_names(unlisted)}, which the exchange does not list", err=True)
-    chosen = {name: own for name, own in found.items() if name in listed}
+    chosen = {name: list(own) for name, own in found.items() if name in listed}
     for name, own in chosen.items():
         if not incomplete and _ends_early(own[-1]):
             typer.echo(
@@ -138,7 +202,7 @@ class _Sender:
         from node.recordings.imports import bar_commands
 
         result = Imported(name)
-        for period, alike in groupby(days, _stored_period):
+        for period, alike in groupby(days, import_preview.stored_period):
             own, seconds = list(alike), PERIODS[period]
             for command in bar_commands(own[0].contract, seconds, self._bars(own, seconds, result, with_ticks)):
                 bars = [_bar(day, bar) for day, rows in command.days for bar in rows]
@@ -172,15 +236,6 @@ class _Sender:
                         break
                 yield day.trading_day, bars_of(snapshots, period, day.trading_day)
             self._sent()
-
-
-def _stored_period(day: Day) -> Any:
-    """Return the bar length, such as `1m`, at which a day of imported market data is stored.
-
-    This is the shortest length, of at least a minute, into which the day's ticks or bars can be merged.
-    """
-    fitting = [name for name, seconds in PERIODS.items() if seconds >= 60 and not seconds % (day.period or 1)]
-    return min(fitting, key=PERIODS.__getitem__, default="1d")
 
 
 def _amount(units: int) -> Decimal:

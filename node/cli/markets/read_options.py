@@ -21,7 +21,7 @@ PANEL: Final = "How to read the files"
 _SECONDS: Final = {"": 1, "s": 1, "m": 60, "h": 3_600, "d": DAILY}
 
 
-def _day(text: str) -> int:
+def parse_day(text: str) -> int:
     if not is_day(day := day_number(text)):
         raise typer.BadParameter(f"{text!r} is not a date like 2024-01-31")
     return day
@@ -55,7 +55,9 @@ def _option(name: str, kind: Any, metavar: str | None, text: str, **more: Any) -
 
 _OPTIONS: Final = (
     _option("instrument", str, "ID", "Read only this contract. Also used for files that name no contract."),
-    _option("day", int, "DATE", "Read only this trading day. Also used for files that have no dates.", parser=_day),
+    _option(
+        "day", int, "DATE", "Read only this trading day. Also used for files that have no dates.", parser=parse_day
+    ),
     _option(
         "columns",
         str,

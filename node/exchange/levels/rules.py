@@ -152,6 +152,7 @@ class Rules(NamedTuple):
     auction_matches_max: int = ENCODABLE_MAX
     relists_same_day: bool = False  # a delisting records its day, and relisting on that day keeps the day's statistics
     clamps_settlement: bool = False  # every settlement price is kept within the day's price limits
+    removes_imports: bool = False  # RemoveImport
     # A settlement correction ignores the market's trades with itself, and also corrects derived prices.
     corrects_derived: bool = False
     has_detailed_busts: bool = False  # BustDetailedTrade
@@ -349,6 +350,7 @@ EIGHT: Final = SEVEN._replace(
         "a FIX ClOrdID is unique per session and trading day (it was per account, for as long as its key was kept)",
         "a FIX session keeps undelivered reports through a reset or a holiday (it discarded them)",
         "a FIX replace down to the filled quantity ends the order (it was rejected)",
+        "imported history can be removed and imported again (an import could not be undone)",
         "a busted trade leaves the intraday K-lines and the bracket of its order (both kept its lots)",
         "lots close first in, first out, each at its own opening price (they closed at their average cost)",
         "an opening order reserves only what it would add to the larger side's margin (it reserved its full margin)",
@@ -372,6 +374,7 @@ EIGHT: Final = SEVEN._replace(
     has_close_options=True,
     closes_are_plain=True,
     tracks_evictions=True,
+    removes_imports=True,
 )
 
 LEVELS: Final = (ONE, TWO, THREE, FOUR, FIVE, SIX, SEVEN, EIGHT)

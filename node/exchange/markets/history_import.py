@@ -10,15 +10,16 @@ from __future__ import annotations
 from typing import Final
 
 from node.exchange import rejects
-from node.exchange.commands import ImportBars, ImportedBar, ImportedTick, ImportTicks
+from node.exchange.commands import ImportBars, ImportedBar, ImportedTick, ImportTicks, RemoveImport
 from node.exchange.contracts.instruments import Instrument
-from node.exchange.events import BarsImported, Event, TicksImported
+from node.exchange.events import BarsImported, Event, ImportRemoved, TicksImported
 from node.exchange.identity.logins import check_known
 from node.exchange.markets.imported_days import ImportedContract
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
 from node.exchange.trading_day.calendar import (
+    DAY_MAX,
     DAY_MIN,
     DAY_SECONDS,
     SECOND_NS,
@@ -42,6 +43,7 @@ TICKS_MAX: Final = 500  # per command
 LEVELS_MAX: Final = 5  # per side of a tick
 TRADES_MAX: Final = 16  # per tick
 DAYS_MAX: Final = 8_000  # per instrument; more than 30 years
+REMOVALS_MAX: Final = 100  # per instrument; a removal replaces those whose days it covers
 DISTANCE_DAYS_MAX: Final = 14  # between a row's time and the date of its trading day; covers the longest holiday
 PRICE_UNITS_MAX: Final = 10**15
 LOTS_MAX: Final = 10**12
@@ -89,7 +91,7 @@ def import_ticks(state: State, command: ImportTicks, raw: bytes, events: list[Ev
     _check_day(day)
     _check_ticks(day, ticks)
     known = _known(state, instrument)
-    too_late = day >= (known.first_day or _open_day(state)) or ticks[-1][0] >= state.time_ns
+    too_late = day >= bounds(state, instrument)[0] or ticks[-1][0] >= state.time_ns
     until_ns = known.ticks_until.get(day, 0)
     count = 0 if too_late else len([tick for tick in ticks if tick[0] >= until_ns])
     with_bars = not known.periods.get(day, 0) & SHORTEST
@@ -102,6 +104,35 @@ def import_ticks(state: State, command: ImportTicks, raw: bytes, events: list[Ev
     events.append(
         TicksImported(instrument.instrument_id, part, count, too_late, with_bars, instrument.terms.volume_multiple)
     )
+
+
+def remove_import(state: State, command: RemoveImport, raw: bytes, events: list[Event]) -> None:
+    """Remove an instrument's imported bars and ticks of a range of trading days. Days without any are ignored."""
+    check_known(state, command, state.rules.removes_imports)
+    instrument = state.instrument(command.instrument_id)
+    first, last = command.first_day or DAY_MIN, command.last_day or DAY_MAX
+    for field, day in (("first_day", command.first_day), ("last_day", command.last_day)):
+        if day and not is_day(day):
+            raise _invalid(Message("date_invalid", field=field, day=day))
+    _check_range("first_day", first, DAY_MIN, last)
+    known = _known(state, instrument)
+    days = sorted([day for day in known.periods if first <= day <= last])
+    if not days:
+        events.append(ImportRemoved(instrument.instrument_id, 0, 0, 0))
+        return
+    if len(known.removals_beside(first, last)) >= REMOVALS_MAX:
+        raise _invalid(Message("import_removals_full", instrument_id=instrument.instrument_id, most=REMOVALS_MAX))
+    for day in days:
+        del known.periods[day]
+        known.ticks_until.pop(day, None)
+    state.imports.add_removal(known, first, last)
+    events.append(ImportRemoved(instrument.instrument_id, len(days), days[0], days[-1]))
+
+
+def bounds(state: State, instrument: Instrument) -> tuple[int, bool]:
+    """Return the first trading day that is too late to import, and whether it still takes intraday bars."""
+    first_day = _known(state, instrument).first_day
+    return first_day or _open_day(state), not (first_day or instrument.day_volume)
 
 
 def note_trading(state: State) -> None:
@@ -141,9 +172,9 @@ def _missing(state: State, instrument: Instrument, known: ImportedContract, day:
     """Return a bit mask of the `wanted` bar intervals that are not yet stored for a day, or TOO_LATE if the day is too
     recent to import.
     """
-    today = _open_day(state)
-    if day >= (known.first_day or today):
-        if known.first_day or day > today or instrument.day_volume or wanted == DAILY:
+    end_day, takes_bars = bounds(state, instrument)
+    if day >= end_day:
+        if day > end_day or not takes_bars or wanted == DAILY:
             return TOO_LATE
         wanted &= ~DAILY  # the exchange builds the daily bar of the open day itself
     return wanted & ~known.periods.get(day, 0) & ~(SHORTEST if day in known.ticks_until else 0)
@@ -215,4 +246,4 @@ def _invalid(message: Message) -> Refused:
     return Refused(rejects.BAD_IMPORT, message)
 
 
-HANDLERS: Final[Handlers] = {ImportBars: import_bars, ImportTicks: import_ticks}
+HANDLERS: Final[Handlers] = {ImportBars: import_bars, ImportTicks: import_ticks, RemoveImport: remove_import}

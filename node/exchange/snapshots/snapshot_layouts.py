@@ -257,8 +257,10 @@ PLAYBACK: Final = Layout(
     stored="recording name instruments recorded_time start_ns end_ns position_ns speed paused until_ns ended "
     "request_id",
 )
-IMPORTS: Final = Layout(ImportedDays, linked="contracts", derived="rows")
-IMPORTED: Final = Layout(ImportedContract, stored="first_day version rows", linked="periods ticks_until")
+IMPORTS: Final = Layout(ImportedDays, linked="contracts", derived="rows removal_count")
+IMPORTED: Final = Layout(
+    ImportedContract, stored="first_day version rows removal_count", linked="periods ticks_until removals"
+)
 
 LAYOUTS: Final[tuple[Layout[Any], ...]] = (
     STATE,

@@ -106,7 +106,7 @@ SECTIONS: Final = (
     Section("rolls", ("venue", "product", "trading_day", "instrument_id"), contracts.roll_rows, contracts.load_roll),
     Section(
         "imports",
-        ("instrument_id", "periods", "ticks_until", *IMPORTED.stored),
+        ("instrument_id", "periods", "ticks_until", *IMPORTED.stored, "removals"),
         contracts.import_rows,
         contracts.load_import,
     ),

@@ -53,6 +53,8 @@ COLUMNS_SINCE: Final[Mapping[tuple[str, str], Since]] = {  # by section and colu
     ("products", "nets_orders"): Since(8, False),
     **{("products", name): Since(8, 0) for name in ("long_orders", "short_orders", "reserved")},
     **{("positions", name): Since(8, 0) for name in ("messages", "traded_orders")},
+    ("imports", "removal_count"): Since(8, 0),
+    ("imports", "removals"): Since(8, []),
     ("accounts", "debt"): Since(4, 0),
     ("accounts", "withheld"): Since(4, 0),
     ("users", "registration_print"): Since(4, 0),

@@ -237,6 +237,8 @@ async def test_the_client_covers_every_route_and_field(market: Node) -> None:
         bar = {"trading_day": "2020-01-02", "start_ns": 1_577_926_800 * 10**9, "volume": 1, **prices}
         assert (await of(admin, "import_bars", COPPER, "1m", [bar])).days_imported == 1
         assert (await of(admin, "import_ticks", COPPER, 20200102, [{"time_ns": bar["start_ns"]}])).ticks_imported == 1
+        assert [day.trading_day for day in (await of(admin, "imported_history", COPPER)).days] == ["2020-01-02"]
+        assert (await of(admin, "remove_import", COPPER, last_day=20200102)).days_removed == 1
 
         # corrections of trades
         await other.submit(NewOrder(his, COPPER, "SELL", "OPEN", 1, 69_990))

@@ -21,7 +21,9 @@ from node.exchange.commands import (
     CreateContest,
     ImportBars,
     PlaySnapshot,
+    RaiseRules,
     RegisterUser,
+    RemoveImport,
     SetContestStatus,
     SetGenerator,
     SetGeneratorProfile,
@@ -342,3 +344,16 @@ def test_the_demo_lock_names_each_run_while_it_is_held(tmp_path: Any) -> None:
             runs.add(demo_lock.current_run(tmp_path))
         assert demo_lock.current_run(tmp_path) == ""
     assert len(runs - {""}) == 2
+
+
+async def test_removed_history_is_not_generated_again() -> None:
+    exchange = Exchange(history_days=1)
+    exchange.run = "first"
+    await exchange.play(2)
+    exchange.do(RaiseRules(8))
+    exchange.do(RemoveImport(NEAR, 0, 20261120))
+    exchange.do(RemoveImport(FAR, 0, 0))
+    exchange.elect()
+    await exchange.play(1)
+    imports = exchange.machine.imports.contracts
+    assert [list(imports[name].periods) for name in (NEAR, FAR)] == [[20261123], []]

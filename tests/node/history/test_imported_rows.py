@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
+from node.exchange.commands import RemoveImport
 from node.exchange.markets import imported_days
 from node.exchange.trading_day.calendar import SECOND_NS, day_number, moment
 from node.recordings.imports import bar_commands, tick_commands
@@ -34,7 +35,7 @@ def log_of(*commands):
     driver = Driver(copper(), copper(FEB.instrument_id))
     driver.begin_day()
     for command in commands:
-        assert "Imported" in type(driver.do(command)[0]).__name__
+        assert "Import" in type(driver.do(command)[0]).__name__
     return [(index, time_ns, [raw]) for index, time_ns, raw in driver.log]
 
 
@@ -100,3 +101,34 @@ async def test_imports_survive_archiving_retention_and_a_restore(tmp_path):
     with cut.view() as view:
         assert list(KLINES.days(view.scan)) == [2]
     cut.close()
+
+
+async def test_removed_rows_stay_hidden_in_memory_tables_and_the_archive(tmp_path):
+    def ticks(price):
+        return tick_commands(CU, DAYS[1], [Snapshot(at(DAYS[1]), [(price, 1)], [], [(price, 1, SELL)], 5)])
+
+    right = [msgspec.structs.replace(bar, volume=3) for bar in minutes(DAYS[1])]
+    again = [RemoveImport(CU.instrument_id, DAYS[1], DAYS[2]), *bar_commands(CU, 60, [(DAYS[1], right)]), *ticks(6_000)]
+    log = log_of(*day_by_day(FEB), *ticks(7_000), *day_by_day(CU), *again)
+    (index, time_ns, _), *_ = log[-4:]
+    log[-4:] = [(index, time_ns, [raw for _, _, (raw,) in log[-4:]])]  # imports before and after it share its entry
+
+    async def check(built):
+        daily = "SELECT trading_day, volume FROM klines WHERE period = 86400 AND instrument_id = '{}' ORDER BY 1"
+        assert await sql(built, daily.format(CU.instrument_id)) == [[DAYS[0], 14], [DAYS[1], 21], [DAYS[3], 14]]
+        assert await sql(built, daily.format(FEB.instrument_id)) == [[day, 14] for day in DAYS]
+        assert await sql(built, "SELECT COUNT(*) FROM klines WHERE period = 60") == [[7 * 7]]
+        assert await sql(built, "SELECT COUNT(*), MAX(price), MAX(bid_price) FROM ticks") == [[2, 60_000, 60_000]]
+        assert await sql(built, "SELECT bid_prices FROM books") == [[[60_000]]]
+
+    async with site(tmp_path, log) as built:
+        await check(built)
+        await built.history.flushed(built.history.index)
+        await check(built)
+        assert await built.archivist().once() >= 7
+        await check(built)
+        audited = "SELECT subject, detail FROM audit WHERE action = 'RemoveImport'"
+        ((subject, detail),) = await sql(built, audited)
+        assert subject == CU.instrument_id and f'"first_day":{DAYS[1]},"last_day":{DAYS[2]}' in detail
+    async with site(tmp_path, log) as built:  # a restart replays the log
+        await check(built)

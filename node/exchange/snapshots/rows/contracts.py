@@ -59,15 +59,18 @@ def load_roll(machine: Machine, row: list[Any]) -> None:
 
 def import_rows(machine: Machine) -> Rows:
     for name, contract in machine.imports.contracts.items():
-        yield name, list(contract.periods.items()), list(contract.ticks_until.items()), *IMPORTED.values(contract)
+        periods, ticks_until = list(contract.periods.items()), list(contract.ticks_until.items())
+        yield name, periods, ticks_until, *IMPORTED.values(contract), list(contract.removals)
 
 
 def load_import(machine: Machine, row: list[Any]) -> None:
-    name, periods, ticks_until, *stored = row
+    name, periods, ticks_until, *stored, removals = row
     contract = IMPORTED.fill(machine.imports.of(name), stored)
     contract.periods.update(periods)
     contract.ticks_until.update(ticks_until)
+    contract.removals = [(first_day, last_day, part) for first_day, last_day, part in removals]
     machine.imports.rows += contract.rows
+    machine.imports.removal_count += contract.removal_count
 
 
 def instrument_rows(machine: Machine) -> Rows:

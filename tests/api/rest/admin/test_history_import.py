@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from node.exchange.commands import RaiseRules
 from node.exchange.types import Role
 from tests.api.diff.market import SECOND
 from tests.api.diff.market_data.test_imported_history import past
@@ -17,3 +18,12 @@ async def test_an_import_is_not_logged_below_rules_level_7(node: Node) -> None:
             index = node.machine.index
             response = await http.post(f"/admin/market/history/{kind}", json=body)
             assert (response.json()["error"]["name"], node.machine.index) == ("RULES_NOT_RAISED", index)
+
+
+async def test_a_removal_is_not_logged_below_rules_level_8(node: Node) -> None:
+    admin, _ = await node.add_trader("root", role=Role.ADMIN, cash=0)
+    await node.apply(*(RaiseRules(level) for level in range(2, 8)))
+    async with client(node, admin) as http:
+        index = node.machine.index
+        response = await http.post("/admin/market/history/remove", json={"instrument_id": COPPER})
+        assert (response.json()["error"]["name"], node.machine.index) == ("RULES_NOT_RAISED", index)

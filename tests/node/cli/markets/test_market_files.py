@@ -38,3 +38,39 @@ async def test_import_skips_an_incomplete_day_and_can_be_repeated(tmp_path, type
     assert [(one["days"], one["ticks"], one["already_imported"]) for one in results] == [(1, 2, 0), (0, 0, 1)]
     daily = json.loads(await typed("query --json", "SELECT close, volume FROM klines WHERE period = '1d'"))
     assert daily["data"] == [[68_100, 8]]
+
+
+async def test_an_import_is_previewed_removed_and_repeated(typed, admin, node, tmp_path):
+    async def planned(*more):
+        index = node.machine.imports.version("SHFE.cu2701")
+        rows = json.loads(await typed(f"market import {path} --dry-run --json", *more))
+        assert node.machine.imports.version("SHFE.cu2701") == index
+        return [tuple(row.values()) for row in rows]
+
+    async def closes():
+        return json.loads(await typed("query --json", "SELECT close FROM klines WHERE period = '1d'"))["data"]
+
+    times = ("cu2701,2035-01-16 14:59:59", "cu2701,2035-01-16 21:00:01", "cu2405,2024-01-15 14:59:59")
+    rows = [*TICKS.replace("cu2405", "cu2701").splitlines()[:-1], *(f"{one},68100,8,68090,1,68110,1" for one in times)]
+    (path := tmp_path / "ticks.csv").write_text("\n".join(rows) + "\n")
+    found = {row[1].partition(" 20")[0]: (row[0], *row[2:]) for row in await planned()}
+    assert found == {
+        "add": ("SHFE.cu2701", 1, "2024-01-15", "2024-01-15", 2, 2),
+        "skip: not before": ("SHFE.cu2701", 1, "2035-01-16", "2035-01-16", 0, 0),
+        "skip: ends before its last session": ("SHFE.cu2701", 1, "2035-01-17", "2035-01-17", 0, 0),
+        "skip: not listed": ("SHFE.cu2405", 1, "2024-01-15", "2024-01-15", 0, 0),
+    }
+    await typed(f"market import {path} --bars-only")
+    assert ("SHFE.cu2701", "add", 1, "2024-01-15", "2024-01-15", 0, 2) in await planned()
+    await typed(f"market import {path}")
+    await typed(f"market import {path} --dry-run", says="skip: already imported")
+
+    await typed("market remove-import cu2701", status=1, says="nothing was changed")
+    assert json.loads(await typed("market remove-import cu2701 --dry-run --json"))["first_day"] == "2024-01-15"
+    assert json.loads(await typed("market remove-import cu2701 --to 2024-01-14 -y --json"))["days_removed"] == 0
+    assert await closes() == [[68_100]]
+    assert json.loads(await typed("market remove-import cu2701 --from 20240115 -y --json"))["days_removed"] == 1
+    assert await closes() == []
+    path.write_text(path.read_text().replace("68100,8", "68090,8"))
+    await typed(f"market import {path}")
+    assert await closes() == [[68_090]]

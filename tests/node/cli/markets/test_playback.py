@@ -16,8 +16,8 @@ from node.config import default
 from node.config.loader import load_config
 from node.errors import OperatorError
 from node.exchange.codec import decode_command
-from node.exchange.commands import AdvanceClock, RaiseRules, SetPace
-from node.exchange.events import CommandRejected, InstrumentSettled
+from node.exchange.commands import AdvanceClock, RaiseRules, RemoveImport, SetPace
+from node.exchange.events import BarsImported, CommandRejected, InstrumentSettled
 from node.exchange.levels.rules import LEVELS
 from node.exchange.types import Role
 from node.local.cluster import LocalCluster
@@ -158,3 +158,20 @@ async def test_a_blind_exchange_never_learns_what_it_plays(
 def test_up_rejects_stray_options(words: str, says: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["up", *words.split()]) == 2
     assert says in capsys.readouterr().err
+
+
+async def test_a_new_leader_does_not_bring_removed_history_back(
+    tmp_path: Path,
+    virtual_time: trio.abc.Clock,  # noqa: F811
+) -> None:
+    exchange = Exchange(tmp_path)
+    earlier = ticks.write(tmp_path / "earlier.csv", ticks.day_rows("20210309", "20210308", 13_980, 14_000))
+    asked = PlayRequest(files=[ticks.one_day(tmp_path)], options=ReadOptions(), history=[earlier])
+    exchange.start(up_play.pack(load_config(default.path(), {}), asked, exchange.store), paused=True)
+    async with exchange.playing():
+        await exchange.until(lambda: exchange.of_kind(BarsImported))
+    assert exchange.do(RemoveImport(ticks.RUBBER, 0, 0))[0].days == 1
+    exchange.player._prepared = ""
+    async with exchange.playing():
+        await exchange.step(1)
+    assert not exchange.machine.imports.contracts[ticks.RUBBER].periods

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from node.exchange import rejects
-from node.exchange.commands import ImportBars, ImportTicks, RaiseRules
+from node.exchange.commands import ImportBars, ImportTicks, RaiseRules, RemoveImport
+from node.exchange.events import ImportRemoved
 from node.exchange.machine import Machine
 from node.exchange.markets import history_import
 from node.exchange.markets.history_import import ALL_PERIODS, DAILY, SHORTEST, TOO_LATE
@@ -123,3 +124,51 @@ def test_the_number_of_days_is_limited(exchange, monkeypatch):
     monkeypatch.setattr(history_import, "DAYS_MAX", 1)
     assert code(exchange.do(bars(THURSDAY, FRIDAY))) == rejects.BAD_IMPORT.code
     assert periods(exchange, bars(THURSDAY)) == [FROM_MINUTES]
+
+
+def test_removed_days_can_be_imported_again_into_a_later_part(exchange):
+    ticks = ImportTicks(CU, FRIDAY, [tick(at(FRIDAY))])
+    exchange.do(bars(THURSDAY, FRIDAY))
+    before = exchange.do(ticks)[0].part
+    assert exchange.do(RemoveImport(CU, FRIDAY, 0)) == [ImportRemoved(CU, 1, FRIDAY, FRIDAY)]
+    assert exchange.do(RemoveImport(CU, FRIDAY, 0)) == [ImportRemoved(CU, 0, 0, 0)]
+    exchange.machine = Machine.restore(exchange.machine.snapshot())
+    assert exchange.machine.imports.contracts[CU].removals == [(FRIDAY, 2999_12_31, before + 1)]
+    assert periods(exchange, bars(THURSDAY, FRIDAY)) == [0, FROM_MINUTES]
+    (again,) = exchange.do(ticks)
+    assert (again.count, again.part) == (1, before + 1)
+
+
+def test_a_removal_does_not_open_the_exchanges_own_days(exchange):
+    trade(exchange)
+    exchange.settle()
+    exchange.do(bars(FRIDAY))
+    assert exchange.do(RemoveImport(CU, 0, 0))[0].days == 1
+    assert periods(exchange, bars(FRIDAY, TODAY)) == [FROM_MINUTES, TOO_LATE]
+
+
+def test_removals_are_limited_until_one_covers_others(exchange, monkeypatch):
+    monkeypatch.setattr(history_import, "REMOVALS_MAX", 2)
+    exchange.do(bars(20261118, THURSDAY, FRIDAY))
+    for day in (20261118, THURSDAY):
+        exchange.do(RemoveImport(CU, day, day))
+    assert "limit of 2 removals" in english(exchange.do(RemoveImport(CU, FRIDAY, FRIDAY))[0].detail)
+    assert exchange.do(RemoveImport(CU, THURSDAY, FRIDAY))[0].days == 1
+    assert exchange.machine.imports.contracts[CU].removals == [(20261118, 20261118, 2), (THURSDAY, FRIDAY, 4)]
+
+
+@pytest.mark.parametrize(("days", "words"), [((FRIDAY, THURSDAY), "first_day"), ((0, 20261131), "valid date")])
+def test_a_bad_range_removes_nothing(exchange, days, words):
+    exchange.do(bars(THURSDAY, FRIDAY))
+    assert words in english(exchange.do(RemoveImport(CU, *days))[0].detail)
+    assert periods(exchange, bars(THURSDAY, FRIDAY)) == [0, 0]
+
+
+def test_an_import_of_level_7_can_be_removed_at_level_8():
+    exchange = Driver(copper(), level=7)
+    exchange.begin_day()
+    exchange.do(bars(FRIDAY))
+    assert code(exchange.do(RemoveImport(CU, 0, 0))) == rejects.RULES_NOT_RAISED.code
+    exchange.machine = Machine.restore(exchange.machine.snapshot())
+    exchange.do(RaiseRules(8))
+    assert exchange.do(RemoveImport(CU, 0, 0))[0].days == 1

@@ -146,6 +146,8 @@ class Stream:
         prices = [(i.instrument_id, self._settlement_price(i, away)) for i in live]
         day = machine.trading_day
         imports = past_market(live[0].instrument_id, day) if live and machine.rules.imports_history else []
+        if imports and machine.rules.removes_imports and day % 2:
+            imports.insert(1, commands.RemoveImport(live[0].instrument_id, 0, 2020_01_00 + day % 100))
         self._entry([*imports, commands.SetSettlementPrices(day, prices), commands.SettleDay(day), self._draw()])
         while machine.settlements.running is not None:
             self._entry([self._draw(), commands.AdvanceClock()])
