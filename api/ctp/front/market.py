@@ -15,6 +15,7 @@ from api.ctp.records import market as records
 from api.ctp.records.common import compact, is_visible, moment
 from api.ctp.records.errors import NO_INSTRUMENT, Refusal
 
+LOGINS_MAX: Final = 8  # at a time; after a settlement all programs log in at once, and would time out together
 POLL_S: Final = 1.0
 CONTRACTS_S: Final = 5.0  # how often the contracts are fetched if no session phase changes
 
@@ -29,6 +30,7 @@ class Market:
         self.terms: dict[str, Instrument] = {}  # by full id
         self.confirmed: dict[str, int] = {}  # when each account confirmed its statement
         self.watchers: set[Callable[[Row], None]] = set()  # they get each change of status
+        self.logins = trio.CapacityLimiter(LOGINS_MAX)
         self.ended = trio.Event()
         self._client = client
         self._session = TradingDay(None, [])

@@ -18,7 +18,7 @@ from api.ctp.records import errors, new_orders
 from api.ctp.records import orders as records
 from api.ctp.records.common import DATED_LOTS
 from api.ctp.records.errors import Refusal, refusal_of
-from api.ctp.records.order_key import OrderKey
+from api.ctp.records.order_key import TERMS, OrderKey
 
 FINISHED_MAX: Final = 10_000  # finished orders that a cancel can still name by OrderRef
 PAST_NS: Final = 1  # a deadline that has always passed
@@ -146,7 +146,9 @@ class OrderEntry:
     def _refuse(self, request: Request, refusal: Refusal) -> None:
         """Report an order as rejected by the broker."""
         if request.session != self._link.session_id:  # a program would take the reply for one to its new session
-            key = OrderKey(request.session, request.serial, "231011", request.row["RequestID"], request.row["OrderRef"])
+            row = request.row
+            terms = "".join(row[name][:1] or "1" for name in TERMS)
+            key = OrderKey(request.session, request.serial, terms, row["RequestID"], row["OrderRef"])
             self._reject(request, key, records.LOST_TEXT)
             return
         self._link.refuse(request, refusal)

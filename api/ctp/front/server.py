@@ -74,8 +74,11 @@ class Front:
                 nursery.cancel_scope.cancel()
         except* (trio.BrokenResourceError, trio.TooSlowError):
             pass
-        except* (Malformed, ClientError) as group:
+        except* Malformed as group:
             log.warning("closed the connection of a CTP program: %s", _first(group))
+        except* ClientError as group:
+            log.warning("closing the connection of a CTP program: %s", _first(group))
+            await trio.sleep(RETRY_S)  # the program logs in again at once
         except* Exception:
             log.exception("a CTP session failed")
         finally:

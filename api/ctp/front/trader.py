@@ -85,7 +85,8 @@ class TraderSession(Session):
             if self._settings.secret:
                 account = await self._client.account(self._settings.account_id)
             else:
-                account = await authenticate(self._client, request.row, self._app_id)
+                async with self.market.logins:
+                    account = await authenticate(self._client, request.row, self._app_id)
         except Refusal as refusal:
             self.link.refuse(request, refusal)
         except ClientError as error:

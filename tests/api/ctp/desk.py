@@ -47,6 +47,7 @@ class Client:
         with trio.move_on_after(PATIENCE_S):
             while not condition():  # noqa: ASYNC110 (the library's thread cannot set a trio.Event)
                 await trio.sleep(0.003)
+            return
         assert condition(), [(one.name, one.error, one.text, one.row.get("OrderStatus")) for one in self.received[-20:]]
 
     def all(self, name: str) -> list[Callback]:

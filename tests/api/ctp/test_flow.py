@@ -130,3 +130,28 @@ async def test_a_failover_is_invisible(tmp_path: Path, compiler: None) -> None:
         await ada.until(lambda: len(ada.all("OnRtnTrade")) >= 40)
         assert await trade_ids(ada) == list(range(1, 41))
         assert not ada.all("OnFrontDisconnected")
+
+
+@pytest.mark.slow
+async def test_an_order_sent_without_a_majority_ends_once(tmp_path: Path, compiler: None) -> None:
+    async with open_desk(tmp_path, 3) as desk:
+        ada = await desk.logged_in()
+        await desk.quote(SELL, 7_000, 5)
+        followers = [node.name for node in await desk.cluster.followers()]
+        for name in followers:
+            await desk.cluster.stop(name)
+        ada.insert(LimitPrice=70_000.0)
+        await ada.take("OnFrontDisconnected")
+        for name in followers:
+            await desk.cluster.start(name)
+        await desk.rest.me()
+        await ada.log_in()
+
+        def endings() -> list[int]:
+            """Return the lots of each final state. The order is refused if the node knew that it had no majority."""
+            states = [one.row for one in ada.all("OnRtnOrder") if one.row["OrderStatus"] in "05"]
+            return [row["VolumeTraded"] for row in states] + [0 for one in ada.all("OnRspOrderInsert") if one.error]
+
+        await ada.until(endings)
+        (lots,) = endings()
+        assert len(await trade_ids(ada)) == lots == (await desk.rest.trades(desk.account)).total

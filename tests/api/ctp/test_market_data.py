@@ -47,7 +47,7 @@ async def test_ticks_follow_the_book_and_the_exchanges_clock(desk: Desk) -> None
     assert (tick["LastPrice"], tick["Turnover"], tick["AveragePrice"]) == (70_010, 350_050, 350_050)
     assert tick["UpdateMillisec"] in (0, 500) and tick["TradingDay"] == quotes.login["TradingDay"]
     (trade,) = await desk.rest.market_trades(COPPER)
-    assert abs(seconds(tick["UpdateTime"]) - (trade.trade_time_ns // 10**9 + 8 * 3_600)) % 86_400 < 600
+    assert (seconds(tick["UpdateTime"]) - trade.trade_time_ns // 10**9 - 8 * 3_600) % 86_400 < 600  # not an hour off
 
     assert quotes.call("UnSubscribeMarketData", ["cu2701"]) == 0
     await quotes.take("OnRspUnSubMarketData")

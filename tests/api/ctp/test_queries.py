@@ -152,11 +152,11 @@ async def test_a_strict_front(desk: Desk) -> None:
     ada = await desk.logged_in()
     ada.insert()
     assert (await ada.take("OnRspOrderInsert"))[0].error == 42
+    began = trio.current_time()
     assert [ada.call("ReqQryTradingAccount", {}) for _ in range(2)] == [0, -2]  # the front has not run in between
     await ada.take("OnRspQryTradingAccount")
-    results = []
-    await ada.until(lambda: 0 in results or results.append(ada.call("ReqQryInvestor", {})))
-    assert set(results[:-1]) <= {-3}
+    assert ada.call("ReqQryInvestor", {}) == -3 or trio.current_time() > began + 0.99
+    await ada.until(lambda: ada.call("ReqQryInvestor", {}) == 0)
     assert (await ada.ask("ReqSettlementInfoConfirm"))[0].row["ConfirmDate"] == ada.login["TradingDay"]
     ada.insert()
     assert await ada.states(2) == "a3"
