@@ -13,6 +13,7 @@
 * `local`: a cluster on one machine, with demo traders
 * `recordings`: reads files of recorded ticks and bars
 * `playback`: plays recordings as orders; `generator`: a seeded, simulated market
+* `backtest`: runs a strategy on the state machine alone
 * `messages`: rejection texts in English and Chinese; `doctor`: diagnostics
 * `replay`, `lobster`: replay of a recorded NASDAQ trading day
 """

@@ -2,7 +2,8 @@
 
 `SyncClient` and `TrioClient` call the REST API, and `TrioClient.open_socket()` opens a `TradingSocket`.
 
-* Public modules: `calls` (every REST call), `models` and `admin` (types), `errors`, `market_file` and `vnpy`.
+* Public modules: `calls` (every REST call), `models` and `admin` (types), `errors`, `market_file`,
+  `strategy` and `vnpy`.
 * The other modules are private. REST is in `rest`, `operation`, `multi_step`, `batch`, `session`, `retry` and `route`,
   and the socket in `websocket` and `shm`.
 """
@@ -55,6 +56,7 @@ from api.client.models import (
 )
 from api.client.paging import Items
 from api.client.rest import SyncClient, TrioClient
+from api.client.strategy import Strategy
 from api.client.websocket.book import BookMirror
 from api.client.websocket.feed import Channel, Feed
 from api.client.websocket.socket_settings import SocketSettings
@@ -136,6 +138,7 @@ __all__ = [
     "Session",
     "SocketClosed",
     "SocketSettings",
+    "Strategy",
     "SyncClient",
     "TickEvent",
     "Ticket",

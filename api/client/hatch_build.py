@@ -12,7 +12,7 @@ from typing import Any
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 SHARED = ("bodies", "frame_reader.py", "poller.py")
-PACKAGES = ("calls", "vnpy", "websocket")
+PACKAGES = ("calls", "strategy", "vnpy", "websocket")
 ALIASES = ("aliases.py", "aliases.txt")
 
 

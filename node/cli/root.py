@@ -30,6 +30,8 @@ _LAZY_COMMANDS: Final = {
     "second-factor": ("trading.second_factor", "app", "Manage your two-factor authentication: enable, show, disable."),
     "account": ("trading.account", "app", "Manage accounts: open, deposit, withdraw, view statements, freeze."),
     "order": ("trading.order", "app", "Submit, cancel, modify and list orders, including conditional orders."),
+    "backtest": ("trading.backtest", "app", "Test a strategy on recorded or generated data, and write a report."),
+    "run": ("trading.run", "app", "Run a strategy on the exchange."),
     "market": (
         "markets.market",
         "app",

@@ -25,7 +25,7 @@ MINUTES: Final = 480  # simulated per round
 CLUSTERING_RANGE: Final = (0.5, 1.3)
 
 
-def simulate(profile: Profile, price_ticks: float, minutes: int, seed: int) -> Iterator[Snapshot]:
+def simulate(profile: Profile, price_ticks: float, minutes: int, seed: int | str) -> Iterator[Snapshot]:
     """Yield simulated market snapshots of one contract, ignoring daily price limits."""
     rng = random.Random(seed)  # noqa: S311 (a seeded simulation)
     path, book = PricePath(rng), GeneratedBook(rng, price_ticks, usual_open_interest(profile))

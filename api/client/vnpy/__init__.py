@@ -7,6 +7,7 @@ This is the only part of `api.client` that needs vn.py (`pip install 'qaexchange
 * `connection`: one login and its background thread.
 * `blotter`, `funds`, `quotes`, `contracts`: publish orders, funds and positions, ticks, and contracts.
 * `bars`: historical bars.
+* `cta`: runs a CTA strategy in `qaexchange backtest` and `qaexchange run`, without the gateway.
 * `translation`: conversion between the exchange's types and vn.py's.
 """
 

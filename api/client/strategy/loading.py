@@ -1,0 +1,106 @@
+"""Finds the strategy class in a file, and creates it with the user's parameters."""
+
+from __future__ import annotations
+
+import inspect
+import sys
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from types import ModuleType
+from typing import Any, Final
+
+from api.client.strategy.base import Strategy
+from api.client.strategy.records import StrategyError
+from api.client.strategy.trader import checked_period
+
+MODULE: Final = "__strategy__"  # not `__main__`, so that the file's own main block does not run
+CALLBACKS: Final = ("on_start", "on_tick", "on_bar", "on_order", "on_fill", "on_stop")
+_LIBRARY: Final = ("api.client.", "vnpy_ctastrategy.template")  # the modules of the base classes
+
+Source = str | Path | type  # a file, FILE:CLASS, or a class
+
+
+def load(source: Source) -> type:
+    """Run a strategy's file, and return its subclass of `Strategy` or of vn.py's `CtaTemplate`. Raises StrategyError,
+    or whatever the file raises.
+    """
+    if isinstance(source, type):
+        if not _is_strategy(source):
+            raise StrategyError(f"{source.__name__} is not a subclass of qaexchange.Strategy or vn.py's CtaTemplate")
+        return source
+    file, _, name = str(source).rpartition(":")
+    path, name = (Path(file), name) if file and name.isidentifier() else (Path(source), "")
+    try:
+        text = path.read_bytes()
+    except OSError as error:
+        raise StrategyError(f"{path}: cannot read the strategy: {error.strerror}") from None
+    if (folder := str(path.resolve().parent)) not in sys.path:
+        sys.path.append(folder)  # the file may import its neighbours
+    module = sys.modules[MODULE] = ModuleType(MODULE)
+    module.__file__ = str(path)
+    exec(compile(text, path, "exec", dont_inherit=True), vars(module))  # noqa: S102 (the user's own program)
+    found = {key: one for key, one in vars(module).items() if isinstance(one, type) and _is_strategy(one)}
+    if name:
+        if name not in found:
+            raise StrategyError(f"{path} has no strategy class {name}; it has {', '.join(found) or 'none'}")
+        return found[name]
+    classes = [one for one in found.values() if one.__module__ == MODULE] or list(found.values())
+    if not classes:
+        raise StrategyError(f"{path} has no strategy; define a subclass of qaexchange.Strategy or vn.py's CtaTemplate")
+    if len(set(classes)) > 1:
+        names = ", ".join(one.__name__ for one in classes)
+        raise StrategyError(f"{path} has several strategies ({names}); choose one, as in {path}:{classes[-1].__name__}")
+    return classes[0]
+
+
+def _is_strategy(kind: type) -> bool:
+    return not kind.__module__.startswith(_LIBRARY) and any(base.__module__.startswith(_LIBRARY) for base in kind.mro())
+
+
+def parameters(kind: Any, values: Mapping[str, Any]) -> dict[str, Any]:
+    """Return all parameters of a strategy class, with `values` in place of their defaults. Text is converted to the
+    type of the default. Raises StrategyError.
+    """
+    if issubclass(kind, Strategy):
+        named = {name: getattr(kind, name) for base in reversed(kind.mro()) for name in vars(base) if name[0] != "_"}
+        found = {name: value for name, value in named.items() if isinstance(value, int | float | str)}
+    else:
+        found = kind.get_class_parameters()
+    for name, value in values.items():
+        if name not in found:
+            raise StrategyError(f"{kind.__name__} has no parameter {name!r}; it has {', '.join(found) or 'none'}")
+        found[name] = _parsed(name, value, found[name]) if isinstance(value, str) else value
+    if issubclass(kind, Strategy):
+        checked_period(found["period"])
+    return found
+
+
+def _parsed(name: str, text: str, default: Any) -> Any:
+    try:
+        if isinstance(default, bool):
+            return {"true": True, "false": False}[text.lower()]
+        return int(text) if isinstance(default, int) else float(text) if isinstance(default, float) else text
+    except (KeyError, ValueError):
+        wanted = {bool: "true or false", int: "a whole number"}.get(type(default), "a number")
+        raise StrategyError(f"{name} is {text!r}; it must be {wanted}, like its default {default}") from None
+
+
+def create(kind: type, values: Mapping[str, Any], instruments: Sequence[str] = (), bars: str = "") -> Strategy:
+    """Create a strategy with the result of `parameters`. `bars` is the period of the data, if it has no ticks."""
+    if not issubclass(kind, Strategy):
+        from api.client.vnpy.cta import CtaAdapter
+
+        strategy: Strategy = CtaAdapter(kind, dict(values), bars)
+    else:
+        own = [name for name in CALLBACKS if getattr(kind, name) is not getattr(Strategy, name)]
+        if not own:
+            raise StrategyError(f"{kind.__name__} has no callback; define one of {', '.join(CALLBACKS)}")
+        for name in own:
+            if inspect.iscoroutinefunction(getattr(kind, name)):
+                raise StrategyError(f"{kind.__name__}.{name} is async; callbacks are plain functions")
+        strategy = kind.__new__(kind)
+        vars(strategy).update(values)  # before `__init__`, which may use them
+        kind.__init__(strategy)
+    wanted = instruments or strategy.instruments
+    strategy.instruments = [wanted] if isinstance(wanted, str) else wanted
+    return strategy

@@ -1,0 +1,171 @@
+"""Runs an unchanged vn.py `CtaTemplate` as a `Strategy`, by standing in for its `CtaEngine`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import timedelta
+from itertools import count
+from typing import Any, Final
+
+from vnpy.trader.constant import Direction, Interval, Offset, Status
+from vnpy.trader.object import BarData, OrderData, TickData, TradeData
+from vnpy.trader.utility import round_to
+from vnpy_ctastrategy.base import STOPORDER_PREFIX, EngineType, StopOrder, StopOrderStatus
+
+from api.client.strategy import Bar, Fill, Order, Strategy, StrategyError, Tick
+from api.client.strategy.records import HISTORY_MAX
+from api.client.vnpy.bars import PERIODS
+from api.client.vnpy.translation import DIRECTIONS, OFFSETS, STATUSES, moment, symbol_of
+
+GATEWAY: Final = "QAEXCHANGE"
+_FROM_EXCHANGE: Final[dict[str, Any]] = {name: own for own, name in (*DIRECTIONS.items(), *OFFSETS.items())}
+_INTERVALS: Final[dict[str, Interval]] = {period: interval for interval, period in PERIODS.items()}
+
+
+class CtaAdapter(Strategy):
+    """Gives a CTA strategy ticks, or only bars if the data has `bars` of that period, like vn.py's backtester."""
+
+    def __init__(self, kind: type, setting: dict[str, Any], bars: str) -> None:
+        self._kind, self._setting, self._only_bars = kind, setting, bool(bars)
+        self.period = bars or self.period
+        self._engine = _Engine(self)
+
+    def on_start(self) -> None:
+        if len(self.instruments) > 1:
+            raise StrategyError(f"a CtaTemplate trades one contract; choose it with --trade {self.instruments[0]}")
+        symbol, exchange = symbol_of(self.instruments[0])
+        self.names = {"gateway_name": GATEWAY, "symbol": symbol, "exchange": exchange}
+        self.cta = cta = self._kind(self._engine, self._kind.__name__, f"{symbol}.{exchange.value}", self._setting)
+        cta.on_init()
+        cta.inited, cta.pos = True, self.position(self.instruments[0])
+        cta.on_start()
+        cta.trading = True
+
+    def on_stop(self) -> None:
+        self.cta.on_stop()
+
+    def on_tick(self, tick: Tick) -> None:
+        if self._engine.stops:
+            self._engine.trigger_stops(tick.last_price, tick.last_price)
+        if not self._only_bars:
+            data = TickData(
+                **self.names, datetime=moment(tick.time_ns), last_price=tick.last_price, volume=tick.volume,
+                turnover=tick.turnover, open_interest=tick.open_interest, high_price=tick.high or 0,
+                low_price=tick.low or 0, bid_price_1=tick.bid_price or 0, bid_volume_1=tick.bid_volume,
+                ask_price_1=tick.ask_price or 0, ask_volume_1=tick.ask_volume,
+            )  # fmt: skip
+            self.cta.on_tick(data)
+
+    def on_bar(self, bar: Bar) -> None:
+        if self._only_bars:
+            self._engine.trigger_stops(bar.low, bar.high)
+            self.cta.on_bar(self.bar_data(bar, self.period))
+
+    def bar_data(self, bar: Bar, period: str) -> BarData:
+        return BarData(
+            **self.names, datetime=moment(bar.start_ns), interval=_INTERVALS.get(period, Interval.MINUTE),
+            open_price=bar.open, high_price=bar.high, low_price=bar.low, close_price=bar.close, volume=bar.volume,
+            turnover=bar.turnover, open_interest=bar.open_interest,
+        )  # fmt: skip
+
+    def on_order(self, order: Order) -> None:
+        data = OrderData(
+            **self.names, orderid=self._engine.ids.get(order, order.order_id), datetime=self.now(),
+            direction=_FROM_EXCHANGE[order.direction], offset=_FROM_EXCHANGE[order.offset], price=order.price or 0,
+            volume=order.volume, traded=order.filled_volume, status=STATUSES.get(order.status, Status.REJECTED),
+        )  # fmt: skip
+        if not order.alive:
+            self._engine.ids.pop(order, None)
+        self.cta.on_order(data)
+
+    def on_fill(self, fill: Fill) -> None:
+        own = (name for order, name in self._engine.ids.items() if order.order_id == fill.order_id)
+        data = TradeData(
+            **self.names, orderid=next(own, fill.order_id), tradeid=fill.trade_id, datetime=moment(fill.time_ns),
+            direction=_FROM_EXCHANGE[fill.direction], offset=_FROM_EXCHANGE[fill.offset], price=fill.price,
+            volume=fill.volume,
+        )  # fmt: skip
+        self.cta.pos += fill.volume if fill.direction == "BUY" else -fill.volume
+        self.cta.on_trade(data)
+
+
+class _Engine:
+    """The methods that a `CtaTemplate` calls on its engine. Stop orders wait here, and become market orders."""
+
+    def __init__(self, adapter: CtaAdapter) -> None:
+        self._adapter = adapter
+        self._numbers = count(1)
+        self.ids: dict[Order, str] = {}  # of the live orders
+        self.stops: dict[str, StopOrder] = {}
+
+    def send_order(
+        self, cta: Any, direction: Direction, offset: Offset, price: float, volume: float, stop: bool, *_: bool
+    ) -> list[str]:
+        price = round_to(price, self.get_pricetick(cta))
+        if not stop:
+            return self._submit(direction, offset, price, round(volume))
+        name, now = f"{STOPORDER_PREFIX}.{next(self._numbers)}", self._adapter.now()
+        self.stops[name] = StopOrder(cta.vt_symbol, direction, offset, price, volume, name, cta.strategy_name, now)
+        cta.on_stop_order(self.stops[name])
+        return [name]
+
+    def _submit(self, direction: Direction, offset: Offset, price: float | None, volume: int) -> list[str]:
+        adapter, side = self._adapter, DIRECTIONS[direction]
+        name, parts = adapter.instruments[0], [(OFFSETS[offset], volume)]
+        if offset is Offset.CLOSE:
+            free = adapter._trader.closing(name, side, volume)
+            parts = free if sum(lots for _, lots in free) == volume else parts
+        orders = [adapter.submit(name, side, kind, lots, price) for kind, lots in parts]
+        self.ids |= {order: str(next(self._numbers)) for order in orders}
+        return [f"{GATEWAY}.{self.ids[order]}" for order in orders]
+
+    def trigger_stops(self, low: float, high: float) -> None:
+        for name, stop in list(self.stops.items()):
+            if name in self.stops and (high >= stop.price if stop.direction is Direction.LONG else low <= stop.price):
+                stop.vt_orderids = self._submit(stop.direction, stop.offset, None, round(stop.volume))
+                self._end_stop(name, StopOrderStatus.TRIGGERED)
+
+    def _end_stop(self, name: str, status: StopOrderStatus) -> None:
+        stop = self.stops.pop(name)
+        stop.status = status
+        self._adapter.cta.on_stop_order(stop)
+
+    def cancel_order(self, cta: Any, vt_orderid: str) -> None:
+        if vt_orderid in self.stops:
+            self._end_stop(vt_orderid, StopOrderStatus.CANCELLED)
+        for order, name in self.ids.items():
+            if vt_orderid == f"{GATEWAY}.{name}":
+                self._adapter.cancel(order)
+
+    def cancel_all(self, cta: Any) -> None:
+        for name in [*self.stops, *(f"{GATEWAY}.{name}" for name in self.ids.values())]:
+            self.cancel_order(cta, name)
+
+    def load_bar(self, vt_symbol: str, days: int, interval: Interval, *_: object) -> list[BarData]:
+        adapter, period = self._adapter, PERIODS[interval]
+        start = adapter.now() - timedelta(days=days)
+        bars = adapter.history(adapter.instruments[0], HISTORY_MAX, period)
+        return [adapter.bar_data(bar, period) for bar in bars if bar.time >= start]
+
+    def load_tick(self, vt_symbol: str, days: int, callback: Callable[..., None]) -> list[TickData]:
+        self._adapter.log("load_tick returns nothing: the history has only bars")
+        return []
+
+    def get_pricetick(self, cta: Any) -> float:
+        return self._adapter.contract(self._adapter.instruments[0]).price_tick
+
+    def get_size(self, cta: Any) -> int:
+        return self._adapter.contract(self._adapter.instruments[0]).volume_multiple
+
+    def get_engine_type(self) -> EngineType:
+        return EngineType.LIVE  # the templates' backtest branches assume that every order fills at once
+
+    def write_log(self, text: str, cta: Any = None) -> None:
+        self._adapter.log(text)
+
+    send_email = write_log
+
+    def put_strategy_event(self, cta: Any) -> None:
+        """Ignore the request, because there is no window to update and no file of variables to save."""
+
+    sync_strategy_data = put_strategy_event

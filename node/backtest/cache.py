@@ -1,0 +1,65 @@
+"""Keeps converted markets in the user's cache, each in a folder that is named by a hash of all its inputs."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shutil
+import tempfile
+from collections.abc import Callable
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from node.errors import OperatorError
+
+BYTES_MAX: Final = 4 * 2**30  # above this, the least recently used markets are deleted
+_SOURCES: Final = ("backtest", "generator", "playback", "recordings", "terms")  # the packages that convert
+
+
+def root() -> Path:
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path("~/.cache").expanduser(), "qaexchange", "markets")
+
+
+def folder(inputs: object, build: Callable[[Path], None]) -> Path:
+    """Return the folder for `inputs`, whose `repr` identifies them. If it is new, `build` fills it first."""
+    found = root() / hashlib.sha256(repr((_code(), inputs)).encode()).hexdigest()[:32]
+    try:
+        if found.is_dir():
+            with suppress(OSError):
+                os.utime(found)
+            return found
+        root().mkdir(parents=True, exist_ok=True)
+        _prune()
+        with tempfile.TemporaryDirectory(dir=root()) as scratch:
+            (made := Path(scratch, "new")).mkdir()
+            build(made)
+            try:
+                made.rename(found)
+            except OSError:
+                if not found.is_dir():  # otherwise another process was faster
+                    raise
+    except OSError as error:
+        raise OperatorError(
+            f"cannot write to {root()}: {error.strerror}; set XDG_CACHE_HOME to another folder"
+        ) from None
+    return found
+
+
+@cache
+def _code() -> str:
+    """Return a hash of the converting code, so that a corrected reader reads the files again."""
+    node, digest = Path(__file__).parents[1], hashlib.sha256()
+    for path in sorted(path for name in _SOURCES for path in (node / name).iterdir() if path.is_file()):
+        digest.update(path.read_bytes())
+    return digest.hexdigest()
+
+
+def _prune() -> None:
+    total = 0
+    with suppress(OSError):  # another process may prune too
+        for path in sorted(root().iterdir(), key=lambda path: -path.stat().st_mtime):
+            total += sum(file.stat().st_size for file in path.rglob("*"))
+            if total > BYTES_MAX:
+                shutil.rmtree(path)

@@ -1,0 +1,122 @@
+"""Presents a backtest as text, and as one HTML page that needs no other file."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    import polars as pl
+
+    from node.backtest.result import Result
+
+POINTS_MAX: Final = 20_000  # per chart; longer runs merge neighbouring minutes
+CHARTS_MAX: Final = 6  # contracts
+ROWS_MAX: Final = 500  # per table
+# The title and format of each figure.
+FIGURES: Final = {
+    "profit": ("Profit after fees", "+,.2f"),
+    "total_return": ("Return", "+.2%"),
+    "sharpe": ("Sharpe ratio", ".2f"),
+    "max_drawdown": ("Largest drawdown", ".2%"),
+    "annual_return": ("Annual return", "+,.1%"),
+    "annual_volatility": ("Annual volatility", ".1%"),
+    "sortino": ("Sortino ratio", ".2f"),
+    "max_margin": ("Largest margin", ",.0f"),
+    "round_trips": ("Round trips", ","),
+    "win_rate": ("Winning round trips", ".1%"),
+    "profit_factor": ("Profit factor", ".2f"),
+    "fees": ("Fees", ",.2f"),
+    "days": ("Trading days", ","),
+    "volume": ("Lots traded", ","),
+    "volume_share": ("Share of the volume", ".3%"),
+    "minute_share": ("Share in its minutes", ".2%"),
+}
+
+
+def formatted(name: str, value: float | None) -> str:
+    return "–" if value is None else format(value, FIGURES[name][1])
+
+
+def _figures(result: Result) -> list[tuple[str, str]]:
+    return [(title, formatted(name, getattr(result.statistics, name))) for name, (title, _) in FIGURES.items()]
+
+
+def _span(result: Result) -> str:
+    days = result.statements["trading_day"]
+    return f"{days[0]} to {days[-1]}"
+
+
+def summary(result: Result) -> str:
+    cells = [f"{title:<20}{text:>14}" for title, text in _figures(result)]
+    half = len(cells) // 2
+    values = ", ".join(f"{name}={value}" for name, value in result.parameters.items())
+    lines = [f"{result.name}({values}) on {result.market}, {_span(result)}", ""]
+    lines += [f"{left}    {right}" for left, right in zip(cells[:half], cells[half:], strict=True)]
+    return "\n".join([*lines, *([""] if result.warnings else []), *(f"Warning: {text}" for text in result.warnings)])
+
+
+def page(result: Result) -> str:
+    import jinja2
+
+    environment = jinja2.Environment(autoescape=True, undefined=jinja2.StrictUndefined)
+    environment.filters["cell"] = _cell
+    template = environment.from_string(Path(__file__).with_name("report.html").read_text("utf-8"))
+    return template.render(
+        result=result,
+        span=_span(result),
+        cash=result.equity["equity"][0],
+        figures=_figures(result),
+        tables=[("Trading days", result.statements, "statements"), ("Round trips", result.round_trips, "round_trips")],
+        rows_max=ROWS_MAX,
+        charts=_charts(result),
+    )
+
+
+def _cell(value: object, column: str) -> str:
+    if isinstance(value, datetime):
+        return f"{value:%Y-%m-%d %H:%M:%S}"
+    if column.endswith("_price"):
+        return f"{value:,.4f}".rstrip("0").rstrip(".")
+    return f"{value:,.2f}" if isinstance(value, float) else str(value)
+
+
+def _charts(result: Result) -> dict[str, Any]:
+    """Return the charts' data. All share the points of the equity, so closed hours take no room."""
+    import polars as pl
+
+    equity = result.equity.with_row_index("point")
+    equity = equity.with_columns(pl.col("point") // -(-equity.height // POINTS_MAX))
+    points = equity.group_by("point", maintain_order=True).agg(pl.col("time", "equity").last(), pl.max("drawdown"))
+    traded = result.fills["instrument_id"].value_counts(sort=True)["instrument_id"].to_list()
+    return {
+        "time": points["time"].dt.epoch("s").to_list(),
+        "equity": points["equity"].to_list(),
+        "drawdown": (points["drawdown"] * -100).round(4).to_list(),
+        "contracts": [
+            _contract(result, name, points.select("point", "time"))
+            for name in (traded or result.instruments)[:CHARTS_MAX]
+        ],
+    }
+
+
+def _contract(result: Result, name: str, points: pl.DataFrame) -> dict[str, Any]:
+    import polars as pl
+
+    def placed(frame: pl.DataFrame, time: str) -> pl.DataFrame:
+        """Give each row the first point after its time."""
+        places = points["time"].search_sorted(frame[time], side="right").clip(upper_bound=points.height - 1)
+        return frame.with_columns(point=places)
+
+    lots = pl.when(pl.col("direction") == "BUY").then("volume").otherwise(-pl.col("volume"))
+    fills = placed(result.fills.filter(instrument_id=name), "time").with_columns(lots=lots, position=lots.cum_sum())
+    prices = placed(result.prices(name), "start").group_by("point").agg(pl.max("high"), pl.min("low"), pl.last("close"))
+    held = fills.group_by("point").agg(pl.last("position"))
+    rows = points.join(prices, "point", "left").join(held, "point", "left").sort("point")
+    rows = rows.with_columns(pl.col("close").forward_fill(), pl.col("position").forward_fill().fill_null(0))
+    marks = fills.group_by("point", "direction", maintain_order=True).agg(
+        price=((pl.col("price") * pl.col("volume")).sum() / pl.sum("volume")).round(4), lots=pl.sum("lots")
+    )
+    series = {column: rows[column].to_list() for column in ("high", "low", "close", "position")}
+    return {"name": name, "marks": marks.select("point", "price", "lots").rows(), **series}

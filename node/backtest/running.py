@@ -1,0 +1,64 @@
+"""`backtest`: one strategy with one set of parameters on one market."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from api.client.strategy import StrategyError, loading
+from node.backtest.engine import Engine
+from node.backtest.markets import Data, Market, Progress, open_market
+from node.backtest.result import Result
+from node.exchange.types import MONEY_SCALE
+
+CASH: Final = 1_000_000
+CASH_MAX: Final = 10**11
+LATENCY_S_MAX: Final = 3_600
+
+
+@dataclass(frozen=True)
+class Setup:
+    """What all runs of a sweep share, apart from the strategy and the market."""
+
+    instruments: Sequence[str] = ()
+    cash: float = CASH
+    latency: float = 0.0
+
+    def __post_init__(self) -> None:
+        for name, least, most in (("cash", 1, CASH_MAX), ("latency", 0, LATENCY_S_MAX)):
+            if not least <= getattr(self, name) <= most:
+                raise StrategyError(f"{name} is {getattr(self, name)}; it must be from {least} to {most:,}")
+
+    def run(self, kind: type, values: Mapping[str, Any], market: Market, progress: Progress | None = None) -> Result:
+        bars = market.period_for("1m") if market.index.period else ""
+        strategy = loading.create(kind, values, self.instruments, bars)
+        engine = Engine(strategy, market, round(self.cash * MONEY_SCALE), round(self.latency * 1e9))
+        engine.run(lambda done, total: progress and progress("Playing", done, total))
+        return Result(kind.__name__, values, engine, market)
+
+
+def market_of(data: Data | Path | str | None, progress: Progress | None) -> Market:
+    chosen = Data(play=[data]) if isinstance(data, Path | str) else data or Data()
+    return open_market(chosen, progress or (lambda *_: None))
+
+
+def backtest(
+    strategy: loading.Source,
+    data: Data | Path | str | None = None,
+    *,
+    parameters: Mapping[str, Any] | None = None,
+    instruments: Sequence[str] = (),
+    cash: float = CASH,
+    latency: float = 0.0,
+    progress: Progress | None = None,
+) -> Result:
+    """Run a strategy, given as a class or a file, on a file or folder of ticks or bars, or on other `Data`. Without
+    data, the market is generated. `latency` delays each order and cancel by that many seconds.
+
+    Raises StrategyError, OperatorError if the files cannot be used, or whatever the strategy raises.
+    """
+    setup, kind = Setup(instruments, cash, latency), loading.load(strategy)
+    values = loading.parameters(kind, parameters or {})
+    return setup.run(kind, values, market_of(data, progress), progress)

@@ -1,0 +1,47 @@
+"""`qaexchange run`: runs a strategy on the cluster."""
+
+from __future__ import annotations
+
+import signal
+from typing import Annotated
+
+import typer
+
+from api.client import strategy as strategies
+from node.cli.credentials import connected
+from node.cli.markets.playback import parse_duration
+from node.cli.options import AsOption, ConfigOption
+from node.cli.trading.strategy_options import SetOption, StrategyFile, TradeOption, assignments, strategy_errors
+
+app = typer.Typer(add_completion=False)
+
+
+@app.command()
+def run(
+    strategy: StrategyFile,
+    values: SetOption = None,
+    trade: TradeOption = None,
+    account: Annotated[
+        str, typer.Option("--account", metavar="ACCOUNT", help="Account id or name; default: your only account.")
+    ] = "",
+    step: Annotated[
+        float | None,
+        typer.Option(
+            "--step",
+            metavar="TIME",
+            parser=parse_duration,
+            help="Advance a paused recording by this time, such as 250ms, whenever the strategy is done "
+            "(administrators only).",
+        ),
+    ] = None,
+    config: ConfigOption = None,
+    user: AsOption = None,
+) -> None:
+    """Run a strategy on the exchange, through failovers, until Ctrl-C. That cancels its orders and keeps positions."""
+    parameters = assignments("--set", values)
+    with connected(config, user=user) as client, strategy_errors():
+        before = signal.signal(signal.SIGTERM, signal.default_int_handler)
+        try:
+            strategies.run(strategy, client, account, parameters=parameters, instruments=trade or (), step=step or 0)
+        finally:
+            signal.signal(signal.SIGTERM, before)

@@ -1,0 +1,145 @@
+"""One strategy file in a backtest and on three real nodes, whose leader is killed."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+import sys
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from datetime import datetime, timedelta
+from pathlib import Path
+
+import pytest
+import trio
+
+from api.client import TrioClient
+from node.backtest.markets import Data
+from node.backtest.running import backtest
+from node.cli.operations import up_play
+from node.local.cluster import LocalCluster
+from node.recordings.options import ReadOptions
+from tests.node.backtest.conftest import own_cache  # noqa: F401 (a fixture)
+from tests.node.playback import ticks
+
+pytestmark = pytest.mark.integration
+
+SEEDED = """
+from pathlib import Path
+from tests.node.backtest.rough import Diarist
+
+class Seeded(Diarist):
+    seed, activity, timeless = 5, 0.6, True
+
+    def on_stop(self):
+        Path(__file__).with_name("diary").write_text("\\n".join(map(repr, self.diary)))
+"""
+BUSY = """
+from qaexchange import Strategy
+
+class Busy(Strategy):
+    fills = 0
+
+    def on_tick(self, tick):
+        if not self.orders():
+            self.submit("ru", "BUY", "OPEN", 1, 13_200)
+        self.target("ru", -1 if self.position("ru") > 0 else 1)
+
+    def on_fill(self, fill):
+        print(fill.trade_id, self.position("ru"), flush=True)
+"""
+
+
+def sparse_day(day: str, night: str, previous: int, settlement: int) -> list[str]:
+    """Return the auction, and a snapshot every ten seconds for the first six minutes of the night."""
+    auction, *rows = ticks.day_rows(day, night, previous, settlement, count=36)[:37]
+    opening = datetime.strptime(f"{night} 21:00", "%Y%m%d %H:%M")
+    cells = [row.split(",") for row in rows]
+    for place, row in enumerate(cells, 1):
+        row[13:15] = f"{opening + timedelta(seconds=10 * place):%H:%M:%S}", "0"
+    return [auction, *map(",".join, cells)]
+
+
+@asynccontextmanager
+async def exchange(folder: Path, asked: up_play.PlayRequest) -> AsyncIterator[tuple[LocalCluster, TrioClient, str]]:
+    """Yield a cluster with a paused recording, its administrator, and that user's account."""
+    made = LocalCluster.temporary(folder / "exchange")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv(up_play.DATA_DIR, "")
+        cluster = LocalCluster(up_play.prepare(made.config, asked))
+    async with cluster, TrioClient([node.api_url for node in cluster.config.nodes], timeout_s=60) as admin:
+        await cluster.wait_until_ready()
+        await admin.login("admin", made.administrator_password or "")
+        yield cluster, admin, (await admin.open_account("main", init_cash=1_000_000)).account_id
+
+
+@asynccontextmanager
+async def running(cluster: LocalCluster, admin: TrioClient, file: Path, *more: str) -> AsyncIterator[trio.Process]:
+    """Start `qaexchange run`, which prints to the file `output` beside the strategy."""
+    words = ["env", f"QAEXCHANGE_TOKEN={admin.token}", sys.executable, "-m", "node", "run", str(file), *more]
+    with file.with_name("output").open("w") as output:
+        process = await trio.lowlevel.open_process(
+            [*words, "--config", str(cluster.config.path)], stdout=output, stderr=subprocess.STDOUT
+        )
+    try:
+        yield process
+    finally:
+        process.kill()
+
+
+async def until_fills(admin: TrioClient, account_id: str, process: trio.Process, more: int, folder: Path) -> None:
+    wanted = (await admin.trades(account_id)).total + more
+    while (await admin.trades(account_id)).total < wanted:
+        assert process.poll() is None, (folder / "output").read_text()
+        await trio.sleep(0.1)
+
+
+async def kill_leader(cluster: LocalCluster) -> None:
+    leader = (await cluster.wait_until_ready()).leader
+    assert leader is not None
+    cluster.kill(leader.node)
+
+
+async def test_a_stepped_cluster_gives_the_fills_ticks_and_bars_of_the_backtest(tmp_path: Path) -> None:
+    days = sparse_day("20210310", "20210309", 14_000, 14_015), sparse_day("20210311", "20210310", 14_015, 14_020)
+    played = ticks.write(tmp_path / "played.csv", *days)
+    earlier = ticks.write(tmp_path / "earlier.csv", sparse_day("20210309", "20210308", 13_990, 14_000))
+    (file := tmp_path / "seeded.py").write_text(SEEDED)
+    asked = up_play.PlayRequest(files=[played], history=[earlier], options=ReadOptions(), paused=True)
+    async with exchange(tmp_path, asked) as (cluster, admin, account_id):
+        result = backtest(file, Data(play=[played], history=[earlier], config=cluster.config.path))
+        expected = (tmp_path / "diary").read_text().splitlines()
+        (tmp_path / "diary").unlink()
+        await admin.step_playback(0.001)  # a step waits for the history's import
+        async with running(cluster, admin, file, "--step", "5s") as process:
+            await until_fills(admin, account_id, process, 3, tmp_path)
+            await kill_leader(cluster)
+            assert await process.wait() == 0, (tmp_path / "output").read_text()
+        assert (tmp_path / "diary").read_text().splitlines() == expected
+        trades = (await admin.trades(account_id, page_size=200)).items[::-1]
+        columns = ("trade_id", "direction", "offset", "price", "volume", "is_taker")
+        assert [tuple(getattr(one, name) for name in columns) for one in trades] == result.fills.select(columns).rows()
+        assert float((await admin.account(account_id)).balance) == result.statements["balance"][-1]
+    assert result.fills.height > 10
+    assert set(result.fills["is_taker"]) == {True, False}
+    assert sum(line.startswith("Bar(") for line in expected) > 10
+
+
+async def test_a_strategy_trades_through_a_leader_kill_and_cancels_its_orders_at_the_end(tmp_path: Path) -> None:
+    (file := tmp_path / "busy.py").write_text(BUSY)
+    asked = up_play.PlayRequest(files=[ticks.one_day(tmp_path, 1_000)], options=ReadOptions(), speed=2, paused=True)
+    async with exchange(tmp_path, asked) as (cluster, admin, account_id), running(cluster, admin, file) as process:
+        await admin.step_playback(3)
+        await admin.resume_playback()
+        await until_fills(admin, account_id, process, 3, tmp_path)
+        await kill_leader(cluster)
+        await until_fills(admin, account_id, process, 6, tmp_path)
+        await admin.pause_playback()
+        assert (await admin.orders(account_id, alive=True)).total == 1
+        process.send_signal(signal.SIGINT)
+        assert await process.wait() == 0
+        assert (await admin.orders(account_id, alive=True)).total == 0
+        trades = (await admin.trades(account_id, page_size=200)).items[::-1]
+    told = [line.split() for line in (tmp_path / "output").read_text().splitlines() if line.startswith("T0")]
+    assert [trade_id for trade_id, _ in told] == [one.trade_id for one in trades]
+    assert int(told[-1][1]) == sum(one.volume if one.direction == "BUY" else -one.volume for one in trades)

@@ -1,0 +1,57 @@
+"""The backtest's shortcuts change nothing: each run equals one in which `Machine.apply` executes every snapshot."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from api.client.strategy import loading
+from node.backtest.engine import Engine
+from node.backtest.markets import Market
+from node.exchange import invariants
+from node.exchange.types import MONEY_SCALE
+from tests.node.backtest import rough
+
+
+def outcome(market: Market, seed: int, *, shortcuts: bool) -> tuple[dict[str, Any], Engine]:
+    rng = random.Random(seed)
+    greed = rng.random() < 0.4
+    strategy = loading.create(rough.Diarist, {"seed": seed, "greed": greed, "activity": rng.choice((0.02, 0.1))})
+    cash, latency_ns = 100_000 if greed else 5_000_000, rng.choice((0, 0, 30 * 10**6, 500 * 10**6, 3 * 10**9))
+    engine = Engine(strategy, market, cash * MONEY_SCALE, latency_ns, shortcuts=shortcuts)
+    engine.run()
+    invariants.check(engine.machine)
+    names = ("fills", "equity", "statements", "first_rejections", "liquidations")
+    found = {"diary": strategy.diary, **{name: getattr(engine, name) for name in names}}
+    return found | {"alerts": list(engine.machine.monitor.alerts), "round": engine.machine.monitor.round_ns}, engine
+
+
+def compare(folder: Path, seeds: range) -> Counter[str]:
+    seen = Counter[str]()
+    for seed in seeds:
+        (folder / str(seed)).mkdir()
+        market = rough.market(folder / str(seed), seed)
+        (quick, engine), (full, reference) = (outcome(market, seed, shortcuts=one) for one in (True, False))
+        for name in full:
+            assert quick[name] == full[name], (seed, name)
+        seen.update({name: len(full[name]) for name in ("fills", "liquidations", "alerts", "first_rejections")})
+        seen.update(passive=sum(not fill.is_taker for fill in engine.fills))
+        seen.update(entries=reference.machine.index, saved=reference.machine.index - engine.machine.index)
+    return seen
+
+
+@pytest.mark.integration
+def test_the_shortcuts_give_the_same_callbacks_fills_equity_and_statements(tmp_path: Path) -> None:
+    seen = compare(tmp_path, range(24))
+    assert min(seen.values()) > 0, seen
+    assert seen["saved"] > seen["entries"] / 3
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(3_600)
+def test_the_shortcuts_with_many_seeds(tmp_path: Path) -> None:
+    compare(tmp_path, range(24, 1_000))
