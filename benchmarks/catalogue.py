@@ -41,6 +41,7 @@ BENCHMARKS: Final = {
         _of("overload", "--seconds 6", arguments="--seconds 30"),
         Benchmark("market", "recorded_market", (), ("--only", "speed", "--seconds", "600"), 900, default=False),
         _of("free_money", "--only bars", 1_200, default=False),
+        _of("backtest", "--only speed --rounds 1", 2_400, default=False),
         _of("first_command", default=False),
         _of("year", "--days 60 --orders 120000 --accounts 20 --daily-orders 20", 3_600, default=False),
         _of("greedy", "--seconds 15", default=False),

@@ -28,14 +28,11 @@ from api.client import TrioClient
 from benchmarks import generated_market, passive_fills
 from benchmarks.environment import surroundings, tree_cpu_seconds
 from benchmarks.report import Figure, show
+from node.backtest.exchange import LocalExchange
 from node.cli.operations import up_play
 from node.exchange import invariants
-from node.exchange.codec import encode_command
-from node.exchange.commands import AdvanceClock, Command, PlayMoment, RaiseRules
+from node.exchange.commands import AdvanceClock, PlayMoment
 from node.exchange.contracts.instruments import Instrument
-from node.exchange.events import CommandRejected
-from node.exchange.levels.rules import LEVELS
-from node.exchange.machine import Machine
 from node.exchange.trading_day import sessions
 from node.exchange.types import Phase
 from node.local.cluster import LocalCluster
@@ -80,14 +77,9 @@ def reproduce(paths: Sequence[Path], options: ReadOptions | None = None) -> list
     digest = packer.finish("benchmark", recorded_time=True)
     manifest = files.decode(packed[digest], Manifest)
     parts = [files.decode(packed[part.digest], list[Moment]) for part in manifest.parts]
-    machine, exact = Machine(), Counter[tuple[str, int]]()
-
-    def apply(command: Command) -> None:
-        (events,) = machine.apply(machine.index + 1, machine.real_ns + 1, [encode_command(command)])
-        assert not isinstance(events[0], CommandRejected), (command, events[0])
-
-    raised = [RaiseRules(rules.level) for rules in LEVELS[1:]]
-    for command in (*raised, manifest.start(digest, 0, False, ""), *schedule.listings(machine, manifest)):
+    exchange = LocalExchange()
+    machine, apply, exact = exchange.machine, exchange.require, Counter[tuple[str, int]]()
+    for command in (manifest.start(digest, 0, False, ""), *schedule.listings(machine, manifest)):
         apply(command)
     unchecked: list[tuple[str, int]] = []
     while machine.playback.active:

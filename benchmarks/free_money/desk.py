@@ -7,24 +7,18 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from node.exchange.codec import encode_command
+from node.backtest.exchange import LocalExchange
 from node.exchange.codes import OPEN
 from node.exchange.commands import (
     AdvanceClock,
     CancelOrder,
-    Command,
-    Deposit,
     ListInstrument,
-    OpenAccount,
     PlaceOrder,
     PlaySnapshot,
-    RaiseRules,
-    RegisterUser,
 )
 from node.exchange.contracts.instruments import Instrument
-from node.exchange.events import AccountOpened, CommandRejected, Event, OrderAccepted, UserRegistered
+from node.exchange.events import OrderAccepted
 from node.exchange.levels.rules import NEWEST
-from node.exchange.machine import Machine
 from node.exchange.markets.snapshot_orders import next_number
 from node.exchange.types import MONEY_SCALE, TimeCondition
 
@@ -36,24 +30,13 @@ class Desk:
     """An exchange with one account. All its orders open positions, so it never pays a close-today fee."""
 
     def __init__(self, contracts: Sequence[ListInstrument], level: int = NEWEST.level) -> None:
-        self.machine = Machine()
-        self._now_ns = START_NS
-        for command in (*map(RaiseRules, range(2, level + 1)), *contracts, AdvanceClock()):
+        exchange = LocalExchange(START_NS, level)
+        self.machine, self._apply = exchange.machine, exchange.require
+        for command in (*contracts, AdvanceClock()):
             self._apply(command)
-        user = self._apply(RegisterUser("trader", "$2b$hash"))[0]
-        assert isinstance(user, UserRegistered)
-        opened = self._apply(OpenAccount(user.user_id, "main", 0))[0]
-        assert isinstance(opened, AccountOpened)
-        self._apply(Deposit(opened.account_id, CAPITAL_UNITS))
-        self._account = self.machine.accounts[opened.account_id]
+        self._account = exchange.open_account(CAPITAL_UNITS)
         self.months = list(self.machine.instruments.values())
         self._resting: dict[int, tuple[int, int]] = {}  # by direction: order id and price
-
-    def _apply(self, command: Command) -> list[Event]:
-        self._now_ns += 10**6
-        (events,) = self.machine.apply(self.machine.index + 1, self._now_ns, [encode_command(command)])
-        assert not isinstance(events[0], CommandRejected), (command, events[0])
-        return events
 
     def play(self, snapshots: Sequence[PlaySnapshot]) -> None:
         for snapshot in snapshots:

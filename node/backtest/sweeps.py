@@ -6,13 +6,14 @@ import itertools
 import math
 import multiprocessing
 import os
+import queue
 import sys
 import traceback
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import ProcessPoolExecutor, as_completed
+from concurrent.futures import Future, ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
-from contextlib import redirect_stdout
+from contextlib import redirect_stdout, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
 
 COMBINATIONS_MAX: Final = 10_000
 JOBS_MAX: Final = 60  # Windows waits for at most 61 processes
+WAKE_S: Final = 0.2  # once polars is imported, Ctrl-C does not interrupt a wait
 
 Row = dict[str, Any]
 
@@ -103,8 +105,13 @@ def _run_all(tasks: Sequence[tuple[Any, ...]], jobs: int) -> Iterator[tuple[int,
     pool = ProcessPoolExecutor(jobs, multiprocessing.get_context("spawn"), worker.prepare)
     try:
         places = {pool.submit(run_one, *task): place for place, task in enumerate(tasks)}
-        for future in as_completed(places):
-            yield places[future], future.result()
+        done = queue.SimpleQueue[Future[Row]]()
+        for future in places:
+            future.add_done_callback(done.put)
+        while places:
+            with suppress(queue.Empty):
+                future = done.get(timeout=WAKE_S)
+                yield places.pop(future), future.result()
     except BrokenProcessPool:
         raise OperatorError(
             "a process of the sweep died. If memory is short, give fewer --jobs; "

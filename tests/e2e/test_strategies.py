@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import signal
 import subprocess
-import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import datetime, timedelta
@@ -29,7 +28,7 @@ from pathlib import Path
 from tests.node.backtest.rough import Diarist
 
 class Seeded(Diarist):
-    seed, activity, timeless = 5, 0.6, True
+    seed, activity, timeless = 5, 0.9, True
 
     def on_stop(self):
         Path(__file__).with_name("diary").write_text("\\n".join(map(repr, self.diary)))
@@ -51,12 +50,12 @@ class Busy(Strategy):
 
 
 def sparse_day(day: str, night: str, previous: int, settlement: int) -> list[str]:
-    """Return the auction, and a snapshot every ten seconds for the first six minutes of the night."""
-    auction, *rows = ticks.day_rows(day, night, previous, settlement, count=36)[:37]
+    """Return the auction, and a snapshot every 20 seconds for the first six minutes of the night."""
+    auction, *rows = ticks.day_rows(day, night, previous, settlement, count=18)[:19]
     opening = datetime.strptime(f"{night} 21:00", "%Y%m%d %H:%M")
     cells = [row.split(",") for row in rows]
     for place, row in enumerate(cells, 1):
-        row[13:15] = f"{opening + timedelta(seconds=10 * place):%H:%M:%S}", "0"
+        row[13:15] = f"{opening + timedelta(seconds=20 * place):%H:%M:%S}", "0"
     return [auction, *map(",".join, cells)]
 
 
@@ -74,9 +73,11 @@ async def exchange(folder: Path, asked: up_play.PlayRequest) -> AsyncIterator[tu
 
 
 @asynccontextmanager
-async def running(cluster: LocalCluster, admin: TrioClient, file: Path, *more: str) -> AsyncIterator[trio.Process]:
+async def running(
+    qaexchange: Path, cluster: LocalCluster, admin: TrioClient, file: Path, *more: str
+) -> AsyncIterator[trio.Process]:
     """Start `qaexchange run`, which prints to the file `output` beside the strategy."""
-    words = ["env", f"QAEXCHANGE_TOKEN={admin.token}", sys.executable, "-m", "node", "run", str(file), *more]
+    words = ["env", f"QAEXCHANGE_TOKEN={admin.token}", str(qaexchange), "run", str(file), *more]
     with file.with_name("output").open("w") as output:
         process = await trio.lowlevel.open_process(
             [*words, "--config", str(cluster.config.path)], stdout=output, stderr=subprocess.STDOUT
@@ -100,7 +101,9 @@ async def kill_leader(cluster: LocalCluster) -> None:
     cluster.kill(leader.node)
 
 
-async def test_a_stepped_cluster_gives_the_fills_ticks_and_bars_of_the_backtest(tmp_path: Path) -> None:
+async def test_a_stepped_cluster_gives_the_fills_ticks_and_bars_of_the_backtest(
+    tmp_path: Path, qaexchange: Path
+) -> None:
     days = sparse_day("20210310", "20210309", 14_000, 14_015), sparse_day("20210311", "20210310", 14_015, 14_020)
     played = ticks.write(tmp_path / "played.csv", *days)
     earlier = ticks.write(tmp_path / "earlier.csv", sparse_day("20210309", "20210308", 13_990, 14_000))
@@ -110,8 +113,8 @@ async def test_a_stepped_cluster_gives_the_fills_ticks_and_bars_of_the_backtest(
         result = backtest(file, Data(play=[played], history=[earlier], config=cluster.config.path))
         expected = (tmp_path / "diary").read_text().splitlines()
         (tmp_path / "diary").unlink()
-        await admin.step_playback(0.001)  # a step waits for the history's import
-        async with running(cluster, admin, file, "--step", "5s") as process:
+        await admin.step_playback(1)  # the auction's last second; later steps then end on the snapshots
+        async with running(qaexchange, cluster, admin, file, "--step", "10s") as process:
             await until_fills(admin, account_id, process, 3, tmp_path)
             await kill_leader(cluster)
             assert await process.wait() == 0, (tmp_path / "output").read_text()
@@ -125,10 +128,15 @@ async def test_a_stepped_cluster_gives_the_fills_ticks_and_bars_of_the_backtest(
     assert sum(line.startswith("Bar(") for line in expected) > 10
 
 
-async def test_a_strategy_trades_through_a_leader_kill_and_cancels_its_orders_at_the_end(tmp_path: Path) -> None:
+async def test_a_strategy_trades_through_a_leader_kill_and_cancels_its_orders_at_the_end(
+    tmp_path: Path, qaexchange: Path
+) -> None:
     (file := tmp_path / "busy.py").write_text(BUSY)
     asked = up_play.PlayRequest(files=[ticks.one_day(tmp_path, 1_000)], options=ReadOptions(), speed=2, paused=True)
-    async with exchange(tmp_path, asked) as (cluster, admin, account_id), running(cluster, admin, file) as process:
+    async with (
+        exchange(tmp_path, asked) as (cluster, admin, account_id),
+        running(qaexchange, cluster, admin, file) as process,
+    ):
         await admin.step_playback(3)
         await admin.resume_playback()
         await until_fills(admin, account_id, process, 3, tmp_path)

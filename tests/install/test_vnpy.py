@@ -19,6 +19,18 @@ pytestmark = pytest.mark.integration
 # is already installed.
 PACKAGES = ("vnpy==4.5.0", "loguru", "numpy", "ta-lib", "tzlocal")
 CTA_PACKAGES = ("vnpy_ctastrategy==1.4.1", "vnpy_sqlite", "peewee")
+# What vn.py's backtester and empyrical import.
+BACKTEST_PACKAGES = (
+    "empyrical-reloaded==0.7.1",
+    "deap",
+    "narwhals",
+    "pandas",
+    "plotly",
+    "python-dateutil",
+    "pytz",
+    "scipy",
+    "tqdm",
+)
 
 
 def run_with(packages: tuple[str, ...], tmp_path: Path, file: str, *variables: str) -> None:
@@ -45,3 +57,7 @@ def test_the_gateway_trades_in_the_vnpy_engine(tmp_path: Path) -> None:
 
 def test_stock_strategies_agree_with_the_exchange(tmp_path: Path, tqsdk_python: Path) -> None:  # noqa: F811
     run_with((*PACKAGES, *CTA_PACKAGES), tmp_path, "tests/install/strategy_engines.py", f"TQSDK={tqsdk_python}")
+
+
+def test_backtests_run_stock_strategies_and_agree_with_empyrical(tmp_path: Path) -> None:
+    run_with((*PACKAGES, *CTA_PACKAGES, *BACKTEST_PACKAGES), tmp_path, "tests/install/backtest_peers.py")

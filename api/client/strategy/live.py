@@ -6,6 +6,7 @@ read through REST, so nothing is missed while the socket looks for a new leader.
 
 from __future__ import annotations
 
+import signal
 import threading
 import time
 from collections import deque
@@ -83,6 +84,7 @@ class Live:
         self._trader = Trader(strategy, self, {name: _as(Contract, client.instrument(name)) for name in names})
         self._requests: deque[Request] = deque()
         self._own: set[Order] = set()  # the live orders of this run
+        self._stopping = False
         self._now_ns = 0
         self._fills_index = 0  # fills up to this log index were delivered, or precede this run
         self._tick_indexes = dict.fromkeys(self._trader.watches, -1)
@@ -90,17 +92,34 @@ class Live:
 
     def run(self, step: float) -> None:
         trader = self._trader
-        with trader.running():
+        with trader.running(), self._stopped_by_signals():
             try:
                 self._begin()
-                with suppress(KeyboardInterrupt):
-                    self._step(step) if step else self._listen()
+                self._step(step) if step else self._listen()
+                self._refresh()
                 trader.strategy.on_stop()
                 self._execute()
             finally:
                 for order in self._own:
                     with suppress(errors.Rejected, errors.NotFound):  # it has ended
                         self._client.cancel(self._account_id, order.order_id)
+
+    @contextmanager
+    def _stopped_by_signals(self) -> Iterator[None]:
+        """Let the first Ctrl-C wait for the requests in flight, whose orders would otherwise be unknown."""
+
+        def stop(*_: object) -> None:
+            if self._stopping:
+                raise KeyboardInterrupt
+            self._stopping = True
+
+        numbers = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
+        before = {number: signal.signal(number, stop) for number in numbers}
+        try:
+            yield
+        finally:
+            for number, handler in before.items():
+                signal.signal(number, handler)
 
     def _begin(self) -> None:
         for name in self._trader.watches:
@@ -111,13 +130,13 @@ class Live:
         self._execute()
 
     def _step(self, seconds: float) -> None:
-        while self._ask(self._client.step_playback, seconds, request_id=random_id()).state == "paused":
+        step = self._client.step_playback
+        while not self._stopping and self._ask(step, seconds, request_id=random_id()).state == "paused":
             self._advance([self._tick(name) for name in self._trader.watches], True)
-        self._refresh()
 
     def _listen(self) -> None:
         with _Listener(self._client, list(self._trader.watches)).running() as listener:
-            while True:
+            while not self._stopping:
                 self._advance(*listener.wait())
 
     def _advance(self, ticks: Sequence[models.Tick], account_changed: bool) -> None:
@@ -153,7 +172,7 @@ class Live:
             try:
                 return call(*arguments, **named)
             except (errors.Unavailable, errors.OutcomeUnknown, errors.RateLimited) as error:
-                self._trader.log(f"waiting for the exchange: {error.message}")
+                self._trader.log(f"waiting for the exchange; Ctrl-C twice gives up: {error.message}")
                 time.sleep(RETRY_S)
 
     def _execute(self) -> None:

@@ -71,7 +71,7 @@ def parameters(kind: Any, values: Mapping[str, Any]) -> dict[str, Any]:
             raise StrategyError(f"{kind.__name__} has no parameter {name!r}; it has {', '.join(found) or 'none'}")
         found[name] = _parsed(name, value, found[name]) if isinstance(value, str) else value
     if issubclass(kind, Strategy):
-        checked_period(found["period"])
+        checked_period(str(found["period"]))
     return found
 
 

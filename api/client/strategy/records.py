@@ -108,6 +108,7 @@ class Contract(msgspec.Struct, frozen=True):
     """The terms that a strategy needs to price and size its orders."""
 
     instrument_id: str
+    product: str
     price_tick: float
     volume_multiple: int
     volume_max: int  # lots per order

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 import operator
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from decimal import Decimal
@@ -96,8 +97,12 @@ class Trader:
         self.strategy, self.host = strategy, host
         by_id = {contract.instrument_id: contract for contract in contracts.values()}
         self.watches = {name: Watch(by_id[name]) for name in sorted(by_id)}
-        self._names = {name: self.watches[contract.instrument_id] for name, contract in contracts.items()}
-        self._names |= self.watches
+        short = [(one.product, name) for name, one in by_id.items()] + [
+            (name.partition(".")[2], name) for name in by_id
+        ]
+        uses = Counter(code for code, _ in set(short))
+        self._names = {code: self.watches[name] for code, name in short if uses[code] == 1} | self.watches
+        self._names |= {name: self.watches[contract.instrument_id] for name, contract in contracts.items()}
         self.placed: dict[str, Order] = {}  # the live orders, by the exchange's id
         self._alive: dict[Order, bool] = {}  # also the pending ones; True once a cancel was sent
         self._requests = 0

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import signal
 from typing import Annotated
 
 import typer
@@ -40,8 +39,4 @@ def run(
     """Run a strategy on the exchange, through failovers, until Ctrl-C. That cancels its orders and keeps positions."""
     parameters = assignments("--set", values)
     with connected(config, user=user) as client, strategy_errors():
-        before = signal.signal(signal.SIGTERM, signal.default_int_handler)
-        try:
-            strategies.run(strategy, client, account, parameters=parameters, instruments=trade or (), step=step or 0)
-        finally:
-            signal.signal(signal.SIGTERM, before)
+        strategies.run(strategy, client, account, parameters=parameters, instruments=trade or (), step=step or 0)

@@ -1,0 +1,227 @@
+"""What a strategy sees and gets in a backtest, with values worked out by hand."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from datetime import datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import polars as pl
+import pytest
+
+from api.client._qaexchange.backtest import Data, ReadOptions, Result, backtest, sweep
+from api.client.strategy import Bar, Fill, Order, Strategy, StrategyError, Tick
+from node.backtest import cache, markets, statistics
+from node.errors import OperatorError
+from tests.node.playback.ticks import HEADER, RUBBER
+
+
+def write(path: Path, *days: list[int], lots: int = 10) -> Path:
+    """Write rubber with a snapshot every 30 s from 09:00:10, given its bids. Each trades 100 lots at the bid."""
+    rows = [HEADER]
+    for number, bids in enumerate(days):
+        opening = datetime(2021, 3, 9 + number, 9, 0, 10)
+        for place, bid in enumerate(bids):
+            time, seen = opening + timedelta(seconds=30 * place), bids[: place + 1]
+            fields = (
+                f"{time:%Y%m%d}", "ru2105", bid, 14_000, bids[0], max(seen), min(seen), 100 * len(seen),
+                1_000 * sum(seen), 5_000, 14_000, 15_000, 13_000, f"{time:%H:%M:%S}", 0, bid, lots, bid + 5, lots,
+                f"{time:%Y%m%d}",
+            )  # fmt: skip
+            rows.append(",".join(map(str, fields)))
+    path.write_text("\n".join(rows) + "\n")
+    return path
+
+
+RISING = list(range(14_000, 14_050, 5))
+
+
+def play(data: Any, act: Callable[[Strategy, int], object], **options: Any) -> tuple[Result, list[Any]]:
+    """Call `act` with the number of each tick, and return the result and all that the strategy received."""
+    seen: list[Any] = []
+
+    class Scripted(Strategy):
+        def on_tick(self, tick: Tick) -> None:
+            seen.append(tick)
+            act(self, sum(isinstance(one, Tick) for one in seen) - 1)
+
+        def on_bar(self, bar: Bar) -> None:
+            seen.append(bar)
+
+        def on_order(self, order: Order) -> None:
+            seen.append((order.status, order.reason))
+
+    return backtest(Scripted, data, **options), seen
+
+
+def test_a_target_closes_earlier_lots_then_todays_and_then_opens(tmp_path: Path) -> None:
+    targets = {0: 2, 10: 3, 12: -1}
+    result, _ = play(
+        write(tmp_path / "a.csv", RISING, RISING), lambda s, n: n in targets and s.target("ru", targets[n])
+    )
+    assert result.fills.select("direction", "offset", "volume", "price").rows() == [
+        ("BUY", "OPEN", 2, 14_005),
+        ("BUY", "OPEN", 1, 14_005),
+        ("SELL", "CLOSEYESTERDAY", 2, 14_010),
+        ("SELL", "CLOSETODAY", 1, 14_010),
+        ("SELL", "OPEN", 1, 14_010),
+    ]
+    fees = result.fills["commission"].sum()
+    assert result.statistics.fees == fees > 0
+    assert result.statistics.profit == 3 * 50 + 100 - fees == result.statements["profit"].sum()
+    assert result.round_trips.select("side", "volume", "profit").rows() == [
+        ("LONG", 3, 150 - result.fills["commission"][:4].sum())
+    ]
+    assert result.equity["equity"][-1] == 1_000_000 + result.statistics.profit
+    assert result.statistics.volume_share == 7 / 2_007
+    assert result.statistics.minute_share == 7 / 607
+
+
+def test_a_large_target_takes_several_ticks_and_is_doubted(tmp_path: Path) -> None:
+    result, _ = play(write(tmp_path / "a.csv", RISING), lambda s, n: s.target("ru", 25))
+    assert result.fills.select("volume", "price").rows() == [(10, 14_005), (10, 14_010), (5, 14_015)]
+    assert "2.4% of the market's volume" in result.warnings[0]
+
+
+@pytest.mark.parametrize(("latency", "price", "second"), [(0, 14_005, 10), (29, 14_005, 39), (30, 14_010, 40)])
+def test_latency_delays_an_order(tmp_path: Path, latency: int, price: int, second: int) -> None:
+    data = write(tmp_path / "a.csv", RISING)
+    result, _ = play(data, lambda s, n: n or s.submit("ru", "BUY", "OPEN", 1), latency=latency)
+    assert result.fills.select("price", pl.col("time").dt.second()).rows() == [(price, second)]
+
+
+@pytest.mark.parametrize(("latency", "status"), [(1, "Cancelled"), (31, "Filled")])
+def test_latency_delays_a_cancel(tmp_path: Path, latency: int, status: str) -> None:
+    def act(strategy: Strategy, number: int) -> None:
+        if number == 0:
+            strategy.submit("ru", "SELL", "OPEN", 1, 14_020)
+        elif number == 3:
+            strategy.cancel_all()
+
+    result, seen = play(write(tmp_path / "a.csv", RISING), act, latency=latency)
+    assert [one[0] for one in seen if isinstance(one, tuple)] == ["Accepted", status]
+    assert not any("rejected" in text for text in result.warnings)
+
+
+def test_nothing_that_a_strategy_sees_depends_on_later_data(tmp_path: Path) -> None:
+    def view(name: str, future: list[int]) -> list[Any]:
+        views: list[Any] = []
+
+        def look(s: Strategy, _: int) -> None:
+            s.target("ru", len(views) % 3)
+            views.append((s.now(), s.book("ru"), s.funds(), [s.history("ru", 99, one) for one in ("1m", "5m", "1d")]))
+
+        play(write(tmp_path / name, RISING, RISING[:5] + future), look)
+        return views
+
+    one, other = view("a.csv", [14_500] * 5), view("b.csv", [13_500] * 9)
+    assert one[:15] == other[:15]
+    assert one[15] != other[15]
+    assert [len(bars) for bars in one[14][3]] == [5 + 2, 1, 1]
+
+
+def test_a_bar_comes_once_it_has_ended_and_before_the_next_tick(tmp_path: Path) -> None:
+    _, seen = play(write(tmp_path / "a.csv", RISING[:4], RISING[:1]), lambda *_: None)
+    assert [type(one).__name__[0] for one in seen] == list("TTBTTBT")
+    assert seen[5] == Bar(RUBBER, 1_615_251_660 * 10**9, 14_010, 14_015, 14_010, 14_015, 200, 28_025_000, 5_000)
+
+
+def test_days_before_the_start_are_history_and_later_history_is_left_out(tmp_path: Path) -> None:
+    path, counts = write(tmp_path / "a.csv", RISING, RISING, RISING), []
+    result, seen = play(
+        Data(play=[path], start=20210310, end=20210310), lambda s, _: counts.append(s.history("ru", 99))
+    )
+    assert (len(counts[0]), result.statistics.days, type(seen[0])) == (5, 1, Tick)
+    counts.clear()
+    play(
+        Data(play=[path], history=[path], options=ReadOptions(day=20210310)),
+        lambda s, _: counts.append(s.history("ru", 99)),
+    )
+    assert {bar.time.day for bar in counts[0]} == {9}
+
+
+def test_recorded_bars_arrive_unchanged_and_trade_at_the_next_open(tmp_path: Path) -> None:
+    bars = [(14_000 + 50 * n, 14_040 + 50 * n, 13_990 + 50 * n, 14_020 + 50 * n, 900) for n in range(4)]
+    lines = [f"2021-03-09 09:{5 * n:02}:00,{','.join(map(str, bar))}" for n, bar in enumerate(bars)]
+    (path := tmp_path / "ru2105.csv").write_text("\n".join(["datetime,open,high,low,close,volume", *lines]))
+    data = Data(play=[path], options=ReadOptions(stamped="begin"))
+    result, seen = play(data, lambda s, _: len(s.history("ru", 9)) == 3 and s.target("ru", 1))
+    assert [(one.open, one.high, one.low, one.close, one.volume) for one in seen if isinstance(one, Bar)] == bars[:3]
+    assert result.fills["price"].to_list() == [14_150]
+    assert "The files have no 1m bars, so the strategy got 5m bars." in result.warnings
+
+
+def test_rejections_reach_the_strategy_and_the_report(tmp_path: Path) -> None:
+    data = write(tmp_path / "a.csv", RISING)
+    result, seen = play(
+        data, lambda s, n: s.target("ru", 5) if n else s.submit("ru", "BUY", "OPEN", 1, 14_001), cash=99
+    )
+    reasons = [one[1] for one in seen if isinstance(one, tuple) and one[0] == "Rejected"]
+    assert "the nearest valid prices are 14000 and 14005" in reasons[0]
+    assert 1 < len(reasons) < 7  # a target waits a minute after a rejection
+    assert "requests were rejected with INSUFFICIENT_FUNDS, first at 2021-03-09 09:00:40" in result.warnings[0]
+
+
+@pytest.mark.parametrize(
+    ("act", "message"),
+    [
+        (lambda s: s.target("cu", 1), "does not trade 'cu'; its instruments are SHFE.ru2105"),
+        (lambda s: s.target("ru", 1.5), "lots is 1.5; it must be a whole number"),
+        (lambda s: s.submit("ru", "buy", "OPEN", 1), "'buy'.*direction"),
+        (lambda s: s.submit("ru", "BUY", "OPEN", 1, float("nan")), "price is nan"),
+        (lambda s: s.submit("ru", "BUY", "OPEN", 1, tif="IOC"), "no term 'tif'; the terms are"),
+        (lambda s: s.history("ru", 10**6), "count is 1000000; it must be from 1 to 10,000"),
+        (lambda s: s.history("ru", 1, "2m"), "period is '2m'; it must be one of 1m"),
+        (lambda s: [s.submit("ru", "BUY", "OPEN", 1) for _ in range(10**6)], "over 10,000 requests"),
+    ],
+)
+def test_a_wrong_call_raises_with_the_market_time(tmp_path: Path, act: Any, message: str) -> None:
+    with pytest.raises(Exception, match=message) as raised:
+        play(write(tmp_path / "a.csv", RISING), lambda s, _: act(s))
+    assert raised.value.__notes__ == ["Market time: 2021-03-09 09:00:10.000"]
+
+
+def test_files_are_converted_once_and_again_when_they_change(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    path = write(tmp_path / "a.csv", RISING)
+    first = markets.open_market(Data(play=[path]))
+    with monkeypatch.context() as patch:
+        patch.setattr(markets, "_read", lambda *_: pytest.fail("converted again"))
+        assert markets.open_market(Data(play=[path])).folder == first.folder
+    (first.folder / first.manifest.parts[0].digest).write_bytes(b"damaged")
+    with pytest.raises(OperatorError, match="the cached market is damaged; delete"):
+        first.part(0)
+    write(path, RISING[::-1])
+    os.utime(path, (1, 1))
+    monkeypatch.setattr(cache, "BYTES_MAX", 1)
+    second = markets.open_market(Data(play=[path]))
+    assert list(cache.root().iterdir()) == [second.folder] != [first.folder]
+
+
+def test_a_fill_that_reverses_the_position_is_split_between_two_round_trips() -> None:
+    trades = [("BUY", 100, 2), ("SELL", 110, 5), ("BUY", 104, 3), ("BUY", 1, 1)]
+    fills = [
+        Fill("a", n, "", "", side, "OPEN", price, lots, lots, True) for n, (side, price, lots) in enumerate(trades)
+    ]
+    assert list(statistics.round_trips(fills, {"a": 10})) == [
+        ("a", "LONG", 0, 1, 2, 100, 110, 4, 196),
+        ("a", "SHORT", 1, 2, 3, 110, 104, 6, 174),
+    ]
+
+
+class Holder(Strategy):
+    lots = 1
+
+    def on_tick(self, tick: Tick) -> None:
+        self.target("ru", 6 // self.lots)
+
+
+def test_a_sweep_has_the_figures_of_single_runs_and_survives_a_failing_one(tmp_path: Path) -> None:
+    path = write(tmp_path / "a.csv", RISING, RISING)
+    table = sweep(Holder, {"lots": [0, 1, -2]}, path, jobs=1)
+    assert table["lots"].to_list() == [-2, 1, 0]
+    assert table["profit"][0] == backtest(Holder, path, parameters={"lots": -2}).statistics.profit
+    assert table["error"][2].startswith("ZeroDivisionError")
+    with pytest.raises(StrategyError, match="other processes cannot import Local"):
+        sweep(type("Local", (Holder,), {"__module__": "a notebook"}), {"lots": [1, 2]}, path, jobs=2)
