@@ -46,8 +46,18 @@ FIRST_DAY: Final = date(2018, 10, 8)
 BARE: Final = "the state machine alone"
 
 
+class Rester(Strategy):
+    """Keeps a bid and an ask in the book all day. Each joins the best price, and stays until it fills."""
+
+    def on_tick(self, tick: Tick) -> None:
+        if len(orders := self.orders()) < 2:
+            for direction, price in (("BUY", tick.bid_price), ("SELL", tick.ask_price)):
+                if price is not None and all(order.direction != direction for order in orders):
+                    self.submit(tick.instrument_id, direction, "OPEN", 1, price)
+
+
 class Quoter(Strategy):
-    """Keeps one lot at the best bid and one at the best ask all day."""
+    """Follows the best bid and the best ask with one lot each."""
 
     def on_tick(self, tick: Tick) -> None:
         name = tick.instrument_id
@@ -142,7 +152,9 @@ def speed_figures(paths: list[Path], rounds: int) -> list[Figure]:
         print("vn.py skipped: vnpy_ctastrategy is not installed", file=sys.stderr)
     else:
         runs |= with_vnpy(market)
-    runs |= {"orders at the best prices all day": partial(ours, Quoter, market, 10**9), BARE: partial(bare, market)}
+    runs["orders resting all day"] = partial(ours, Rester, market, 10**9)
+    runs["quotes that follow the best prices"] = partial(ours, Quoter, market, 10**9)
+    runs[BARE] = partial(bare, market)
     speeds, notes = {name: list[float]() for name in runs}, {}
     for _ in range(rounds):
         for name, run in runs.items():
@@ -153,7 +165,8 @@ def speed_figures(paths: list[Path], rounds: int) -> list[Figure]:
     for name, peer, gate, aim in (
         ("moving average", "vn.py", 0.4, 1),
         ("moving average as a CtaTemplate", "vn.py", None, None),
-        ("orders at the best prices all day", BARE, 2, 4),
+        ("orders resting all day", BARE, 2, 4),
+        ("quotes that follow the best prices", BARE, None, None),
     ):
         if peer in speeds:
             ratios = [own / other for own, other in zip(speeds[name], speeds[peer], strict=True)]

@@ -134,9 +134,8 @@ class Engine:
             return False
         # If no price of the day can raise an alert, only the times of the monitor's rounds matter later.
         calm = not (worst or self.account.risk_level or len(monitor.deferred))
-        for name, feed in feeds.items():
-            position = self.account.positions.get(name)
-            feed.ordered = position is not None and position.ordered
+        self._catch_up()
+        for feed in feeds.values():
             feed.review()
         self._until_ns = min(sessions.due_ns(machine) or NEVER, arrival_ns + 1)
         began_ns, events = playback.position_ns, list[Event]()
@@ -158,9 +157,8 @@ class Engine:
                     monitor.round_ns, monitor.trades = now_ns, trades
             for snapshot in snapshots:
                 feed = feeds[snapshot.instrument_id]
-                if feed.quiet:
-                    feed.skim(snapshot)
-                else:
+                if not (feed.quiet and feed.skim(snapshot)):
+                    feed.catch_up(now_ns)
                     snapshot_orders.play(machine, feed.instrument, snapshot, events)
                     feed.review()
             if events:
@@ -171,8 +169,6 @@ class Engine:
                 feed = feeds[snapshot.instrument_id]
                 if feed.watch is not None and feed.instrument.phase == CONTINUOUS:
                     trader.tick(feed.watch, feed.tick(now_ns))
-        else:
-            self._catch_up()  # which bounds the skimmed snapshots in memory
         return playback.position_ns != began_ns
 
     def _worst_level(self) -> int:

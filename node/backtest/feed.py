@@ -1,8 +1,8 @@
 """One contract in a backtest: its ticks, its trades, and the shortcut that leaves its book alone.
 
-While the strategy has neither an order nor an impact in a book, a snapshot cannot fill anything, and the best prices
-are the snapshot's. `Feed.skim` then updates only the day's statistics. `Feed.catch_up` restores the whole book before
-anything reads it. tests/node/backtest/test_shortcuts.py shows that the results equal those of the full path.
+While the strategy has no impact in a book and no order within a snapshot's reach, that snapshot cannot fill anything,
+and the best prices are its own. `Feed.skim` then updates only the day's statistics, and `Feed.catch_up` restores the
+book before anything reads it. tests/node/backtest/test_shortcuts.py shows that this changes no result.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from node.exchange.codes import CONTINUOUS
 from node.exchange.commands import PlaySnapshot
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.markets.snapshot_orders import FILLED_LEVELS, KEPT_TICKS
-from node.exchange.types import MONEY_SCALE
+from node.exchange.types import MONEY_SCALE, PRICE_TICKS_MAX
 from node.recordings.model import Level, Trade
 
 
 class Feed:
     """A contract of the recording. `watch` is set if the strategy trades it."""
 
-    __slots__ = ("bars", "instrument", "open_interest", "ordered", "quiet", "skimmed", "trades", "watch")
+    __slots__ = ("bars", "bounds", "instrument", "open_interest", "quiet", "skimmed", "trades", "watch")
 
     def __init__(self, instrument: Instrument) -> None:
         self.instrument = instrument
@@ -31,26 +31,38 @@ class Feed:
         self.bars = Bars(instrument)
         self.trades: list[Trade] = []  # of the current minute
         self.open_interest = 0  # after the last of them
-        self.ordered = False  # the strategy has a live order in the book
         self.quiet = False  # snapshots may be skimmed
+        self.bounds: list[tuple[int, int, int]] = []  # direction, and the range of keys for a side's last shown level
         self.skimmed: list[PlaySnapshot] = []  # those that the book has not seen
 
     def review(self) -> None:
-        """Decide whether the next snapshots may be skimmed. A cancelled order can leave two of the market's orders at
-        one price, and those trade separately.
-        """
-        played = self.instrument.played
-        self.quiet = (
-            not self.ordered
-            and played is not None
-            and self.instrument.phase == CONTINUOUS
-            and not (played.bids.taken or played.asks.taken)
-            and self.instrument.book.bids.count == len(played.bids.queues)
-            and self.instrument.book.asks.count == len(played.asks.queues)
-        )
+        """Decide whether snapshots may be skimmed, after the book has changed.
 
-    def skim(self, snapshot: PlaySnapshot) -> None:
-        """Record a snapshot's trades and open interest, without touching the book."""
+        The order of a queue matters if it has an order of the strategy, or two of the market's, which a cancel can
+        leave. Such a level must be neither shown, nor traded, nor dropped for lying too far behind.
+        """
+        instrument, played = self.instrument, self.instrument.played
+        self.quiet = False
+        if played is None or played.bids.taken or played.asks.taken or instrument.phase != CONTINUOUS:
+            return
+        self.quiet, self.bounds = True, []
+        for side, market in ((instrument.book.bids, played.bids), (instrument.book.asks, played.asks)):
+            if side.count != len(queues := market.queues):
+                keys = [key for key, level in side.levels.items() if level.count > 1 or key not in queues]
+                deepest = min([key for key in keys if key in queues], default=PRICE_TICKS_MAX)
+                self.bounds.append((side.direction, max(keys), deepest + KEPT_TICKS))
+
+    def skim(self, snapshot: PlaySnapshot) -> bool:
+        """Record a snapshot's trades and open interest without touching the book, or return False if that would not
+        be exact.
+        """
+        for direction, best, farthest in self.bounds:
+            levels = snapshot.bids if direction > 0 else snapshot.asks
+            if len(levels) < snapshot.depth or not best < direction * levels[-1][0] <= farthest:
+                return False
+            for trade in snapshot.trades:
+                if direction * trade[0] <= best:
+                    return False
         instrument = self.instrument
         played = instrument.played
         assert played is not None
@@ -65,6 +77,7 @@ class Feed:
             played.price_ticks = price
             self.trades += trades
             self.open_interest = instrument.open_interest
+        return True
 
     def catch_up(self, now_ns: int) -> None:
         """Make the book what the skimmed snapshots would have left."""
@@ -115,7 +128,7 @@ class Feed:
 def _levels_after(
     behind: dict[int, int], direction: int, snapshots: Sequence[PlaySnapshot], limits: range
 ) -> dict[int, int]:
-    """Return the lots on one side of a book without users after these snapshots. Keys are direction × price.
+    """Return the lots of the market on one side of a book after skimmed snapshots. Keys are direction × price.
 
     The levels that a snapshot shows replace all earlier ones, so only those `behind` its last level have a history.
     """

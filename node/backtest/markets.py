@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import gc
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -17,12 +16,13 @@ from node.backtest.generated import Generated
 from node.config import default
 from node.config.loader import find_config, load_config
 from node.errors import OperatorError
+from node.exchange.commands import PlaySnapshot
 from node.playback import files
 from node.playback.contracts import Configured
 from node.playback.files import Manifest, Moment
 from node.playback.packing import Packer
 from node.recordings import files as source_files
-from node.recordings.model import Bar, Day, Snapshot
+from node.recordings.model import Bar, Day, Level, Snapshot, Trade
 from node.recordings.options import ReadOptions
 from node.recordings.report import Report
 
@@ -59,6 +59,17 @@ class Index(msgspec.Struct):
     report: Report = msgspec.field(default_factory=Report)
 
 
+class _Snapshot(PlaySnapshot, frozen=True, tag=PlaySnapshot.__struct_config__.tag):
+    """A snapshot with tuples for lists. The garbage collector soon ignores those, which saves time."""
+
+    bids: tuple[Level, ...]  # type: ignore[assignment]
+    asks: tuple[Level, ...]  # type: ignore[assignment]
+    trades: tuple[Trade, ...]  # type: ignore[assignment]
+
+
+_PART: Final[Any] = list[tuple[int, tuple[_Snapshot, ...]]]
+
+
 class Market:
     """A converted market. Only one part of it is in memory at a time."""
 
@@ -78,13 +89,7 @@ class Market:
 
     def part(self, place: int) -> list[Moment]:
         parts = self.manifest.parts
-        was_enabled = gc.isenabled()
-        gc.disable()  # collecting while a part's 30,000 objects are created would triple the time
-        try:
-            return files.decode(self._read(parts[place].digest), list[Moment]) if place < len(parts) else []
-        finally:
-            if was_enabled:
-                gc.enable()
+        return files.decode(self._read(parts[place].digest), _PART) if place < len(parts) else []
 
     def history(self) -> Iterator[tuple[str, list[int]]]:
         return ((name, files.decode(self._read(digest), list[int])) for name, digest in self.index.history)

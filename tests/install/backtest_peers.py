@@ -90,7 +90,7 @@ def test_a_template_gets_ticks_and_its_own_ids(tmp_path: Path) -> None:
     backtest(Probe, write(tmp_path / "a.csv", RISING))
     assert seen == [
         "WAITING", (True, 13_900, "NOTTRADED"), (True, 100_000, "REJECTED"), "TRIGGERED", (14_025, 2),
-        (False, 0, "ALLTRADED"), (True, 13_900, "CANCELLED"),
+        (False, 14_045, "ALLTRADED"), (True, 13_900, "CANCELLED"),
     ]  # fmt: skip
 
 

@@ -64,8 +64,8 @@ class Strategy:
         price: float | None = None,
         **terms: Any,
     ) -> Order:
-        """Submit a limit order, or a market order if there is no price. `terms` are further fields of `NewOrder`, such
-        as `time_condition="IOC"`.
+        """Submit a limit order. Without a price, it takes up to five levels of the book, and the rest is cancelled.
+        `terms` are further fields of `NewOrder`, such as `time_condition="IOC"`.
         """
         return self._trader.submit(instrument_id, direction, offset, volume, price, terms)
 

@@ -220,8 +220,10 @@ class Trader:
             raise TypeError(f"an order has no term {min(unknown)!r}; the terms are {', '.join(TERMS)}")
         name, volume = self.watch(name).contract.instrument_id, _whole("volume", volume)
         fields = {"account_id": "", "instrument_id": name, "direction": direction, "offset": offset, "volume": volume}
+        if price is None:  # a MARKET order reserves margin at the price limit, which is huge if the data has none
+            fields |= {"price_type": "FIVELEVEL", "time_condition": "IOC"}
         try:
-            new = msgspec.convert({**fields, "price_type": "MARKET" if price is None else "LIMIT", **terms}, NewOrder)
+            new = msgspec.convert(fields | terms, NewOrder)
         except msgspec.ValidationError as error:
             raise ValueError(f"invalid order: {error}; `help(qaexchange.NewOrder)` lists the values") from None
         if price is not None:

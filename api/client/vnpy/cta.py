@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from datetime import timedelta
+from datetime import datetime, timedelta
 from itertools import count
 from typing import Any, Final
 
@@ -15,7 +15,7 @@ from vnpy_ctastrategy.base import STOPORDER_PREFIX, EngineType, StopOrder, StopO
 from api.client.strategy import Bar, Fill, Order, Strategy, StrategyError, Tick
 from api.client.strategy.records import HISTORY_MAX
 from api.client.vnpy.bars import PERIODS
-from api.client.vnpy.translation import DIRECTIONS, OFFSETS, STATUSES, moment, symbol_of
+from api.client.vnpy.translation import CHINA, DIRECTIONS, OFFSETS, STATUSES, moment, symbol_of
 
 GATEWAY: Final = "QAEXCHANGE"
 _FROM_EXCHANGE: Final[dict[str, Any]] = {name: own for own, name in (*DIRECTIONS.items(), *OFFSETS.items())}
@@ -29,11 +29,12 @@ class CtaAdapter(Strategy):
         self._kind, self._setting, self._only_bars = kind, setting, bool(bars)
         self.period = bars or self.period
         self._engine = _Engine(self)
+        self._bar: Bar | None = None
 
     def on_start(self) -> None:
         if len(self.instruments) > 1:
             raise StrategyError(f"a CtaTemplate trades one contract; choose it with --trade {self.instruments[0]}")
-        symbol, exchange = symbol_of(self.instruments[0])
+        self._symbol, self._exchange = symbol, exchange = symbol_of(self.instruments[0])
         self.names = {"gateway_name": GATEWAY, "symbol": symbol, "exchange": exchange}
         self.cta = cta = self._kind(self._engine, self._kind.__name__, f"{symbol}.{exchange.value}", self._setting)
         cta.on_init()
@@ -49,7 +50,8 @@ class CtaAdapter(Strategy):
             self._engine.trigger_stops(tick.last_price, tick.last_price)
         if not self._only_bars:
             data = TickData(
-                **self.names, datetime=moment(tick.time_ns), last_price=tick.last_price, volume=tick.volume,
+                GATEWAY, self._symbol, self._exchange, datetime.fromtimestamp(tick.time_ns // 1_000 / 1e6, CHINA),
+                last_price=tick.last_price, volume=tick.volume,
                 turnover=tick.turnover, open_interest=tick.open_interest, high_price=tick.high or 0,
                 low_price=tick.low or 0, bid_price_1=tick.bid_price or 0, bid_volume_1=tick.bid_volume,
                 ask_price_1=tick.ask_price or 0, ask_volume_1=tick.ask_volume,
@@ -58,7 +60,14 @@ class CtaAdapter(Strategy):
 
     def on_bar(self, bar: Bar) -> None:
         if self._only_bars:
-            self._engine.trigger_stops(bar.low, bar.high)
+            self._deliver_bar()
+            self._bar = bar
+            if not self._engine.trigger_stops(bar.low, bar.high):  # otherwise the bar waits for their fills
+                self._deliver_bar()
+
+    def _deliver_bar(self) -> None:
+        bar, self._bar = self._bar, None
+        if bar is not None:
             self.cta.on_bar(self.bar_data(bar, self.period))
 
     def bar_data(self, bar: Bar, period: str) -> BarData:
@@ -77,6 +86,8 @@ class CtaAdapter(Strategy):
         if not order.alive:
             self._engine.ids.pop(order, None)
         self.cta.on_order(data)
+        if self._bar is not None and all(one.status != "Pending" for one in self.orders()):
+            self._deliver_bar()
 
     def on_fill(self, fill: Fill) -> None:
         own = (name for order, name in self._engine.ids.items() if order.order_id == fill.order_id)
@@ -90,7 +101,7 @@ class CtaAdapter(Strategy):
 
 
 class _Engine:
-    """The methods that a `CtaTemplate` calls on its engine. Stop orders wait here, and become market orders."""
+    """The methods that a `CtaTemplate` calls on its engine. Stop orders wait here until they trigger."""
 
     def __init__(self, adapter: CtaAdapter) -> None:
         self._adapter = adapter
@@ -119,11 +130,14 @@ class _Engine:
         self.ids |= {order: str(next(self._numbers)) for order in orders}
         return [f"{GATEWAY}.{self.ids[order]}" for order in orders]
 
-    def trigger_stops(self, low: float, high: float) -> None:
+    def trigger_stops(self, low: float, high: float) -> bool:
+        triggered = False
         for name, stop in list(self.stops.items()):
             if name in self.stops and (high >= stop.price if stop.direction is Direction.LONG else low <= stop.price):
                 stop.vt_orderids = self._submit(stop.direction, stop.offset, None, round(stop.volume))
                 self._end_stop(name, StopOrderStatus.TRIGGERED)
+                triggered = True
+        return triggered
 
     def _end_stop(self, name: str, status: StopOrderStatus) -> None:
         stop = self.stops.pop(name)

@@ -89,7 +89,7 @@ class Diarist(Strategy):
         action = rng.randrange(10)
         if self.greed and not self.position(name):
             lots = int(self.funds().available / (tick.last_price * contract.volume_multiple * 0.1))
-            self.submit(name, side, "OPEN", max(1, lots))
+            self.submit(name, side, "OPEN", max(1, lots), price_type="MARKET")
         elif action < 2:
             self.diary.append(
                 (self.book(name, 20), self.funds(), self.history(name, 3, "5m"), self.history(name, 3, "1d"))
@@ -97,7 +97,7 @@ class Diarist(Strategy):
         elif action < 4:
             self.submit(name, side, rng.choice(("OPEN", "OPEN", "CLOSETODAY")), rng.randint(1, 30), price)
         elif action == 4:
-            self.submit(name, side, "OPEN", rng.randint(1, 60))
+            self.submit(name, side, "OPEN", rng.randint(1, 60), price_type=rng.choice(("MARKET", "FIVELEVEL")))
         elif action == 5 and not self.greed:
             self.target(name, rng.choice((None, rng.randint(-9, 9))))
         elif action == 6 and orders:
