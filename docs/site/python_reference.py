@@ -16,6 +16,7 @@ from sphinx.util.inspect import signature, stringify_signature
 import api.bodies
 import api.client.admin
 import api.client.models
+import api.client.strategy
 import qaexchange
 from api.client.calls import Calls
 from api.client.operation import Operation
@@ -90,6 +91,8 @@ def reference() -> Iterator[str]:
     for module in (api.client.models, api.client.admin):
         yield f"## `{module.__name__}`\n"
         yield rst(classes(module, type_names(module, module.__name__, "api.bodies"), described))
+    yield "## `api.client.strategy`\n"
+    yield rst(classes(api.client.strategy, [name for name in api.client.strategy.__all__ if name != "run"], described))
     yield "## `api.bodies`\n"
     for found in pkgutil.walk_packages(api.bodies.__path__, "api.bodies."):
         module = import_module(found.name)

@@ -63,6 +63,7 @@ VARYING: Final = {
     ),
     "first-ctp": (r"(?<=127\.0\.0\.1:)\d+", r"\bm\d{4}\b"),
 }
+NAMES: Final = (*VARYING, "first-backtest")  # that one needs no exchange, and is deterministic
 
 
 def mask(name: str, text: str) -> str:
@@ -145,13 +146,30 @@ def test_a_reader_completes_the_tutorials_one_after_another(tmp_path: Path, qaex
     reader.follow(CTP)
 
 
+@pytest.mark.slow
+def test_a_reader_completes_the_backtest_tutorial(tmp_path: Path, qaexchange: Path) -> None:
+    reader, plan = Reader(tmp_path, qaexchange), steps_in((TUTORIALS / "first-backtest.md").read_text("utf-8"))
+    (tmp_path / "steps.sh").write_text(as_script(plan), "utf-8")
+    (tmp_path / "told").mkdir()
+    environ = reader.environ | {"OUTPUT": str(tmp_path / "told"), "XDG_CACHE_HOME": str(tmp_path / "cache")}
+    with shell(tmp_path / "steps.sh", environ) as bash:
+        bash.wait()
+    check_output(plan, tmp_path / "told", bash.returncode)
+
+
+def test_the_backtest_tutorial_has_the_example_of_at_most_20_lines() -> None:
+    lines = (ROOT / "examples/moving_average.py").read_text("utf-8").splitlines(keepends=True)
+    assert len(lines) <= 20
+    assert "".join(lines[2:]) in (TUTORIALS / "first-backtest.md").read_text("utf-8")
+
+
 def test_every_tutorial_is_tested_and_translated() -> None:
     assert {page.name for page in TUTORIALS.glob("*.md")} == {
-        f"{name}{ending}" for name in VARYING for ending in (".md", ".zh.md")
+        f"{name}{ending}" for name in NAMES for ending in (".md", ".zh.md")
     }
 
 
-@pytest.mark.parametrize("name", VARYING)
+@pytest.mark.parametrize("name", NAMES)
 def test_the_translation_has_the_same_code_blocks_and_steps(name: str) -> None:
     english, chinese = ((TUTORIALS / f"{name}{ending}").read_text("utf-8") for ending in (".md", ".zh.md"))
     for what in (r"^```.*?^```$", r"^## \d+\."):

@@ -1,40 +1,19 @@
-"""vn.py's stock strategies in a backtest, and the statistics beside empyrical's. `test_vnpy.py` runs this file."""
+"""A backtest beside vn.py's backtester, and its statistics beside empyrical's. `test_vnpy.py` runs this file."""
 
 from __future__ import annotations
 
-import random
-from datetime import datetime, timedelta
 from pathlib import Path
-from typing import Any
 
 import empyrical
 import pytest
 from vnpy.trader.constant import Exchange, Interval
 from vnpy.trader.object import BarData
-from vnpy_ctastrategy import CtaTemplate
 from vnpy_ctastrategy.backtesting import BacktestingEngine
 from vnpy_ctastrategy.strategies.double_ma_strategy import DoubleMaStrategy
-from vnpy_ctastrategy.strategies.king_keltner_strategy import KingKeltnerStrategy
 
-from api.client._qaexchange.backtest import Data, ReadOptions, backtest
+from api.client._qaexchange.backtest import Data, backtest
+from tests.install.cta_backtests import minute_bars
 from tests.node.backtest.conftest import own_cache  # noqa: F401 (a fixture)
-from tests.node.backtest.test_running import RISING, write
-
-Row = tuple[datetime, int, int, int, int]
-
-
-def minute_bars(folder: Path, days: int, minutes: int) -> tuple[list[Row], dict[str, Any]]:
-    """Write rubber bars that each open at the last close, and pass it by three ticks in both directions."""
-    rng, price, rows = random.Random(1), 14_000, []
-    for day in [day for n in range(2 * days) if (day := datetime(2021, 3, 1, 9) + timedelta(n)).weekday() < 5][:days]:
-        for minute in range(minutes):
-            opening, price = price, price + 5 * rng.randint(-4, 4)
-            rows.append(
-                (day + timedelta(minutes=minute), opening, max(opening, price) + 15, min(opening, price) - 15, price)
-            )
-    lines = [f"{','.join(map(str, row))},900" for row in rows]
-    (path := folder / "ru2105.csv").write_text("\n".join(["datetime,open,high,low,close,volume", *lines]))
-    return rows, {"play": [path], "options": ReadOptions(stamped="begin")}
 
 
 def test_a_stock_strategy_makes_the_trades_that_it_makes_in_vnpy(tmp_path: Path) -> None:
@@ -57,41 +36,6 @@ def test_a_stock_strategy_makes_the_trades_that_it_makes_in_vnpy(tmp_path: Path)
     ] == theirs
     assert len(theirs) > 20
     assert {"CLOSETODAY", "CLOSEYESTERDAY"} < set(result.fills["offset"])
-
-
-def test_a_stock_strategy_trades_with_stop_orders(tmp_path: Path) -> None:
-    result = backtest(KingKeltnerStrategy, Data(**minute_bars(tmp_path, 12, 70)[1]), parameters={"kk_dev": 0.3})
-    assert result.statistics.round_trips > 1
-    assert not any("rejected" in text for text in result.warnings)
-
-
-def test_a_template_gets_ticks_and_its_own_ids(tmp_path: Path) -> None:
-    seen: list[Any] = []
-
-    class Probe(CtaTemplate):
-        def on_init(self) -> None:
-            self.ids: list[str] = []
-
-        def on_tick(self, tick: Any) -> None:
-            if tick.last_price == 14_000:
-                self.ids = [*self.buy(13_901.2, 1), *self.buy(14_020, 2, stop=True), *self.buy(99_999, 1)]
-            elif tick.last_price == 14_030:
-                self.cancel_order(self.ids[0])
-
-        def on_order(self, order: Any) -> None:
-            seen.append((order.vt_orderid in self.ids, order.price, order.status.name))
-
-        def on_stop_order(self, stop: Any) -> None:
-            seen.append(stop.status.name)
-
-        def on_trade(self, trade: Any) -> None:
-            seen.append((trade.price, self.pos))
-
-    backtest(Probe, write(tmp_path / "a.csv", RISING))
-    assert seen == [
-        "WAITING", (True, 13_900, "NOTTRADED"), (True, 100_000, "REJECTED"), "TRIGGERED", (14_025, 2),
-        (False, 14_045, "ALLTRADED"), (True, 13_900, "CANCELLED"),
-    ]  # fmt: skip
 
 
 def test_the_statistics_equal_empyricals(tmp_path: Path) -> None:

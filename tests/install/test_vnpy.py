@@ -23,6 +23,8 @@ CTA_PACKAGES = ("vnpy_ctastrategy==1.4.1", "vnpy_sqlite", "peewee")
 BACKTEST_PACKAGES = (
     "empyrical-reloaded==0.7.1",
     "deap",
+    "moocore",
+    "platformdirs",
     "narwhals",
     "pandas",
     "plotly",
@@ -59,5 +61,10 @@ def test_stock_strategies_agree_with_the_exchange(tmp_path: Path, tqsdk_python: 
     run_with((*PACKAGES, *CTA_PACKAGES), tmp_path, "tests/install/strategy_engines.py", f"TQSDK={tqsdk_python}")
 
 
-def test_backtests_run_stock_strategies_and_agree_with_empyrical(tmp_path: Path) -> None:
+def test_cta_strategies_run_in_a_backtest(tmp_path: Path) -> None:
+    run_with((*PACKAGES, *CTA_PACKAGES), tmp_path, "tests/install/cta_backtests.py")
+
+
+@pytest.mark.slow
+def test_backtests_agree_with_vnpy_and_empyrical(tmp_path: Path) -> None:
     run_with((*PACKAGES, *CTA_PACKAGES, *BACKTEST_PACKAGES), tmp_path, "tests/install/backtest_peers.py")

@@ -25,6 +25,8 @@ PUBLIC = (
     "api.client.errors",
     "api.client.market_file",
     "api.client.models",
+    "api.client.strategy",
+    "qaexchange.backtest",
     "api.client.vnpy",
     "api.bodies",  # with all its modules
 )

@@ -101,6 +101,15 @@ def test_an_exception_shows_only_the_strategys_frames_and_the_market_time(capsys
 
 
 @pytest.mark.integration
+def test_the_example_trades_on_a_generated_market_from_its_first_minutes() -> None:
+    example = Path(__file__).parents[3] / "examples/moving_average.py"
+    assert main(["backtest", str(example), "--generate", "IF", "--days", "1"]) == 0
+    fills = pl.read_csv("backtest/fills.csv")
+    assert fills["time"][0].startswith("2025-03-03T09:31:00")  # the history has filled both averages
+    assert fills.height > 2
+
+
+@pytest.mark.integration
 def test_a_sweep_runs_in_spawned_processes_without_the_modules_of_unix() -> None:
     words = ["backtest", "s.py", "--play", "ticks.csv", "--sweep", "lots=1..3", "--jobs", "2"]
     subprocess.run([sys.executable, "-c", WITHOUT_UNIX, *words], check=True)

@@ -225,3 +225,10 @@ def test_a_sweep_has_the_figures_of_single_runs_and_survives_a_failing_one(tmp_p
     assert table["error"][2].startswith("ZeroDivisionError")
     with pytest.raises(StrategyError, match="other processes cannot import Local"):
         sweep(type("Local", (Holder,), {"__module__": "a notebook"}), {"lots": [1, 2]}, path, jobs=2)
+
+
+def test_the_annual_figures_are_those_that_empyrical_gave() -> None:
+    """tests/install/backtest_peers.py asks the library itself."""
+    assert statistics.daily_figures([100, 101, 99.5, 100.2, 102, 101.1]) == pytest.approx(
+        {"annual_return": 0.73563437, "annual_volatility": 0.21664127, "sharpe": 2.63449971, "sortino": 4.65381565}
+    )
