@@ -24,6 +24,7 @@ from node.playback.packing import Packer
 from node.recordings import files as source_files
 from node.recordings.model import Bar, Day, Level, Snapshot, Trade
 from node.recordings.options import ReadOptions
+from node.recordings.reader import Recording, open_recording
 from node.recordings.report import Report
 
 INDEX: Final = "index"
@@ -185,8 +186,6 @@ def _generate(data: Data, configured: Configured, progress: Progress, writer: Wr
 
 
 def _read(data: Data, configured: Configured, progress: Progress, writer: Writer) -> None:
-    from node.recordings.reader import Recording, open_recording  # imports polars, which a sweep's workers do without
-
     def add_history(recording: Recording, before: dict[str, int]) -> None:
         for day in recording.days:
             if day.trading_day < before.get(name := day.contract.instrument_id, 0):

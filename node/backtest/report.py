@@ -6,9 +6,9 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-if TYPE_CHECKING:
-    import polars as pl
+import polars as pl
 
+if TYPE_CHECKING:
     from node.backtest.result import Result
 
 POINTS_MAX: Final = 20_000  # per chart; longer runs merge neighbouring minutes
@@ -84,8 +84,6 @@ def _cell(value: object, column: str) -> str:
 
 def _charts(result: Result) -> dict[str, Any]:
     """Return the charts' data. All share the points of the equity, so closed hours take no room."""
-    import polars as pl
-
     equity = result.equity.with_row_index("point")
     equity = equity.with_columns(pl.col("point") // -(-equity.height // POINTS_MAX))
     points = equity.group_by("point", maintain_order=True).agg(pl.col("time", "equity").last(), pl.max("drawdown"))
@@ -102,8 +100,6 @@ def _charts(result: Result) -> dict[str, Any]:
 
 
 def _contract(result: Result, name: str, points: pl.DataFrame) -> dict[str, Any]:
-    import polars as pl
-
     def placed(frame: pl.DataFrame, time: str) -> pl.DataFrame:
         """Give each row the first point after its time."""
         places = points["time"].search_sorted(frame[time], side="right").clip(upper_bound=points.height - 1)

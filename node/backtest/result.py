@@ -6,20 +6,18 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import Any, Final, Literal
 
 import msgspec
+import polars as pl
 
 from api.client.strategy.records import MINUTE_NS, Fill, time_of
-from node.backtest import statistics
+from node.backtest import report, statistics
 from node.backtest.bars import COLUMNS
 from node.backtest.engine import Engine
 from node.backtest.markets import Market
 from node.errors import OperatorError
 from node.exchange.types import MONEY_SCALE
-
-if TYPE_CHECKING:
-    import polars as pl
 
 VOLUME_SHARE_MAX: Final = 0.01  # above these shares, the real market would have answered the strategy's orders
 MINUTE_SHARE_MAX: Final = 0.1
@@ -134,8 +132,6 @@ class Result:
 
     def prices(self, instrument_id: str) -> pl.DataFrame:
         """Return a contract's high, low and close in each minute in which it traded."""
-        import polars as pl
-
         feed = self._engine.feeds[instrument_id]
         names = ("day", "start_ns", "high", "low", "close")
         columns = [list(feed.bars.rows[COLUMNS.index(name) :: len(COLUMNS)]) for name in names]
@@ -144,8 +140,6 @@ class Result:
 
     def save(self, folder: Path | str, format: Literal["csv", "parquet"] = "csv") -> Path:
         """Write the tables, `statistics.json` and `report.html` to a folder, and return the report's path."""
-        from node.backtest import report
-
         if format not in ("csv", "parquet"):
             raise ValueError(f"format is {format!r}; it must be csv or parquet")
         folder = Path(folder)
@@ -160,15 +154,11 @@ class Result:
         return folder / "report.html"
 
     def __repr__(self) -> str:
-        from node.backtest import report
-
         return report.summary(self)
 
 
 def _frame(data: list[Any], schema: dict[str, type], orient: Literal["row", "col"] = "row") -> pl.DataFrame:
     """Build a frame in which each column of nanoseconds, such as `time_ns`, becomes one of times, such as `time`."""
-    import polars as pl
-
     frame = pl.DataFrame(data, schema, orient=orient)
     times = [name for name in schema if name.endswith("_ns")]
     frame = frame.with_columns(pl.col(name).cast(pl.Datetime("ns", "Asia/Shanghai")) for name in times)

@@ -15,9 +15,10 @@ from concurrent.futures import Future, ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import redirect_stdout, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
+import polars as pl
 
 from api.client.strategy import StrategyError, loading
 from node.backtest import worker
@@ -25,9 +26,6 @@ from node.backtest.markets import Data, Market, Progress
 from node.backtest.running import CASH, Setup, market_of
 from node.backtest.statistics import Statistics
 from node.errors import OperatorError
-
-if TYPE_CHECKING:
-    import polars as pl
 
 COMBINATIONS_MAX: Final = 10_000
 JOBS_MAX: Final = 60  # Windows waits for at most 61 processes
@@ -53,8 +51,6 @@ def sweep(
     `jobs` is the number of processes, by default one per core. The other arguments are those of `backtest`. A run that
     raises an exception has it in the column `error`. Ctrl-C returns the finished rows, with a warning.
     """
-    import polars as pl
-
     total = size(grid)
     if not grid or not 1 <= total <= COMBINATIONS_MAX:
         sizes = " × ".join(f"{len(values):,} of {name}" for name, values in grid.items())

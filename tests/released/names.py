@@ -30,6 +30,7 @@ PUBLIC = (
     "api.client.vnpy",
     "api.bodies",  # with all its modules
 )
+SOURCES = {"qaexchange": "api.client", "qaexchange.backtest": "api.client._qaexchange.backtest"}
 
 
 def declared(tree: ast.Module) -> Iterator[str]:
@@ -52,7 +53,7 @@ def public_names(checkout: Path) -> dict[str, list[str]]:
     bodies = sorted(file.relative_to(checkout).with_suffix("") for file in (checkout / "api/bodies").rglob("*.py"))
     found = {}
     for module in (*PUBLIC, *(".".join(path.parts).removesuffix(".__init__") for path in bodies)):
-        path = checkout.joinpath(*module.replace("qaexchange", "api.client").split("."))
+        path = checkout.joinpath(*SOURCES.get(module, module).split("."))
         file = path.with_suffix(".py") if path.with_suffix(".py").exists() else path / "__init__.py"
         found[module] = sorted({name for name in declared(ast.parse(file.read_bytes())) if name[0] != "_"})
     return found
@@ -68,7 +69,7 @@ def public_objects(checkout: Path) -> dict[str, Any]:
     found: dict[Any, str] = {}
     for module, names in public_names(checkout).items():
         try:
-            loaded = importlib.import_module(module)
+            loaded = importlib.import_module(SOURCES.get(module, module))
         except ImportError as error:
             print(f"skipped {module}: {error}", file=sys.stderr)
             continue

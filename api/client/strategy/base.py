@@ -23,7 +23,8 @@ class Strategy:
     instruments: Sequence[str] = ()  # contracts or product codes; default: all that are played. Full ids once started
     period: str = "1m"  # of the bars: 1m, 5m, 15m, 30m, 60m or 1d
 
-    _trader: Trader
+    if TYPE_CHECKING:
+        _trader: Trader
 
     # Callbacks
 

@@ -7,8 +7,9 @@ import warnings
 from collections.abc import Sequence
 from decimal import Decimal
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final, Literal
 
+import polars as pl
 import typer
 
 from node.backtest import report, running, sweeps
@@ -23,9 +24,6 @@ from node.console.tables import Columns
 from node.errors import OperatorError
 from node.recordings.options import ReadOptions
 from node.runtime.plain_text import plain
-
-if TYPE_CHECKING:
-    import polars as pl
 
 app = typer.Typer(add_completion=False)
 
