@@ -33,6 +33,7 @@ T = TypeVar("T")
 
 PAGE_SIZE: Final = 200
 RETRY_S: Final = 1.0
+HISTORY_TIMEOUT_S: Final = 120.0  # a busy node answers queries of the history last
 WAKE_S: Final = 0.25  # on Windows, Ctrl-C does not interrupt a wait
 
 
@@ -258,7 +259,8 @@ class Live:
         return 0, 0
 
     def bars(self, instrument_id: str, period: str, count: int, start_ns: int | None = None) -> list[Bar]:
-        answer = self._ask(self._client.klines, instrument_id, period=period, start_ns=start_ns, limit=count)
+        patient = self._client.with_options(timeout_s=HISTORY_TIMEOUT_S)
+        answer = self._ask(patient.klines, instrument_id, period=period, start_ns=start_ns, limit=count)
         rows = (dict(zip(answer.columns, values, strict=True)) for values in answer.rows)
         bars = (_as(Bar, row | {"instrument_id": instrument_id, "start_ns": row["timestamp"]}) for row in rows)
         return [bar for bar in bars if bar.volume]
