@@ -87,7 +87,7 @@ class Live:
         self._own: set[Order] = set()  # the live orders of this run
         self._stopping = False
         self._now_ns = 0
-        self._fills_index = 0  # fills up to this log index were delivered, or precede this run
+        self._fills_index = -1  # fills up to this log index were delivered, or precede this run
         self._tick_indexes = dict.fromkeys(self._trader.watches, -1)
         self._open_until_ns = dict.fromkeys(self._trader.watches, 0)
 
@@ -125,7 +125,12 @@ class Live:
     def _begin(self) -> None:
         for name in self._trader.watches:
             self._tick(name)  # sets the clock
-        self._fills_index = max((one.log_index for one in self._client.trades(self._account_id).items), default=0)
+        while True:  # until no fill has come between the two readings
+            newest = max((one.log_index for one in self._ask(self._client.trades, self._account_id).items), default=0)
+            if newest == self._fills_index:
+                break
+            self._fills_index = newest
+            self._trader.read_positions()
         self._trader.start()
         self._refresh()
         self._execute()
