@@ -21,7 +21,7 @@ from node.recordings.options import ReadOptions
 from tests.node.backtest.conftest import own_cache  # noqa: F401 (a fixture)
 from tests.node.playback import ticks
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]  # queries of bars run at low priority
 
 SEEDED = """
 from pathlib import Path
