@@ -13,6 +13,7 @@ from api.audit_trail import AuditTrail
 from api.backend.interface import Backend
 from api.commands.results import ResultBuilder
 from api.context import ApiContext
+from api.ctp_downloads import CtpDownloads
 from api.diff.market_data.symbols import ContractsFile
 from api.identity.attempt_limits import AttemptLimiter
 from api.identity.forwarded import ClientAddresses
@@ -76,3 +77,4 @@ class Services:
     # Held while an instrument is being listed.
     listing: trio.Lock = field(default_factory=trio.Lock)  # type: ignore[assignment]
     answered: Counter[int] = field(default_factory=Counter)  # REST responses by status, for /metrics
+    ctp: CtpDownloads = field(default_factory=CtpDownloads)

@@ -20,6 +20,8 @@ AUTO: Final = r"^auto$"
 DIRECTORY: Final = r"^(/[^\x00]*)?$"  # an absolute path, or empty
 PASSWORD_COST_MIN: Final = 10  # below this, a stolen hash is too easy to crack
 
+CtpFront = Annotated[str, msgspec.Meta(pattern=r"^tcp://[^\s/]{1,200}:[0-9]{1,5}$")]
+
 
 class SecondFactor(StrEnum):
     """The setting that selects which users must use two-factor authentication."""
@@ -72,6 +74,8 @@ class ApiSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     stale_seconds_max: Annotated[int, msgspec.Meta(ge=1, le=86_400)] = 15
     # Directory for shared-memory market data (`api.shm`). Empty disables it.
     shared_memory: Annotated[str, msgspec.Meta(pattern=DIRECTORY, max_length=200)] = ""
+    # Addresses that the web pages show to users of CTP programs.
+    ctp_fronts: Annotated[tuple[CtpFront, ...], msgspec.Meta(max_length=16)] = ()
 
     @property
     def row_rate(self) -> int:

@@ -63,7 +63,7 @@ from node.history.repair import HistoryRepairer
 from node.history.repair_source import RepairSource
 from node.history.store import DIRECTORY as HISTORY_DIRECTORY
 from node.history.store import History, staggered_options
-from node.local import demo_lock
+from node.local import ctp_port, demo_lock
 from node.market.candles import Candles
 from node.market.quotes import Quotes
 from node.market.summary import EntrySummary
@@ -357,6 +357,7 @@ class Node:
             scheduled_backups=lambda: self._backup_scheduler.now,
             workers=api_worker.count(config, name),
             worker_command=api_worker.command(config, name),
+            ctp_port=partial(ctp_port.announced, config.data_dir),
             begun=self._is_bootstrapped,
             supervisor=self._supervisor,
             tracer=tracer,

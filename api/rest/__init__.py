@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.rest import announcements, data, docs, history_repair, market, monitoring, pages, rules, tables, tqsdk
+from api.rest import announcements, ctp, data, docs, history_repair, market, monitoring, pages, rules, tables, tqsdk
 from api.rest import cluster as rest_cluster
 from api.rest.admin import (
     admin_accounts,
@@ -82,5 +82,6 @@ _SERVING: Final[tuple[Route, ...]] = (
     *history_import.ROUTES,
     *history_repair.ROUTES,
     *tqsdk.ROUTES,
+    *ctp.ROUTES,
 )
 ROUTES: Final[tuple[Route, ...]] = (*_SERVING, *docs.routes(_SERVING), *pages.ROUTES)

@@ -29,6 +29,7 @@ from api.bodies import (
 )
 from api.bodies.admin import cluster, managed, monitoring, oversight, playback, statistics
 from api.bodies.admin.fix_sessions import FixSessionControlled
+from api.bodies.ctp import CtpSettings
 from api.bodies.receipts import Receipt
 from api.client.calls import Calls
 from api.client.operation import Endpoint, Operation
@@ -94,6 +95,7 @@ _NAMED: Final[dict[tuple[str, str], tuple[Any, ...]]] = {
     ("POST", "/admin/playback/step"): (playback.Playback,),
     ("POST", "/admin/recordings/write"): (playback.RecordingFile,),
     ("POST", "/admin/recordings/read"): (playback.RecordingContent,),
+    ("GET", "/api/ctp"): (CtpSettings,),
     ("GET", "/api/limits"): (limits.Limits,),
     # Commands whose client methods return the receipt.
     ("POST", "/api/auth/register"): (outcomes.Registered,),

@@ -12,6 +12,7 @@ from api.client import Conflict, TrioClient
 from api.ctp.front.server import Front
 from api.ctp.front.settings import FrontSettings
 from node.config.loader import ClusterConfig
+from node.local import ctp_port
 from node.local.demo import demo_secret, password_of
 from node.security import client_tls
 
@@ -25,8 +26,9 @@ async def run(config: ClusterConfig, host: str, *, task_status: trio.TaskStatus[
     except (OSError, OverflowError):
         listeners = await trio.open_tcp_listeners(0, host=host)
     async with TrioClient([node.api_url for node in config.nodes], ssl_context=client_tls.trust(config)) as client:
-        task_status.started(listeners[0].socket.getsockname()[1])
-        await Front(client, FrontSettings(), partial(_log_in, config)).serve(listeners)
+        with ctp_port.announce(config.data_dir, port := listeners[0].socket.getsockname()[1]):
+            task_status.started(port)
+            await Front(client, FrontSettings(), partial(_log_in, config)).serve(listeners)
 
 
 async def _log_in(config: ClusterConfig, client: TrioClient) -> None:

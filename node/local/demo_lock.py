@@ -21,8 +21,15 @@ RUN_BYTES: Final = 8
 @contextmanager
 def hold(data_dir: Path) -> Iterator[None]:
     """Hold the lock file that tells the local nodes to run the simulated market, until the `with` block ends."""
-    with (data_dir / FILE).open("w") as file:
-        file.write(entropy.random_bytes(RUN_BYTES).hex())
+    with hold_file(data_dir / FILE, entropy.random_bytes(RUN_BYTES).hex()):
+        yield
+
+
+@contextmanager
+def hold_file(path: Path, text: str) -> Iterator[None]:
+    """Write a short text, which `read_held` returns until the `with` block or this process ends."""
+    with path.open("w") as file:
+        file.write(text)
         file.flush()
         fcntl.flock(file, fcntl.LOCK_EX)
         yield
@@ -32,8 +39,13 @@ def current_run(data_dir: Path) -> str:
     """Return the random id of the `qaexchange up` process that is running on this data directory, or "" if there is
     none.
     """
+    return read_held(data_dir / FILE)
+
+
+def read_held(path: Path) -> str:
+    """Return the text of a file that a running process holds, or else an empty string."""
     try:
-        with (data_dir / FILE).open("rb") as file:
+        with path.open("rb") as file:
             try:
                 fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
             except BlockingIOError:

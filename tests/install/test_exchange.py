@@ -62,6 +62,15 @@ print([one.name for one in pages.DIST.parent.iterdir()])
     assert run(installed / "python", "-c", ask, cwd=tmp_path) == "True True\n['dist']\n"
 
 
+def test_the_ctp_sources_and_table_are_included(installed: Path, tmp_path: Path) -> None:
+    ask = """
+from api.ctp.interface import table
+from api.ctp.library import build
+print("6.7.11" in table.built_in(), *sorted(one.name for one in build.SOURCES.glob("*.*") if one.suffix != ".py"))
+"""
+    assert run(installed / "python", "-c", ask, cwd=tmp_path) == "True library.c library.def redirect.c\n"
+
+
 def test_alert_rules_and_dashboards_are_included(installed: Path, tmp_path: Path) -> None:
     (tmp_path / "cluster.toml").write_bytes((ROOT / "cluster.toml").read_bytes())
     run(installed / "qaexchange", "monitoring", "write", "here", cwd=tmp_path)

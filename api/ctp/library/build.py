@@ -24,7 +24,9 @@ MARK: Final = b"qaexchange-ctp-stamp:"  # every copy of our library contains it
 COMPILE_TIMEOUT_S: Final = 900  # zig first builds its own C runtime
 _STAMP: Final = struct.Struct("24s32s16s16s")  # `stamp` in library.c
 _VERSION: Final = re.compile(rb"(?<![0-9.])([0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4})_")
-_ZIG: Final = (sys.executable, "-m", "ziglang", "cc")
+_NICE: Final = ("nice",) if shutil.which("nice") else ()  # zig takes minutes, perhaps beside a node
+_ZIG: Final = (*_NICE, sys.executable, "-m", "ziglang", "cc")
+_LINUX_OPTIONS: Final = ["-fPIC", "-pthread", "-Wl,-z,nodelete"]
 
 
 def version_in(library: bytes) -> str | None:
@@ -48,7 +50,23 @@ def library(*, windows: bool = False) -> Path:
     """Return the library without a version, for this machine or for 64-bit Windows. Raises SetupError."""
     if windows:
         return _compile("library.dll", _compiler(windows=True), ["library.c", "library.def"], ["-lws2_32"])
-    return _compile("library.so", _compiler(), ["library.c"], ["-fPIC", "-pthread", "-Wl,-z,nodelete"])
+    return _compile("library.so", _compiler(), ["library.c"], _LINUX_OPTIONS)
+
+
+def distributable(*, windows: bool) -> Path:
+    """Return the library for other people's x86-64 machines. With zig, it runs on old Linux too. Raises SetupError."""
+    if windows or not find_spec("ziglang"):
+        return library(windows=windows)
+    return _compile("portable.so", [*_ZIG, "-target", "x86_64-linux-gnu.2.17"], ["library.c"], _LINUX_OPTIONS)
+
+
+def can_distribute(*, windows: bool) -> bool:
+    """Return true if `distributable` has a compiler."""
+    try:
+        _compiler(windows=windows)
+    except SetupError:
+        return False
+    return windows or platform.machine() == "x86_64" or find_spec("ziglang") is not None
 
 
 def hook() -> Path:
@@ -59,6 +77,8 @@ def hook() -> Path:
 def cache_dir() -> Path:
     """Return the directory of the built files, creating it if necessary. Raises SetupError."""
     path = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "qaexchange", "ctp").absolute()
+    if of_service := os.environ.get("CACHE_DIRECTORY", "").partition(":")[0]:  # set by systemd
+        path = Path(of_service, "ctp")
     try:
         path.mkdir(parents=True, exist_ok=True)
     except OSError as error:
@@ -87,8 +107,9 @@ def _compile(name: str, compiler: Sequence[str], sources: Sequence[str], options
     try:
         with tempfile.TemporaryDirectory(dir=result.parent) as scratch:
             command = [*compiler, "-O2", "-s", "-shared", "-o", name, *map(str, paths), *options]
+            env = {"ZIG_GLOBAL_CACHE_DIR": str(result.with_name("zig")), **os.environ}  # a service has no home
             done = subprocess.run(  # noqa: S603 (our own sources)
-                command, cwd=scratch, capture_output=True, text=True, timeout=COMPILE_TIMEOUT_S, check=False
+                command, cwd=scratch, env=env, capture_output=True, text=True, timeout=COMPILE_TIMEOUT_S, check=False
             )
             if done.returncode:
                 raise SetupError(f"{' '.join(compiler)} cannot compile {sources[0]}: {done.stderr.strip()[-1000:]}")

@@ -73,6 +73,9 @@ typedef struct {
     _Atomic int running, stopped, mode;
     int is_trader;
     char day[16];
+#ifdef _WIN32
+    HANDLE thread;
+#endif
     /* Only the connection's thread uses these. */
     int pause, has_dropped_callbacks;
     FILE *flow;
@@ -328,9 +331,10 @@ static void start(Api *api) {
     api->running = 1;
 #ifdef _WIN32
     WSAStartup(0x202, &(WSADATA){0});
-    HANDLE thread = CreateThread(NULL, 0, (LPTHREAD_START_ROUTINE)(void *)stay_connected, api, 0, NULL);
-    if (thread) CloseHandle(thread);
-    else api->running = 0;
+    GetModuleHandleExA(GET_MODULE_HANDLE_EX_FLAG_PIN | GET_MODULE_HANDLE_EX_FLAG_FROM_ADDRESS, (const char *)&stamp,
+                       &(HMODULE){0}); /* the thread's code must outlive FreeLibrary */
+    api->thread = CreateThread(NULL, 0, (LPTHREAD_START_ROUTINE)(void *)stay_connected, api, 0, NULL);
+    if (!api->thread) api->running = 0;
 #else
     pthread_t thread;
     if (pthread_create(&thread, NULL, stay_connected, api)) api->running = 0;
@@ -341,6 +345,9 @@ static void start(Api *api) {
 /* The object itself is never freed, because another thread may be in Join. */
 static void release(Api *api) {
     api->stopped = 1;
+#ifdef _WIN32 /* At exit, Windows ends all other threads before a DLL's destructors run. */
+    if (api->thread && WaitForSingleObject(api->thread, 0) == WAIT_OBJECT_0) return;
+#endif
     lock(&api->lock);
     if (api->socket >= 0) shutdown(api->socket, SHUT_RDWR);
     unlock(&api->lock);

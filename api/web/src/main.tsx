@@ -47,7 +47,7 @@ function App() {
       : limited
         ? 'me'
         : wanted
-  const part = name === 'trade' ? 'terminal' : name === 'contest' || name.startsWith('admin/') ? 'console' : 'others'
+  const part = name === 'trade' ? 'terminal' : /^(contest$|ctp$|admin\/)/.test(name) ? 'console' : 'others'
   useEffect(() => {
     void load(part)
   }, [part])

@@ -17,7 +17,7 @@ import trio
 from api.client import Modify, NewOrder, TrioClient
 from api.client.errors import ClientError
 from api.client.retry import Outcome, Reply, Send
-from api.rest import ROUTES, pages, tqsdk
+from api.rest import ROUTES, ctp, pages, tqsdk
 from api.settings import Bank
 from node.exchange.commands import AdvanceClock
 from node.exchange.levels.rules import NEWEST
@@ -33,7 +33,7 @@ pytestmark = pytest.mark.integration
 
 # Routes that programs do not need: web pages, API documentation and the command line's own stream.
 NOT_OF_THE_CLIENT = {
-    *(route.path for route in (*tqsdk.ROUTES, *pages.ROUTES)),
+    *(route.path for route in (*tqsdk.ROUTES, *pages.ROUTES, *ctp.ROUTES)),
     "/openapi.json",
     "/health/caught-up",
     "/asyncapi.json",

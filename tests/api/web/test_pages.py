@@ -27,7 +27,7 @@ TRADER_PAGES = {
     "conditional": "pending", "batch": "Send all", "curve": "No day has been settled",
     "statements": "No day has been settled", "costs": "Margin per lot", "rankings": "P&L",
     "announcements": "<b>Not bold</b>", "query": "PARQUET", "me": "Current password", "words": "Open interest",
-    "cluster": "is leader",
+    "cluster": "is leader", "ctp": "BrokerID",
 }  # fmt: skip
 ADMIN_PAGES = {
     "overview": "Orders/s", "market": "O0000000001", "instruments": COPPER, f"instruments/{COPPER}": "A change affects",

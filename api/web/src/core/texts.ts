@@ -28,6 +28,7 @@ export const TEXTS = {
   announcements: ['公告', 'Announcements'],
   query: ['SQL 查询', 'SQL query'],
   settings: ['设置', 'Settings'],
+  ctp: ['CTP 程序', 'CTP programs'],
   glossary: ['名词解释', 'Glossary'],
   overview: ['概览', 'Overview'],
   instruments: ['合约', 'Instruments'],

@@ -1,4 +1,4 @@
-/** The administration console and the contest pages, by route. They load only for users who need them. */
+/** The administration console, the contest pages and the CTP page, by route. They load only for users who need them. */
 import type { ComponentType } from 'preact'
 import '../core/consoleWords'
 import Accounts from './admin/Accounts'
@@ -16,6 +16,7 @@ import Settlement from './admin/Settlement'
 import Simulation from './admin/Simulation'
 import Users from './admin/Users'
 import Contest from './contests/Contest'
+import Ctp from './Ctp'
 import '../parts/shared'
 
 export const PAGES: Readonly<Record<string, ComponentType<{ path: string[] }>>> = {
@@ -34,4 +35,5 @@ export const PAGES: Readonly<Record<string, ComponentType<{ path: string[] }>>> 
   'admin/announcements': Publish,
   'admin/audit': Audit,
   'admin/nodes': Nodes,
+  ctp: Ctp,
 }

@@ -46,6 +46,7 @@ const MORE: Entry[] = [
   ['rankings', 'rankings'],
   ['announcements', 'announcements'],
   ['query', 'query'],
+  ['ctp', 'ctp'],
   ['me', 'settings'],
   ['words', 'glossary'],
 ]

@@ -66,6 +66,7 @@ NAMING: list[tuple[str, str, dict[str, Any] | None]] = [
 ]
 # routes that name no user's object
 NAMING_NOBODY = {
+    "/api/ctp", "/api/ctp/libraries/<system>/<version>",
     "/api/auth/register", "/api/auth/login", "/api/auth/forgot", "/api/auth/reset",
     "/api/auth/logout", "/api/auth/me", "/api/market/instruments",
     "/api/market/instrument/<instrument_id>", "/api/market/orderbook/<instrument_id>",
