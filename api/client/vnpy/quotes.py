@@ -42,7 +42,7 @@ class Quotes:
         # The log index, bids and asks of the played ticks that wait in each feed
         self._played: dict[str, deque[tuple[int, list[Level], list[Level]]]] = {}
         self._waited: dict[str, TickEvent] = {}
-        self._told: dict[str, object] = {}  # the arguments of each instrument's last tick
+        self._told: dict[str, object] = {}  # the content of each instrument's last tick
         self._changed: dict[str, None] = {}
         self._woken = trio.Event()
 
@@ -108,10 +108,11 @@ class Quotes:
             self._played[book.instrument_id].append((day.log_index, book.bids, book.asks))
 
     def _tell(self, day: TickEvent, bids: list[Level], asks: list[Level]) -> None:
-        tick = day, bids, asks, self._terms.get(day.instrument_id)
-        if tick != self._told.get(day.instrument_id):
-            self._told[day.instrument_id] = tick
-            self._publish(*tick)
+        terms = self._terms.get(day.instrument_id)
+        shown = day, bids, asks, None if terms is None else (terms.lower_limit, terms.upper_limit)
+        if shown != self._told.get(day.instrument_id):
+            self._told[day.instrument_id] = shown
+            self._publish(day, bids, asks, terms)
 
     async def _renew(self, instrument_id: str) -> None:
         try:
