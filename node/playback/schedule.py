@@ -203,7 +203,8 @@ def _settlement(machine: Machine, manifest: Manifest, day: PlannedDay) -> list[C
     """Return the commands that settle the current trading day of a playback, after its last session has ended.
 
     A settlement opens the next day whose sessions are still in the future. To skip the days that the recording lacks,
-    the clock is first moved to the start of the next recorded day.
+    the clock is first moved to the start of the next recorded day. The instruments of a running contest settle at their
+    mark, because entrants could foresee the recorded price, which is the day's average.
     """
     following = _planned_day(manifest, machine.trading_day + 1)
     if (
@@ -215,7 +216,7 @@ def _settlement(machine: Machine, manifest: Manifest, day: PlannedDay) -> list[C
     prices = [
         (one.instrument_id, min(max(one.settlement, instrument.lower_limit_ticks), instrument.upper_limit_ticks))
         for one, instrument in _listed(machine, day)
-        if one.settlement and day.trading_day == machine.trading_day
+        if one.settlement and day.trading_day == machine.trading_day and not instrument.contested
     ]
     return [*([SetSettlementPrices(day.trading_day, prices)] if prices else []), SettleDay(machine.trading_day)]
 

@@ -347,6 +347,7 @@ EIGHT: Final = SEVEN._replace(
         "on a played market, entrants trade only with that market and are valued at its price (users could move both)",
         "a contest's result is provisional until it is made final, and its drawdowns follow corrections",
         "pausing a contest cancels the entrants' opening orders that could still trade",
+        "starting a recording removes the generator's orders from its instruments (they could still be traded)",
         "a FIX ClOrdID is unique per session and trading day (it was per account, for as long as its key was kept)",
         "a FIX session keeps undelivered reports through a reset or a holiday (it discarded them)",
         "a FIX replace down to the filled quantity ends the order (it was rejected)",

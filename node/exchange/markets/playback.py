@@ -63,6 +63,8 @@ def start(state: State, command: StartPlayback, raw: bytes, events: list[Event])
     playback.speed, playback.paused, playback.until_ns = command.speed, command.paused, 0
     playback.ended = False
     playback.request_id = command.request_id
+    if state.rules.fair_contests:  # the generator's last quotes would stand until the recording jumps away from them
+        _clear_books(state, events)
 
 
 def stop(state: State, command: StopPlayback, raw: bytes, events: list[Event]) -> None:

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from api.ports import RecordingRefused
 from consensus.errors import ConsensusError
 from node.exchange import commands, invariants, rejects
+from node.exchange.admin.contests import Status
 from node.exchange.codec import encode_command
 from node.exchange.events import (
     CommandRejected,
@@ -173,6 +174,28 @@ async def test_days_and_contracts_play_once_with_their_limits_and_settlement_pri
     assert settled == [(row[0], row[1], int(row[2]), int(row[4]), int(row[7]), int(row[10])) for row in last_rows]
     assert list(exchange.machine.settlements.results) == [20210310, 20210312, 20210315]
     assert bool(exchange.of_kind(CommandRejected)) == bool(lost)
+
+
+async def test_a_contest_settles_at_the_mark_and_keeps_the_recorded_limits(
+    tmp_path: Path, virtual_time: trio.abc.Clock
+) -> None:
+    """The recorded settlement price is the day's average, which entrants can foresee."""
+    days = [
+        ticks.day_rows("20210310", "20210309", 14_000, 14_300, count=4),
+        ticks.day_rows("20210311", "20210310", 14_300, 14_300, count=4),
+    ]
+    exchange = Exchange(tmp_path)
+    machine = exchange.machine
+    exchange.start(exchange.pack(ticks.write(tmp_path / "ticks.csv", *days)))
+    admin = exchange.do(commands.RegisterUser("root", "hash", 0x80))[0].user_id
+    exchange.do(commands.CreateContest("cup", 100_000 * YUAN, by=admin), commands.SetContestStatus(1, 1, Status.OPEN))
+    assert machine.contests.by_id[1].running, exchange.of_kind(CommandRejected)
+    async with exchange.playing():
+        rubber = machine.instruments[RUBBER]
+        await exchange.until(lambda: machine.trading_day == 20210311 and rubber.day_volume)
+    last, bid, ask = (int(days[0][-1].split(",")[column]) for column in (2, 15, 17))
+    assert rubber.pre_settlement_ticks * 5 == min(max(last, bid), ask)
+    assert (rubber.lower_limit_ticks * 5, rubber.upper_limit_ticks * 5) == (14_300 - 875, 14_300 + 880)
 
 
 async def play_daily_bars(directory: Path, last: str, limits: str = ",") -> tuple[set[str], InstrumentSettled, int]:

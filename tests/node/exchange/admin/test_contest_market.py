@@ -189,6 +189,7 @@ def test_entrants_trade_with_users_again_after_the_round(cup: PlayedCup) -> None
 @pytest.mark.parametrize("source", ["recording", "generator"])
 def test_the_last_mark_holds_from_the_end_of_the_market_to_the_end_of_the_round(cup: PlayedCup, source: str) -> None:
     start(cup, source)
+    cup.quote(6_998, 7_002)
     cup.place(cup.ada, SELL, 2, 6_998)
     cup.place(cup.bo, BUY, 2, 7_002)
     cup.quote(7_010, 7_014)
@@ -266,6 +267,17 @@ def test_entrants_wait_for_the_first_snapshot(source: str) -> None:
     assert fills(cup.place(cup.ada, BUY, 2, 7_002)) == [(7_002, 2)]
 
 
+def test_nobody_trades_against_the_book_that_a_recording_is_about_to_replace(cup: PlayedCup) -> None:
+    """The recording is moved to the previous settlement price, so the jump to its first price can be foreseen."""
+    start(cup, "generator")
+    cup.quote(7_098, 7_102, (7_100, 1, BUY))
+    start(cup, "recording")
+    assert fills(cup.place(cup.ada, SELL, 1, 7_098)) == []
+    cup.quote(6_998, 7_002, (7_000, 1, BUY))
+    assert cup.scores()[0].equity_units == CAPITAL
+    cup.check_snapshot()
+
+
 def test_entrants_wait_in_a_month_that_is_listed_after_the_start() -> None:
     cup, other = Cup(), "SHFE.cu2702"
     start(cup, "recording", other)
@@ -277,6 +289,7 @@ def test_entrants_wait_in_a_month_that_is_listed_after_the_start() -> None:
 
 def test_a_liquidation_waits_at_the_mark_while_the_market_has_no_prices(cup: PlayedCup) -> None:
     start(cup, "recording")
+    cup.quote(6_998, 7_002)
     cup.place(cup.ada, BUY, 2, 7_002)
     cup.quote(0, 0)
     cup.trade(cup.friend, cup.outsider, 1, 6_400)
