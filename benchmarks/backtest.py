@@ -70,6 +70,13 @@ class Quoter(Strategy):
                 self.submit(name, direction, "OPEN", 1, price)
 
 
+class OnTicks(loading.load(EXAMPLE)):  # type: ignore[misc]
+    """The example, which now takes every tick too."""
+
+    def on_tick(self, tick: Tick) -> None:
+        pass
+
+
 class Recorder(Strategy):
     def on_start(self) -> None:
         self.ticks: list[Tick] = []
@@ -148,6 +155,7 @@ def with_vnpy(market: Market) -> dict[str, Callable[[], str]]:
 def speed_figures(paths: list[Path], rounds: int) -> list[Figure]:
     market = open_market(Data(play=paths))
     runs: dict[str, Callable[[], str]] = {"moving average": partial(ours, loading.load(EXAMPLE), market)}
+    runs["moving average with on_tick"] = partial(ours, OnTicks, market)
     if find_spec("vnpy_ctastrategy") is None:
         print("vn.py skipped: vnpy_ctastrategy is not installed", file=sys.stderr)
     else:
@@ -164,6 +172,7 @@ def speed_figures(paths: list[Path], rounds: int) -> list[Figure]:
     figures = [Figure(name, median(found), "snapshots per s", note=notes[name]) for name, found in speeds.items()]
     for name, peer, gate, aim in (
         ("moving average", "vn.py", 0.4, 1),
+        ("moving average with on_tick", "vn.py", None, None),
         ("moving average as a CtaTemplate", "vn.py", None, None),
         ("orders resting all day", BARE, 2, 4),
         ("quotes that follow the best prices", BARE, None, None),

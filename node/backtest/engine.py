@@ -6,10 +6,12 @@ of session, `_glide` saves the work that only a cluster needs, such as encoding 
 
 from __future__ import annotations
 
+import gc
 from array import array
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections import Counter, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from decimal import Decimal
 from typing import Final
 
@@ -29,7 +31,7 @@ from node.backtest.feed import Feed
 from node.backtest.markets import Market
 from node.exchange import events as happened
 from node.exchange.codes import AUCTION_MATCH, AUCTION_ORDER, CONTINUOUS
-from node.exchange.commands import AdvanceClock, CancelOrder, Command, ModifyOrder, PlayMoment, SettleDay
+from node.exchange.commands import AdvanceClock, CancelOrder, Command, ModifyOrder, PlayMoment, PlaySnapshot, SettleDay
 from node.exchange.events import Event, TradeExecuted
 from node.exchange.funds import liquidation, risk_monitor
 from node.exchange.markets import snapshot_orders
@@ -40,6 +42,18 @@ from node.playback.files import Moment
 
 _TERMS: Final = msgspec.json.Decoder(OrderTerms, dec_hook=read_number, float_hook=read_decimal)
 _ORDER_EVENTS: Final = (happened.OrderAccepted, happened.OrderCancelled, happened.OrderModified)
+
+
+@contextmanager
+def _without_collections() -> Iterator[None]:
+    """Hold back the garbage collector. If the block frees as many objects as it creates, no collection is due."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
 
 
 class Engine:
@@ -93,7 +107,9 @@ class Engine:
                 else:
                     place = bisect_right(parts, playback.position_ns, key=lambda one: one.last_ns)
                     if place != loaded:
-                        loaded, part = place, self._market.part(place)
+                        self._catch_up()
+                        with _without_collections():
+                            loaded, part = place, self._market.part(place)
                         progress(place, len(parts))
                     self._play(part)
             self.trader.strategy.on_stop()
@@ -139,8 +155,13 @@ class Engine:
             feed.review()
         self._until_ns = min(sessions.due_ns(machine) or NEVER, arrival_ns + 1)
         began_ns, events = playback.position_ns, list[Event]()
-        for index in range(bisect_right(part, began_ns, key=lambda moment: moment[0]), len(part)):
+        index = bisect_right(part, began_ns, key=lambda moment: moment[0])
+        only_bars = calm and len(feeds) == 1 and type(trader.strategy).on_tick is Strategy.on_tick
+        while index < len(part):
+            if only_bars:
+                index = self._skip_to_bar(part, index)
             time_ns, snapshots = part[index]
+            index += 1
             if time_ns >= self._until_ns:
                 break
             if time_ns >= self._minute_end_ns:
@@ -170,6 +191,30 @@ class Engine:
                 if feed.watch is not None and feed.instrument.phase == CONTINUOUS:
                     trader.tick(feed.watch, feed.tick(now_ns))
         return playback.position_ns != began_ns
+
+    def _skip_to_bar(self, part: Sequence[Moment], first: int) -> int:
+        """Skim all but the last snapshot of a minute at once, for a strategy that has one contract, ignores ticks and
+        has nothing left to trade. Return the index of the next moment.
+        """
+        machine, monitor, (feed,) = self.machine, self.machine.monitor, self.feeds.values()
+        watch = feed.watch
+        if watch is None or watch.target not in (None, watch.position) or feed.bounds or not feed.quiet:
+            return first
+        end_ns = min(watch.bar_due_ns, self._until_ns, self._minute_end_ns)
+        last = bisect_left(part, end_ns, first, key=lambda moment: moment[0]) - 1
+        if last <= first or part[first][0] <= machine.time_ns or not feed.instrument.day_volume:
+            return first
+        snapshots: list[PlaySnapshot] = []
+        trades, due_ns = feed.instrument.venue.trade_count, monitor.round_ns + risk_monitor.ROUND_NS
+        for time_ns, played in part[first:last]:
+            if time_ns >= due_ns and trades != monitor.trades:
+                monitor.round_ns, monitor.trades, due_ns = time_ns, trades, time_ns + risk_monitor.ROUND_NS
+            for snapshot in played:
+                snapshots.append(snapshot)
+                trades += len(snapshot.trades)
+        machine.time_ns = machine.playback.position_ns = time_ns
+        feed.skim_all(snapshots)
+        return last
 
     def _worst_level(self) -> int:
         """Return the highest risk level that the day's prices can give the account as it is. Return LIQUIDATION if the

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from msgspec.structs import replace
+
 from api.client.strategy.records import Tick
 from api.client.strategy.trader import Watch
 from node.backtest.bars import Bars
@@ -78,6 +80,15 @@ class Feed:
             self.trades += trades
             self.open_interest = instrument.open_interest
         return True
+
+    def skim_all(self, snapshots: Sequence[PlaySnapshot]) -> None:
+        """Skim several snapshots as one that has all their trades. There must be no `bounds`."""
+        traded = [snapshot for snapshot in snapshots if snapshot.trades]
+        if traded:
+            self.skim(replace(traded[-1], trades=[trade for snapshot in traded for trade in snapshot.trades]))
+            self.skimmed.pop()
+        self.skim(replace(snapshots[-1], trades=[]))
+        self.skimmed[-1:] = snapshots
 
     def catch_up(self, now_ns: int) -> None:
         """Make the book what the skimmed snapshots would have left."""

@@ -38,7 +38,8 @@ def market(folder: Path, seed: int, count: int = 100) -> Market:
             found, previous = [auction], price
             for time_ns in times:
                 price += rng.choice((0,) * 8 + (-1, 1) * 2 + (-3, 3)) + rng.choice((-14, 14)) * (rng.random() < 0.02)
-                found.append(_snapshot(rng, time_ns, price, depth))
+                spike = rng.choice((-9, 9)) * (rng.random() < 0.04)
+                found.append(_snapshot(rng, time_ns, price + spike, depth))
             seen = [one[0] for row in found for one in (*row.bids, *row.asks, *row.trades)]
             reach = rng.choice((1, 1, 1, 50, 50, -3))  # a negative one makes the prices pass the limits
             limits = {"upper_limit": max(previous + 1, max(seen) + reach), "lower_limit": min(seen) - abs(reach)}
@@ -80,15 +81,18 @@ class Diarist(Strategy):
 
     def on_tick(self, tick: Tick) -> None:
         self.note(tick)
-        rng, name = self.rng, tick.instrument_id
+        self.act(tick.instrument_id, tick.last_price)
+
+    def act(self, name: str, last_price: float) -> None:
+        rng = self.rng
         if rng.random() >= self.activity:
             return
         contract, orders = self.contract(name), self.orders()
         side = rng.choice(("BUY", "SELL"))
-        price = tick.last_price + rng.randint(-12, 12) * contract.price_tick * rng.choice((0, 1))
+        price = last_price + rng.randint(-12, 12) * contract.price_tick * rng.choice((0, 1))
         action = rng.randrange(10)
         if self.greed and not self.position(name):
-            lots = int(self.funds().available / (tick.last_price * contract.volume_multiple * 0.1))
+            lots = int(self.funds().available / (last_price * contract.volume_multiple * 0.1))
             self.submit(name, side, "OPEN", max(1, lots), price_type="MARKET")
         elif action < 2:
             self.diary.append(
@@ -117,3 +121,30 @@ class Diarist(Strategy):
 
     def note(self, record: Tick | Fill) -> None:
         self.diary.append(msgspec.structs.replace(record, time_ns=0) if self.timeless else record)
+
+
+class BarDiarist(Diarist):
+    """Ignores ticks, so the engine may skip them."""
+
+    on_tick = Strategy.on_tick
+
+    def on_bar(self, bar: Bar) -> None:
+        self.diary += [bar, self.now(), self.book(bar.instrument_id, 20)]
+        self.act(bar.instrument_id, bar.close)
+
+
+class Lurker(Diarist):
+    """Keeps an order behind the best price, and sometimes cancels it, which can split the market's lots there."""
+
+    def on_tick(self, tick: Tick) -> None:
+        name, rng = tick.instrument_id, self.rng
+        if not self.orders(name):
+            if rng.random() < 0.8:
+                return
+            self.diary.append(self.book(name, 20))
+            behind = rng.choice((0, 0, 0, 1, 3, 5)) * self.contract(name).price_tick
+            self.submit(name, "BUY", "OPEN", 1, (tick.bid_price or tick.last_price) - behind)
+        elif rng.random() < 2 * self.activity:
+            self.diary.append(self.book(name, 20))
+            if rng.random() < 0.6:
+                self.cancel_all(name)

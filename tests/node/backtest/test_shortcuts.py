@@ -20,14 +20,28 @@ from tests.node.backtest import rough
 def outcome(market: Market, seed: int, *, shortcuts: bool) -> tuple[dict[str, Any], Engine]:
     rng = random.Random(seed)
     greed = rng.random() < 0.4
-    strategy = loading.create(rough.Diarist, {"seed": seed, "greed": greed, "activity": rng.choice((0.02, 0.1))})
+    kind = (rough.Diarist, rough.Diarist, rough.BarDiarist, rough.Lurker)[seed % 4]
+    activity = 0.7 if kind is rough.BarDiarist else rng.choice((0.02, 0.1))
+    strategy = loading.create(kind, {"seed": seed, "greed": greed, "activity": activity})
     cash, latency_ns = 100_000 if greed else 5_000_000, rng.choice((0, 0, 30 * 10**6, 500 * 10**6, 3 * 10**9))
     engine = Engine(strategy, market, cash * MONEY_SCALE, latency_ns, shortcuts=shortcuts)
+    queues, rounds, show_book = [], [], engine.book
+
+    def book(name: str, depth: int) -> Any:
+        """Also note the queues and the last risk check, which a strategy sees only through later fills."""
+        shown, whole = show_book(name, depth), engine.machine.instruments[name].book
+        for side in (whole.bids, whole.asks):
+            orders = sorted(side.orders(), key=lambda order: order.price_ticks)
+            queues.append([(order.price_ticks, order.left, max(0, order.order_id)) for order in orders])
+        rounds.append(engine.machine.monitor.round_ns)
+        return shown
+
+    engine.book = book
     engine.run()
     invariants.check(engine.machine)
     names = ("fills", "equity", "statements", "first_rejections", "liquidations")
-    found = {"diary": strategy.diary, **{name: getattr(engine, name) for name in names}}
-    return found | {"alerts": list(engine.machine.monitor.alerts), "round": engine.machine.monitor.round_ns}, engine
+    found = {"diary": strategy.diary, "queues": queues, **{name: getattr(engine, name) for name in names}}
+    return found | {"alerts": list(engine.machine.monitor.alerts), "rounds": rounds}, engine
 
 
 def compare(folder: Path, seeds: range) -> Counter[str]:
@@ -46,7 +60,7 @@ def compare(folder: Path, seeds: range) -> Counter[str]:
 
 @pytest.mark.integration
 def test_the_shortcuts_give_the_same_callbacks_fills_equity_and_statements(tmp_path: Path) -> None:
-    seen = compare(tmp_path, range(24))
+    seen = compare(tmp_path, range(32))
     assert min(seen.values()) > 0, seen
     assert seen["saved"] > seen["entries"] / 3
 
@@ -54,4 +68,4 @@ def test_the_shortcuts_give_the_same_callbacks_fills_equity_and_statements(tmp_p
 @pytest.mark.slow
 @pytest.mark.timeout(3_600)
 def test_the_shortcuts_with_many_seeds(tmp_path: Path) -> None:
-    compare(tmp_path, range(24, 1_000))
+    compare(tmp_path, range(32, 1_000))
