@@ -117,7 +117,7 @@ def test_a_sweep_runs_in_spawned_processes_without_the_modules_of_unix() -> None
     assert table["volume"].to_list() == [24, 12, 8]
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 def test_ctrl_c_ends_a_sweep_and_its_processes_and_keeps_the_finished_rows(qaexchange: Path) -> None:
     hanging = "if self.lots > 2: open(f'{os.getpid()}.pid', 'w').close(); time.sleep(200)"
     Path("s.py").write_text(f"import os, time\n{HOLDER}\n    def on_stop(self):\n        {hanging}")
