@@ -225,6 +225,7 @@ async def test_all_backend_calls_and_updates_survive_serialization(
         signed = server.services_for(node.context).client_addresses.sign("127.0.0.9")
         assert wires[0].backend.ask(backend_queries.ForwardedFrom([signed])) == "127.0.0.9"
         assert COPPER in wires[0].backend.ask(backend_queries.ProductOf("SHFE.cu")).listed
+        assert wires[0].backend.ask(backend_queries.RemovalCount([COPPER])) == 0
         carol = next(user for user in node.machine.users.values() if user.username == "carol")
         account_id, day = next(iter(carol.accounts)), next(iter(node.machine.settlements.results))
         statement = await wires[0].backend.do(backend_queries.PastStatement(account_id, day, carol.user_id))
