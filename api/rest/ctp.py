@@ -10,7 +10,7 @@ from api.identity.permissions import EVERYBODY
 from api.rest.route import Access, Call, Result, Route
 from api.schemas.trading import Query
 
-ZIP: Final = "application/zip"
+ZIP: Final = "application/octet-stream"  # generators of OpenAPI clients do not know application/zip
 SYSTEMS: Final = ("windows", "linux")
 BUILD_RETRY_MS: Final = 1_000
 INSTALL: Final = "pip install 'qaexchange[ctp]'"

@@ -64,7 +64,7 @@ async def test_one_background_build_serves_every_request(
     may_end.set()
     for version in versions:
         response = await when_built(http, f"{LIBRARIES}/windows/{version}")
-        assert response.headers["Content-Type"] == "application/zip"
+        assert response.headers["Content-Type"] == "application/octet-stream"
         archive = zipfile.ZipFile(io.BytesIO(response.content))
         assert archive.namelist() == ["thosttraderapi_se.dll", "thostmduserapi_se.dll"]
         assert {build.version_in(archive.read(name)) for name in archive.namelist()} == {version}

@@ -100,7 +100,10 @@ def test_settlement_is_reported_and_auto_closes_old_and_new_lots(session: Sessio
     day = call(admin, "GET", "/api/market/session")["trading_day"]
     call(admin, "POST", "/admin/settlement/set-price", instrument_id=COPPER, settlement_price=70_100)
     call(admin, "POST", "/admin/settlement/execute", trading_day=day)
-    expect(page.locator(".notices")).to_contain_text(f"{session.account} · {day} was settled: P&L +965.00")
+    expect(page.locator(".notices")).to_contain_text(f"{day} was settled")
+    page.locator("#bell").click()  # the notices of the user's other accounts may have pushed this one's off the screen
+    expect(page.locator(".bell ol")).to_contain_text(f"{session.account} · {day} was settled: P&L +965.00")
+    page.locator("#bell").click()
     session.buy(1, 70_000)
     session.fill_ticket("Auto", 4, 70_500)
     expect(page.locator("button.sell")).to_have_text("Sell to close today 1 Sell to close 2 Sell to open 1 70500 s")

@@ -64,6 +64,7 @@ NOT_IDS = [
     "Entrant.student_number",
     "Generator.history_days",
     "Generator.seed",
+    "ImportedContract.removal_count",
     "InsuranceFund.units",
     "Liquidations.listed_next",
     "Matcher.finished_count",
