@@ -53,7 +53,8 @@ class Ticks:
         if self._market.ended.is_set():
             await trio.sleep_forever()  # the connection is being closed
         if terms.instrument_id not in self._contracts:
-            await self._nursery.start(self._follow, terms)
+            with trio.CancelScope(shield=True):  # otherwise the task would end with the program that asked
+                await self._nursery.start(self._follow, terms)
 
     def subscribe(self, link: Link, instrument_id: str) -> None:
         """Send a prepared contract's state to a program now, and after each change."""
@@ -66,8 +67,7 @@ class Ticks:
 
     async def _follow(self, terms: Instrument, task_status: trio.TaskStatus[None]) -> None:
         name = terms.instrument_id
-        # The program that asked may leave meanwhile, but the first tick comes only once.
-        with trio.fail_after(SUBSCRIBE_S, shield=True):
+        with trio.fail_after(SUBSCRIBE_S):
             async with self._starting:
                 if name in self._contracts:
                     return task_status.started()

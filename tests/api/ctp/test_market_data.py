@@ -6,10 +6,12 @@ import struct
 import sys
 import threading
 from contextlib import suppress
+from typing import Any
 
 import pytest
 import trio
 
+from api.client import Feed, TradingSocket
 from api.ctp.front import frames, link, server
 from node.exchange.commands import PlaceOrder
 from node.exchange.types import Role
@@ -58,6 +60,33 @@ async def test_ticks_follow_the_book_and_the_exchanges_clock(desk: Desk) -> None
     await desk.quote(SELL, 7_005)
     await other.until(lambda: any(one.row.get("AskPrice1") == 70_050 for one in other.received))
     assert quotes.received == []
+
+
+async def test_ticks_outlive_the_program_that_first_asked_for_them(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    subscribe, asked, has_left = TradingSocket.subscribe, trio.Event(), trio.Event()
+
+    async def subscribe_late(*arguments: Any) -> Feed:
+        asked.set()
+        await has_left.wait()
+        return await subscribe(*arguments)
+
+    async def note_failure(self: link.Link, keep_sending: Any = link.Link.keep_sending) -> None:
+        try:
+            await keep_sending(self)
+        finally:
+            has_left.set()
+
+    monkeypatch.setattr(TradingSocket, "subscribe", subscribe_late)
+    monkeypatch.setattr(link.Link, "keep_sending", note_failure)
+    monkeypatch.setattr(link, "HEARTBEAT_S", 0.02)
+    first, second = await desk.logged_in("Md"), await desk.logged_in("Md")
+    first.call("SubscribeMarketData", ["cu2701"])
+    await asked.wait()
+    first.call("Release")
+    second.call("SubscribeMarketData", ["cu2701"])
+    await second.take("OnRtnDepthMarketData")
+    await desk.print_trade(7_001)
+    await second.until(lambda: any(one.row.get("LastPrice") == 70_010 for one in second.received))
 
 
 def seconds(time: str) -> int:
