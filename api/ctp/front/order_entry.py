@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 import trio
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from api.client import Cancel, ClientError, Conflict, NewOrder, Order, OrderResult, OutcomeUnknown, Ticket
@@ -19,6 +20,8 @@ from api.ctp.records import orders as records
 from api.ctp.records.common import DATED_LOTS
 from api.ctp.records.errors import Refusal, refusal_of
 from api.ctp.records.order_key import TERMS, OrderKey
+
+OnFailure = Callable[[ClientError], Awaitable[None]]
 
 FINISHED_MAX: Final = 10_000  # finished orders that a cancel can still name by OrderRef
 PAST_NS: Final = 1  # a deadline that has always passed
@@ -38,7 +41,7 @@ class OrderEntry:
         self._finished: dict[tuple[int, str], None] = {}
         self._unreported: dict[tuple[int, str], tuple[int, Ticket]] = {}  # with their serial numbers
         # The socket limits the number of tickets without a result.
-        self._tickets, self._waiting = trio.open_memory_channel[tuple[Ticket, Callable[[Any], None]]](math.inf)
+        self._tickets, self._waiting = trio.open_memory_channel[tuple[Ticket, OnFailure]](math.inf)
 
     async def collect(self) -> None:
         """Report rejections. Raises OutcomeUnknown, after which the program reconnects and learns the outcome."""
@@ -47,7 +50,7 @@ class OrderEntry:
             if isinstance(result, OutcomeUnknown):
                 raise result
             if isinstance(result, ClientError):
-                failed(result)
+                await failed(result)
 
     def remember(self, key: OrderKey, order: Order) -> None:
         if order.alive:
@@ -127,15 +130,18 @@ class OrderEntry:
         self._unreported[key.name] = key.serial, ticket
         self._tickets.send_nowait((ticket, partial(self._insert_failed, request, key, order)))
 
-    def _insert_failed(self, request: Request, key: OrderKey, order: NewOrder, error: ClientError) -> None:
-        is_lost = request.session != self._link.session_id
-        if is_lost and isinstance(error, Conflict):
-            return  # the first copy has arrived, and the flow reports it
+    async def _insert_failed(self, request: Request, key: OrderKey, order: NewOrder, error: ClientError) -> None:
+        is_second_copy = order.deadline_ns == PAST_NS
+        if is_second_copy and isinstance(error, Conflict) and key.name in self._unreported:
+            # The first copy has arrived. Repeating it returns its result, since no event reports a rejection.
+            await self._submit(request, key, replace(order, deadline_ns=UNSET))
+            return
         if not self.acknowledge(key):
             return
         refusal = refusal_of(error)
-        if is_lost or error.code in errors.BY_EXCHANGE:  # only an order's record can name an earlier session
-            self._reject(request, key, records.LOST_TEXT if is_lost else error.message_zh)
+        # Only an order's record can name an earlier session.
+        if request.session != self._link.session_id or error.code in errors.BY_EXCHANGE:
+            self._reject(request, key, records.LOST_TEXT if is_second_copy else error.message_zh)
             return
         if refusal.number == errors.TOO_FEW_LOTS and request.row["ExchangeID"] in DATED_LOTS:
             refusal.number = errors.TOO_FEW_LOTS_TODAY if order.offset == "CLOSETODAY" else errors.TOO_FEW_OLDER_LOTS
@@ -186,7 +192,7 @@ class OrderEntry:
             raise Refusal(errors.ORDER_FINISHED, "委托已成交或已撤销")
         raise Refusal(errors.NO_ORDER, "没有这笔委托")
 
-    def _cancel_failed(self, request: Request, error: ClientError) -> None:
+    async def _cancel_failed(self, request: Request, error: ClientError) -> None:
         refusal = refusal_of(error)
         self._link.refuse(request, refusal)
         row = request.row | {"OrderActionStatus": "c", "StatusMsg": refusal.text}

@@ -8,6 +8,7 @@ import pytest
 import trio
 
 from api.ctp.front.frames import QUICK, RESTART, RESUME
+from api.ctp.records.orders import LOST_TEXT
 from node.exchange.commands import PlaceOrder
 from tests.api.ctp.desk import Client, Desk, open_desk
 from tests.api.exchange import COPPER
@@ -114,6 +115,21 @@ async def test_no_order_stays_submitting_after_the_front_dies(desk: Desk) -> Non
     assert await trade_ids(ada) == [1, 2]
     assert (await desk.rest.positions(desk.account))[0].volume_long == 2
 
+    await desk.stop_front(), await desk.start_front(), await ada.log_in()
+    await ada.has_no_more()
+
+
+async def test_a_rejection_that_died_with_the_front_is_reported(desk: Desk) -> None:
+    ada = await desk.logged_in()
+    with desk.node.holding() as held:
+        reference = ada.insert(CombOffsetFlag="3")  # there is nothing to close
+        await ada.until(lambda: held)
+        await desk.stop_front()
+    await desk.start_front()
+    await ada.log_in()
+    _, row = await ada.rows("OnRtnOrder", 2)
+    assert (row["OrderRef"], row["OrderStatus"], row["OrderSubmitStatus"]) == (reference, "5", "4")
+    assert LOST_TEXT not in row["StatusMsg"]
     await desk.stop_front(), await desk.start_front(), await ada.log_in()
     await ada.has_no_more()
 
