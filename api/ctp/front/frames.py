@@ -20,6 +20,7 @@ from api.ctp.interface.layout import ENCODING, Row
 HELLO, LOGGED_IN, CURSOR, ANSWERED, REFUSED = 0xFFFF, 0xFFFE, 0xFFFD, 0xFFFC, 0xFFFB
 RESTART, RESUME, QUICK, RECONNECT = range(4)  # where the private flow starts; the last is not one of CTP's
 PROTOCOL: Final = "qaexchange-ctp 1"
+UNANSWERED_MAX: Final = 4096  # the library sends no further order while so many have no answer
 _NAMES, _THROTTLED, _KEPT = 0x2000, 0x4000, 0x8000  # added to the size of a slot's record
 _HEAD: Final = struct.Struct("<5i")
 _CALL: Final = struct.Struct("<9i")

@@ -59,7 +59,6 @@ class Link:
 
     async def next_request(self) -> Request | None:
         """Return the next request, or None once the program has disconnected. Raises Malformed."""
-        await self.wait_for_room()
         frame = await self._next_frame()
         return None if frame is None else frames.request(self.abi, frame)
 

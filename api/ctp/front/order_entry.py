@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from api.client import Cancel, ClientError, Conflict, NewOrder, Order, OrderResult, OutcomeUnknown, Ticket
 from api.ctp.front.conditionals import ConditionalOrders
-from api.ctp.front.frames import Request
+from api.ctp.front.frames import UNANSWERED_MAX, Malformed, Request
 from api.ctp.front.login import Login
 from api.ctp.records import errors, new_orders
 from api.ctp.records import orders as records
@@ -72,6 +72,8 @@ class OrderEntry:
     # Orders
 
     async def insert(self, request: Request) -> None:
+        if len(self._unreported) >= UNANSWERED_MAX:
+            raise Malformed(f"more than {UNANSWERED_MAX} orders are unanswered")
         try:
             if self._strict and self._login.account_id not in self._login.market.confirmed:
                 raise Refusal(errors.NOT_CONFIRMED, "请先确认结算单")

@@ -38,6 +38,8 @@ class Session:
         """Answer requests until the program disconnects. Raises Malformed, or ClientError if the session must end."""
         while (request := await self.link.next_request()) is not None:
             await self.handle(request)
+            if "ReqOrderAction" not in self.handlers:  # a program that trades can cancel, however far behind it is
+                await self.link.wait_for_room()
 
     async def handle(self, request: Request) -> None:
         await self.answer(self.handlers.get(request.name, self._unsupported), request)

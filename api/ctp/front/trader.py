@@ -35,7 +35,6 @@ from api.ctp.front.transfers import Transfers
 from api.ctp.interface.layout import Row
 from api.ctp.records.errors import BAD_LOGIN, UNSUPPORTED, WRONG_OLD_PASSWORD, Refusal, refusal_of
 
-LOST_MAX: Final = 4096  # the library keeps no more unanswered orders
 QUERIES_MAX: Final = 256  # waiting; the front then stops reading the connection
 
 
@@ -71,7 +70,7 @@ class TraderSession(Session):
 
     async def handle(self, request: Request) -> None:
         if request.session != self.link.session_id:
-            if request.name != "ReqOrderInsert" or self.is_logged_in or len(self._lost) >= LOST_MAX:
+            if request.name != "ReqOrderInsert" or self.is_logged_in or len(self._lost) >= frames.UNANSWERED_MAX:
                 raise Malformed(f"{request.name} belongs to another session")
             self._lost.append(request)
         elif request.name == "ReqUserLogin" and not self.is_logged_in:

@@ -129,6 +129,16 @@ async def test_a_slow_program_delays_only_itself(desk: Desk, monkeypatch: pytest
     assert await trade_ids(slow) == list(range(1, 601))
 
 
+async def test_a_program_that_is_behind_can_still_cancel(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    slow = await desk.logged_in()
+    references = [slow.insert(), slow.insert()]
+    await slow.take("OnRtnOrder", 4)
+    monkeypatch.setattr(link, "PAUSE_BYTES", -1)  # as if it had not read its callbacks
+    for reference in references:
+        slow.cancel(OrderRef=reference)
+    await slow.until(lambda: not desk.node.machine.accounts[desk.account].live)
+
+
 async def test_a_program_that_never_reads_is_disconnected() -> None:
     ours, _ = trio.testing.lockstep_stream_pair()
     with trio.CancelScope() as scope:
