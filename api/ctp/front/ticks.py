@@ -47,6 +47,7 @@ class Ticks:
         self._contracts: dict[str, _Contract] = {}
         self._starting = trio.Lock()
         nursery.start_soon(self._send_changes)
+        nursery.start_soon(anext, socket.events)  # it has none, but this raises the error that ends the socket
 
     async def prepare(self, terms: Instrument) -> None:
         """Follow a contract for the rest of the day. Raises ClientError."""

@@ -11,8 +11,9 @@ from typing import Any
 import pytest
 import trio
 
-from api.client import Feed, TradingSocket
+from api.client import Feed, TradingSocket, Unauthenticated
 from api.ctp.front import frames, link, server
+from api.ctp.front.ticks import Ticks
 from node.exchange.commands import PlaceOrder
 from node.exchange.types import Role
 from tests.api.ctp.desk import Desk
@@ -87,6 +88,18 @@ async def test_ticks_outlive_the_program_that_first_asked_for_them(desk: Desk, m
     await second.take("OnRtnDepthMarketData")
     await desk.print_trade(7_001)
     await second.until(lambda: any(one.row.get("LastPrice") == 70_010 for one in second.received))
+
+
+async def test_the_front_replaces_a_tick_socket_that_has_ended(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A node ends a socket when its token expires, although the front has a newer one."""
+    opened = []
+    monkeypatch.setattr(server, "Ticks", lambda *given, **more: opened.append(given[1]) or Ticks(*given, **more))
+    monkeypatch.setattr(server, "RETRY_S", 0)
+    quotes = await desk.logged_in("Md")
+    opened[0]._connection._end(Unauthenticated("the token has expired"))
+    await quotes.log_in()
+    quotes.call("SubscribeMarketData", ["cu2701"])
+    await quotes.take("OnRtnDepthMarketData")
 
 
 def seconds(time: str) -> int:
