@@ -19,12 +19,14 @@ def needed(config: ClusterConfig) -> int:
 
 
 def raise_limit(config: ClusterConfig) -> None:
-    """Raise the soft limit to what the node needs, up to the hard limit.
+    """Raise the soft limit to what the node needs, up to the hard limit."""
+    raise_to(needed(config))
 
-    The soft limit is usually 1024 for the sake of select(2), which a node does not use.
-    """
+
+def raise_to(files: int) -> None:
+    """Raise the soft limit, up to the hard limit. It is usually 1024 for the sake of select(2), which we do not use."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = needed(config) if hard == resource.RLIM_INFINITY else min(needed(config), hard)
+    wanted = files if hard == resource.RLIM_INFINITY else min(files, hard)
     if soft != resource.RLIM_INFINITY and soft < wanted:
         resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 

@@ -9,8 +9,9 @@ from typing import Final
 import trio
 
 from api.client import Conflict, TrioClient
-from api.ctp.front.server import Front
+from api.ctp.front.server import FILES_NEEDED, Front
 from api.ctp.front.settings import FrontSettings
+from node import open_files
 from node.config.loader import ClusterConfig
 from node.local import ctp_port
 from node.local.demo import demo_secret, password_of
@@ -21,6 +22,7 @@ PORT_OFFSET: Final = 300  # from the lowest API port: 8401 with the shipped clus
 
 async def run(config: ClusterConfig, host: str, *, task_status: trio.TaskStatus[int]) -> None:
     """Serve CTP programs until cancelled. Pass the port to `task_status.started`; a taken one is replaced."""
+    open_files.raise_to(FILES_NEEDED)
     try:
         listeners = await trio.open_tcp_listeners(min(node.api.port for node in config.nodes) + PORT_OFFSET, host=host)
     except (OSError, OverflowError):

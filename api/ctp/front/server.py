@@ -25,6 +25,7 @@ from api.ctp.interface.abi import abi_of
 log = logging.getLogger(__name__)
 
 CONNECTIONS_MAX: Final = 900  # a program has two
+FILES_NEEDED: Final = 4 * CONNECTIONS_MAX + 1_024  # a trading session also has connections to the nodes
 GREETING_S: Final = 5.0
 RETRY_S: Final = 1.0
 REFRESH_S: Final = 1_200.0  # of the front's own access token

@@ -17,9 +17,10 @@ import trio
 import typer
 
 from api.client import SyncClient, TrioClient
-from api.ctp.front.server import Front
+from api.ctp.front.server import FILES_NEEDED, Front
 from api.ctp.front.settings import FrontSettings
 from api.ctp.library import launch
+from node import open_files
 from node.cli import credentials
 from node.errors import OperatorError
 from node.runtime import logs
@@ -63,6 +64,7 @@ def serve(path: Path | None, user: str | None, host: str, port: int, *, strict: 
     with credentials.connected(path, user=user) as client:
         client.me()  # an expired login is reported now, rather than to the first program
         open_client = _with_same_login(client)
+    open_files.raise_to(FILES_NEEDED)
     try:
         trio.run(_serve, open_client, FrontSettings(strict), host, port)
     except* KeyboardInterrupt:

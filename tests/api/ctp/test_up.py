@@ -1,0 +1,41 @@
+"""The front that `qaexchange up` offers."""
+
+from __future__ import annotations
+
+import resource
+from pathlib import Path
+from types import SimpleNamespace
+from urllib.parse import urlsplit
+
+import pytest
+import trio
+
+from api.ctp.front import server
+from node.local import ctp_front, ctp_port
+from tests.api.ctp.desk import Desk
+
+pytestmark = pytest.mark.integration
+
+
+async def test_it_finds_a_port_a_user_and_enough_files(
+    desk: Desk, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port, limits = urlsplit(desk.node.url).port, [(1_024, 100_000)]
+    monkeypatch.setattr(ctp_front, "PORT_OFFSET", 0)  # the node has this port
+    monkeypatch.setattr(resource, "getrlimit", lambda _: limits[-1])
+    monkeypatch.setattr(resource, "setrlimit", lambda _, new: limits.append(new))
+    node = SimpleNamespace(api=SimpleNamespace(port=port), api_url=desk.node.url)
+    config = SimpleNamespace(
+        nodes=[node], data_dir=tmp_path, secrets_dir=tmp_path, tls=SimpleNamespace(clients="plain")
+    )
+    users = len(desk.node.machine.users)
+    for _ in range(2):  # the second run finds the user of the first
+        async with trio.open_nursery() as nursery:
+            desk.port = await nursery.start(ctp_front.run, config, "127.0.0.1")
+            assert port != desk.port == ctp_port.announced(tmp_path)
+            ada = await desk.logged_in()
+            assert (await ada.query("TradingAccount"))[0]["Balance"] == 10**9
+            ada.call("Release")
+            nursery.cancel_scope.cancel()
+    assert len(desk.node.machine.users) == users + 1
+    assert limits[-1][0] > 2 * server.CONNECTIONS_MAX
