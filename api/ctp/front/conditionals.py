@@ -108,8 +108,8 @@ class ConditionalOrders:
         key = OrderKey.parse(order.client_order_id)
         if key is None or order.account_id != self._login.account_id or not is_visible(order.instrument_id):
             return None
-        if key in self._orders and not self._orders[key].status == PENDING != order.status:
-            return None
+        if key in self._orders and (self._orders[key].status != PENDING or order.status == PENDING):
+            return None  # a status changes only once, from PENDING
         self._orders[key] = order
         self._by_name[key.name] = self._by_name[records.system_id(key)] = key
         return key

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
 
@@ -11,7 +12,6 @@ import typer
 
 from api.ctp.errors import SetupError
 from node.cli.options import AsOption, ConfigOption
-from node.cli.trading import ctp_swap
 from node.errors import OperatorError
 
 app = typer.Typer(no_args_is_help=True, help="Let unmodified CTP programs trade on this exchange.")
@@ -20,6 +20,14 @@ StrictOption = Annotated[
     bool,
     typer.Option("--strict", help="As in production: one query a second, a confirmed statement, and real night dates."),
 ]
+Places = Annotated[
+    list[Path], typer.Argument(metavar="DIR...", help="The program's folder, or the library files themselves.")
+]
+
+
+class System(StrEnum):
+    LINUX = "linux"
+    WINDOWS = "windows"
 
 
 @contextmanager
@@ -98,5 +106,26 @@ def learn(
         typer.echo(f"Added CTP {version} as {headers.learn(directory, version)}")
 
 
-app.command()(ctp_swap.swap)
-app.command()(ctp_swap.restore)
+@app.command()
+def swap(
+    places: Places,
+    system: Annotated[
+        System | None, typer.Option("--system", help="Which libraries, if DIR has both kinds; default: this machine's.")
+    ] = None,
+) -> None:
+    """Replace a program's CTP libraries with ours, and keep the originals."""
+    from api.ctp.library import swap as files
+
+    with reported():
+        files.swap(places, typer.echo, windows=None if system is None else system is System.WINDOWS)
+    typer.echo("Set the program's fronts to this exchange's CTP front, and restart it. Swap again after an upgrade.")
+
+
+@app.command()
+def restore(places: Places) -> None:
+    """Put back the CTP libraries that `swap` replaced."""
+    from api.ctp.library import swap as files
+
+    with reported():
+        files.restore(places, typer.echo)
+    typer.echo("After a restart, the program connects to the broker in its settings.")
