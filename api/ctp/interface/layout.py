@@ -19,11 +19,14 @@ class Layout:
         codes = [code for _, code in fields]
         widest = max((code for code in codes if code in ("h", "i", "d")), key=struct.calcsize, default="c")
         self._struct = struct.Struct(f"@{''.join(codes)}0{widest}")  # the last item pads the end, as C does
-        self._names = [name for name, _ in fields]
+        names = [name for name, _ in fields]
         # The bytes of text that each field holds, without the final zero of a string; 0 for a number.
         rooms = [int(code[:-1]) - 1 if code.endswith("s") else int(code == "c") for code in codes]
-        self._places = {name: (place, rooms[place]) for place, name in enumerate(self._names)}
+        self._places = {name: (place, rooms[place]) for place, name in enumerate(names)}
         self._blank = self._struct.unpack(bytes(self._struct.size))
+        self._blank_row: Row = {
+            name: "" if type(value) is bytes else value for name, value in zip(names, self._blank, strict=True)
+        }
         self.size = self._struct.size
 
     def pack(self, row: Mapping[str, Any]) -> bytes:
@@ -42,7 +45,11 @@ class Layout:
             return self._struct.pack(*(min(value, _INT_MAX) if type(value) is int else value for value in values))
 
     def unpack(self, data: bytes) -> Row:
-        return {
-            name: value.partition(b"\0")[0].decode(ENCODING, "replace") if type(value) is bytes else value
-            for name, value in zip(self._names, self._struct.unpack(data), strict=True)
-        }
+        row = self._blank_row.copy()  # most fields are unused
+        for name, value, blank in zip(row, self._struct.unpack(data), self._blank, strict=True):
+            if value != blank:
+                if type(value) is bytes:
+                    value = value.partition(b"\0")[0]
+                    value = value.decode() if value.isascii() else value.decode(ENCODING, "replace")
+                row[name] = value
+        return row
