@@ -108,6 +108,8 @@ class PrivateFlow:
             elif isinstance(event, AccountEvent):
                 self._report_entry(event, orders, fills)
                 fills, orders = [], []
+                if not len(events):
+                    await self._link.write()
                 await self._link.wait_for_room()
             elif is_visible(event.instrument_id):
                 (orders if isinstance(event, OrderEvent) else fills).append(event)  # type: ignore[arg-type]

@@ -133,9 +133,18 @@ class Link:
 
     async def keep_sending(self) -> None:
         while True:
-            with trio.move_on_after(HEARTBEAT_S):
+            with trio.move_on_after(HEARTBEAT_S) as silence:
                 await self._wake.wait()
-            calls, self._unsent, self._wake, self._is_sending = self._unsent, bytearray(), trio.Event(), True
+            while self._is_sending:
+                await self._sent.park()
+            self._wake = trio.Event()
+            if self._unsent or silence.cancelled_caught:
+                await self.write()
+
+    async def write(self) -> None:
+        """Send the queued calls from this task, which is sooner than `keep_sending` can, unless it is busy."""
+        if not self._is_sending:
+            calls, self._unsent, self._is_sending = self._unsent, bytearray(), True
             await self._stream.send_all(frames.frame_of(calls))
             self._is_sending = False
             self._sent.unpark_all()
