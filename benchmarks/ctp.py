@@ -124,11 +124,11 @@ async def compare(
     return found | {f"p{n} {who}": percentile(sorted(all), n) for who, all in latencies.items() for n in (50, 99)}
 
 
-async def crowd(
+async def many_programs(
     connect: Callable[[str, str], Connection], maker: tuple[TradingSocket, str], pid: int, programs: int, seconds: int
 ) -> list[Figure]:
     began = time.perf_counter()
-    pairs = [(connect("Trader", f"crowd{number}"), connect("Md", "")) for number in range(programs)]
+    pairs = [(connect("Trader", f"program{number}"), connect("Md", "")) for number in range(programs)]
     for trader, quotes in pairs:
         await trio.to_thread.run_sync(trader.wait), await trio.to_thread.run_sync(quotes.wait)
         quotes.program.call("SubscribeMarketData", CODES)
@@ -175,7 +175,7 @@ async def measure(folder: Path, options: argparse.Namespace) -> list[Figure]:
         await cluster.wait_until_ready()
         urls = [node.api_url for node in cluster.config.nodes]
         async with TrioClient(urls, timeout_s=60) as buyer, TrioClient(urls, timeout_s=60) as seller:
-            for name in ("ctp0", "ctp1", *(f"crowd{number}" for number in range(options.programs))):
+            for name in ("ctp0", "ctp1", *(f"program{number}" for number in range(options.programs))):
                 await enrol(buyer, name)
             accounts = await enrol(buyer, "buyer"), await enrol(seller, "seller")
             command = (
@@ -200,7 +200,9 @@ async def measure(folder: Path, options: argparse.Namespace) -> list[Figure]:
                     sockets = list(zip((buying, selling), accounts, strict=True))
                     rounds = [await compare(sockets, traders, front.pid, options.orders) for _ in range(options.rounds)]
                     figures += summary(rounds)
-                    return figures + await crowd(connect, sockets[0], front.pid, options.programs, options.seconds)
+                    return figures + await many_programs(
+                        connect, sockets[0], front.pid, options.programs, options.seconds
+                    )
             finally:
                 front.kill()
 

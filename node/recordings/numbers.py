@@ -25,7 +25,7 @@ def cleaned(text: pl.Expr) -> pl.Expr:
 
 
 def cleaned_column(texts: pl.Series) -> pl.Series:
-    """Apply `cleaned` to a column of dates or times, which seldom needs it."""
+    """Apply `cleaned` to a column of dates or times, which rarely needs it."""
     if texts.str.contains(r"^[0-9][0-9:./ -]*[0-9]$").all():
         return texts
     return texts.to_frame().select(cleaned(pl.col(texts.name))).to_series()

@@ -51,10 +51,10 @@ async def test_a_private_front_needs_its_secret(
 ) -> None:
     await desk.stop_front()
     await desk.start_front(FrontSettings(secret="sesame", account_id=desk.account))
-    stranger, said = desk.connect(), []
-    await stranger.until(lambda: said.append(capfd.readouterr().err) or "serves only the program" in "".join(said))
-    assert stranger.received == []
-    stranger.call("Release")
+    other, said = desk.connect(), []
+    await other.until(lambda: said.append(capfd.readouterr().err) or "serves only the program" in "".join(said))
+    assert other.received == []
+    other.call("Release")
     monkeypatch.setenv("QAEXCHANGE_CTP_FRONT", f"tcp://127.0.0.1:1,{desk.address}")
     monkeypatch.setenv("QAEXCHANGE_CTP_SECRET", "sesame")
     own = desk.connect()

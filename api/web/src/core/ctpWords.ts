@@ -24,7 +24,7 @@ const TEXTS = {
   ],
   ctpUnknown: [
     '{0} 是 CTP {1}，本交易所还不支持。请勿用相近的版本代替；管理员可用 qaexchange ctp learn 添加。',
-    '{0} is CTP {1}, which this exchange does not know. Do not use a nearby version. The administrator can add it with qaexchange ctp learn.',
+    '{0} is CTP {1}, which this exchange does not know. Do not use a neighbouring version. The administrator can add it with qaexchange ctp learn.',
   ],
   ctpSystem: ['操作系统（64 位）', 'System (64-bit)'],
   ctpVersion: ['CTP 版本（必须完全一致）', 'CTP version (must match exactly)'],
