@@ -176,14 +176,15 @@ class Times:
         day, clock = pl.col("day"), pl.col("clock")
         if not (rows["clock"] > 0).any():  # daily bars
             return rows
-        night_date = self._night_date or self._guess_night_date(rows)
-        by_trading_day = pl.lit(night_date == "trading")
-        if "trading_day" in places and night_date == "calendar" and not self._options.night_date:
+        night = (clock >= EVENING_NS) | (clock < DAWN_NS)
+        of_dce = pl.lit(False)  # DCE puts the trading day in ActionDay, so its rows say nothing about the others
+        in_shanghai = (self._offset_ns, self._zone) == (SHANGHAI_NS, "") or self._zone == "Asia/Shanghai"
+        if "trading_day" in places and not self._night_date and in_shanghai:
             stated = self._days(rows, rows["trading_day"], "trading_day")
-            by_trading_day = (
-                pl.col("contract").str.starts_with("DCE.") & (day == stated) & (clock >= EVENING_NS)
-            )  # DCE puts the trading day in ActionDay
-        night = by_trading_day & ((clock >= EVENING_NS) | (clock < DAWN_NS))
+            local = pl.col("offset").fill_null(SHANGHAI_NS) == SHANGHAI_NS
+            of_dce = night & local & pl.col("contract").str.starts_with("DCE.") & (day == stated)
+        if (self._night_date or self._guess_night_date(rows.filter(~of_dce))) == "calendar":
+            night = of_dce
         return rows.with_columns(day=pl.when(night).then(_previous_weekday(day) + (clock < DAWN_NS)).otherwise(day))
 
     def _guess_night_date(self, rows: pl.DataFrame) -> str:

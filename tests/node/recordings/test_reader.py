@@ -197,6 +197,28 @@ def test_the_night_dates_of_dce_and_czce_are_corrected(read, name, day, date):
     assert (found.days[0].trading_day, snapshot.time_ns) == (20240115, ns("2024-01-12 21:00:01"))
 
 
+@pytest.mark.parametrize(("time", "zone"), [("01:00:01", "UTC"), ("01:00:01Z", "")])
+def test_a_monday_morning_in_utc_is_no_night_of_dce(read, time, zone):
+    _, ((snapshot,),) = read(
+        f"symbol,trading_day,datetime,last,volume\nm2405,20240115,2024-01-15 {time},3000,1\n", zone=zone
+    )
+    assert snapshot.time_ns == ns("2024-01-15 09:00:01")
+
+
+@pytest.mark.parametrize("chunk", [400, 10**6])
+def test_the_night_dates_of_dce_do_not_decide_those_of_other_exchanges(read, monkeypatch, chunk):
+    monkeypatch.setattr(tables, "CHUNK_CHARACTERS", chunk)
+    monkeypatch.setattr(tables, "LINE_CHARACTERS_MAX", 400)
+    times = ("21:00:01", "21:00:02", "21:00:03", "09:00:01", "09:00:02", "09:00:03")
+    rows = [
+        ctp(20240111, night if time > "18" else 20240111, time, 3_000, lots, 0, 3_000, 3_000, 2_999, 3_001, name)
+        for lots, time in enumerate(times, 1)
+        for name, night in (("m2405", 20240111), ("rb2405", 20240110))
+    ]
+    found, _ = read("".join(rows))
+    assert [(day.trading_day, day.rows) for day in found.days] == [(20240111, 6)] * 2
+
+
 @pytest.mark.parametrize(
     ("header", "row"),
     [
