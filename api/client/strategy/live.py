@@ -125,12 +125,8 @@ class Live:
     def _begin(self) -> None:
         for name in self._trader.watches:
             self._tick(name)  # sets the clock
-        while True:  # until no fill has come between the two readings
-            newest = max((one.log_index for one in self._ask(self._client.trades, self._account_id).items), default=0)
-            if newest == self._fills_index:
-                break
-            self._fills_index = newest
-            self._trader.read_positions()
+        while self._new_trades():  # they precede this run
+            pass
         self._trader.start()
         self._refresh()
         self._execute()
@@ -216,13 +212,7 @@ class Live:
         trader, client = self._trader, self._client
         rows = {one.order_id: one for one in self._pages(partial(client.orders, alive=True))}
         rows |= {name: self._ask(client.order, name) for name in trader.placed.keys() - rows.keys()}
-        trades: dict[tuple[str, str], models.Trade] = {}
-        for trade in self._pages(client.trades):
-            if trade.log_index <= self._fills_index:
-                break
-            trades[trade.exchange_id, trade.trade_id] = trade
-        self._fills_index = max([self._fills_index, *(trade.log_index for trade in trades.values())])
-        fills = [_as(Fill, trade) for trade in reversed(trades.values()) if trade.instrument_id in trader.watches]
+        fills = [_as(Fill, one) for one in self._new_trades() if one.instrument_id in trader.watches and not one.busted]
         changes = []
         for name, row in sorted(rows.items()):
             if row.instrument_id in trader.watches:
@@ -232,6 +222,24 @@ class Live:
                 if not row.alive:
                     self._own.discard(order)
         trader.report(fills, changes)
+
+    def _new_trades(self) -> list[models.Trade]:
+        """Return the trades since the last call, oldest first. If there are none, adopt the exchange's positions,
+        because the fills do not add up to them after a bust, or after more trades than the exchange lists.
+        """
+        positions = self._ask(self._client.positions, self._account_id)
+        trades: dict[tuple[str, str], models.Trade] = {}  # a new trade makes a page repeat the end of the last one
+        for trade in self._pages(self._client.trades):
+            if trade.log_index <= self._fills_index:
+                break
+            trades[trade.exchange_id, trade.trade_id] = trade
+        if trades:
+            self._fills_index = max(trade.log_index for trade in trades.values())
+        else:
+            held = {one.instrument_id: one.volume_long - one.volume_short for one in positions}
+            for name, watch in self._trader.watches.items():
+                watch.position = held.get(name, 0)
+        return list(reversed(trades.values()))
 
     def _pages(self, call: Callable[..., Any]) -> Iterator[Any]:
         for page in count(1):

@@ -120,10 +120,6 @@ class Trader:
             error.add_note(f"Market time: {self._clock()}")
             raise
 
-    def read_positions(self) -> None:
-        for name, watch in self.watches.items():
-            watch.position = sum(self.host.lots(name, True)) - sum(self.host.lots(name, False))
-
     def start(self) -> None:
         for name, watch in self.watches.items():
             if type(self.strategy).on_bar is not Strategy.on_bar:

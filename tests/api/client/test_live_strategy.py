@@ -1,0 +1,97 @@
+"""A live strategy against a scripted client, for what is hard to time on a cluster (tests/e2e/test_strategies.py)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from types import SimpleNamespace as Body
+from typing import Any
+
+from api.client import errors
+from api.client.strategy import Fill, Strategy, Tick, live
+
+NAME = "SHFE.ru2105"
+
+
+class Client:
+    """An account that holds two lots. Each step runs one function of the script, and then shows a new tick."""
+
+    def __init__(self, *script: Callable[[Client], object]) -> None:
+        self.script, self.index = list(script), 1
+        self.traded: list[Body] = []
+        self.resting: dict[str, Body] = {}
+        self.failures: list[errors.ClientError] = []  # of the next cancels
+        self.buy(2)
+
+    def buy(self, lots: int, *, busted: bool = False) -> None:
+        self.index += 1
+        trade = Body(
+            instrument_id=NAME, exchange_id="SHFE", trade_id=str(self.index), order_id="", direction="BUY",
+            offset="OPEN", price=1, volume=lots, commission=0, is_taker=True, trade_time_ns=0, log_index=self.index,
+            busted=busted,
+        )  # fmt: skip
+        self.traded.insert(0, trade)
+
+    def step_playback(self, *_: object, **__: object) -> Body:
+        if not self.script:
+            return Body(state="ended")
+        self.script.pop(0)(self)
+        self.index += 1
+        return Body(state="paused")
+
+    def accounts(self) -> list[Body]:
+        return [Body(account_id="A1", account_name="main")]
+
+    def instrument(self, name: str) -> Body:
+        return Body(
+            instrument_id=name, product="ru", price_tick=5, volume_multiple=10, volume_max=9, phase="continuous"
+        )
+
+    def market_session(self) -> Body:
+        return Body(calendars=[])
+
+    def tick(self, name: str) -> Body:
+        return Body(**dict.fromkeys((*Tick.__struct_fields__, "log_index"), self.index) | {"instrument_id": name})
+
+    def trades(self, *_: object, **__: object) -> Body:
+        return Body(items=self.traded)
+
+    def positions(self, _: str) -> list[Body]:
+        lots = sum(trade.volume for trade in self.traded if not trade.busted)
+        sides = {"long": lots, "long_today": lots, "long_his": 0, "short": 0, "short_today": 0, "short_his": 0}
+        return [Body(instrument_id=NAME, **{f"volume_{side}": value for side, value in sides.items()})]
+
+    def orders(self, *_: object, **__: object) -> Body:
+        return Body(items=list(self.resting.values()))
+
+    def submit(self, new: Any) -> Body:
+        order = self.resting[name] = Body(
+            order_id=(name := f"O{len(self.resting)}"), instrument_id=NAME, status="Accepted", volume=new.volume,
+            filled_volume=0, price=new.price, cancel_reason=None, alive=True,
+        )  # fmt: skip
+        return order
+
+    def cancel(self, _: str, order_id: str, **__: object) -> None:
+        if self.failures:
+            raise self.failures.pop(0)
+        del self.resting[order_id]
+
+
+def run(kind: type, client: Any) -> None:
+    live.run(kind, client, instruments=[NAME], step=1)
+
+
+def test_the_position_follows_the_exchange_through_busts() -> None:
+    seen: list[object] = []
+
+    class Watcher(Strategy):
+        def on_tick(self, tick: Tick) -> None:
+            seen.append(self.position(NAME))
+
+        def on_fill(self, fill: Fill) -> None:
+            seen.append(f"bought {fill.volume}")
+
+    run(
+        Watcher,
+        Client(lambda c: c.buy(3), lambda c: setattr(c.traded[0], "busted", True), lambda c: c.buy(7, busted=True)),
+    )
+    assert seen == ["bought 3", 5, 2, 2]
