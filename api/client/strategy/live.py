@@ -11,7 +11,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import AsyncIterable, Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import partial
 from itertools import count
 from typing import Any, Final, TypeVar
@@ -101,9 +101,17 @@ class Live:
                 trader.strategy.on_stop()
                 self._execute()
             finally:
-                for order in self._own:
-                    with suppress(errors.Rejected, errors.NotFound):  # it has ended
-                        self._client.cancel(self._account_id, order.order_id)
+                self._cancel_own()
+
+    def _cancel_own(self) -> None:
+        for order in self._own:
+            try:
+                self._ask(self._client.cancel, self._account_id, order.order_id)
+            except errors.NotFound:
+                pass  # it ended long ago
+            except errors.Rejected as error:
+                if error.code != errors.ORDER_NOT_CANCELLABLE:
+                    self._trader.log(f"order {order.order_id} is still live: {error.message}")
 
     @contextmanager
     def _stopped_by_signals(self) -> Iterator[None]:
@@ -174,7 +182,7 @@ class Live:
             try:
                 return call(*arguments, **named)
             except (errors.Unavailable, errors.OutcomeUnknown, errors.RateLimited) as error:
-                self._trader.log(f"waiting for the exchange; Ctrl-C twice gives up: {error.message}")
+                self._trader.log(f"waiting for the exchange (repeat Ctrl-C to give up): {error.message}")
                 time.sleep(RETRY_S)
 
     def _execute(self) -> None:

@@ -6,6 +6,8 @@ from collections.abc import Callable
 from types import SimpleNamespace as Body
 from typing import Any
 
+import pytest
+
 from api.client import errors
 from api.client.strategy import Fill, Strategy, Tick, live
 
@@ -95,3 +97,25 @@ def test_the_position_follows_the_exchange_through_busts() -> None:
         Client(lambda c: c.buy(3), lambda c: setattr(c.traded[0], "busted", True), lambda c: c.buy(7, busted=True)),
     )
     assert seen == ["bought 3", 5, 2, 2]
+
+
+class Bidder(Strategy):
+    def on_start(self) -> None:
+        for price in (5, 10):
+            self.submit(NAME, "BUY", "OPEN", 1, price)
+
+
+def test_the_last_cancels_wait_for_a_new_leader(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(live, "RETRY_S", 0)
+    client = Client()
+    client.failures = [errors.Unavailable("no leader"), errors.RateLimited("too many requests")]
+    run(Bidder, client)
+    assert (client.failures, client.resting) == ([], {})
+
+
+def test_an_order_that_cannot_be_cancelled_at_the_end_is_named(capsys: pytest.CaptureFixture[str]) -> None:
+    client = Client()
+    client.failures = [errors.Rejected("the auction takes no cancels")]
+    run(Bidder, client)
+    (left,) = client.resting
+    assert f"order {left} is still live: the auction takes no cancels" in capsys.readouterr().out
