@@ -22,7 +22,7 @@ from node.playback.contracts import Configured
 from node.playback.files import Manifest, Moment
 from node.playback.packing import Packer
 from node.recordings import files as source_files
-from node.recordings.model import Bar, Day, Level, Snapshot, Trade
+from node.recordings.model import Bar, Day, Level, Snapshot, Trade, play_warnings
 from node.recordings.options import ReadOptions
 from node.recordings.reader import Recording, open_recording
 from node.recordings.report import Report
@@ -58,6 +58,7 @@ class Index(msgspec.Struct):
     snapshots: int = 0
     generated: bool = False
     report: Report = msgspec.field(default_factory=Report)
+    warnings: list[str] = []
 
 
 class _Snapshot(PlaySnapshot, frozen=True, tag=PlaySnapshot.__struct_config__.tag):
@@ -211,6 +212,6 @@ def _read(data: Data, configured: Configured, progress: Progress, writer: Writer
                     f"before {recording.days[0].trading_day}, where the --play files begin"
                 )
         add_history(recording, played)
-        writer.index.report = recording.report
+        writer.index.report, writer.index.warnings = recording.report, play_warnings(days)
         first, *others = (Path(path).resolve().name for path in data.play)
         writer.finish(f"{first} and {len(others)} more" if others else first, days, recording.snapshots, progress)

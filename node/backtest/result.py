@@ -89,6 +89,7 @@ class Result:
             yield f"The exchange began to liquidate the account at {time_of(engine.liquidations[0]):%Y-%m-%d %H:%M:%S}."
         if not engine.fills:
             yield "The strategy made no trade."
+        yield from index.warnings
         if index.generated:
             yield "The market is generated and unpredictable, so a profit says nothing about the strategy's edge."
         if index.period:

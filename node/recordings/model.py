@@ -6,6 +6,7 @@ each trade. A price of 0 means that the price is not known.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 import msgspec
@@ -93,3 +94,19 @@ def period_name(seconds: int) -> str:
     ('3s', '5m', '1d')
     """
     return "1d" if seconds == DAILY else f"{seconds}s" if seconds % 60 else f"{seconds // 60}m"
+
+
+def play_warnings(days: Sequence[Day]) -> list[str]:
+    """Return a warning if contracts of one day have ticks and bars, or bars of different lengths. A bar's book stands
+    at its open, so the faster contract shows where the slower one will go.
+    """
+    first: dict[int, Day] = {}
+    for day in days:
+        other = first.setdefault(day.trading_day, day)
+        if other.period != day.period:
+            fast, slow = (
+                f"{one.contract.instrument_id} has {f'{period_name(one.period)} bars' if one.period else 'ticks'}"
+                for one in sorted((day, other), key=lambda one: one.period)
+            )
+            return [f"{fast}, but {slow}. If they move together, the first gives away the second's next price."]
+    return []

@@ -20,7 +20,7 @@ from node.cli.subcommands import group, subcommand
 from node.console.playback_line import describe
 from node.exchange.markets.playback_state import SPEED_MAX, SPEED_SCALE, STEP_NS_MAX
 from node.exchange.types import MONEY_SCALE
-from node.recordings.model import Day, period_name
+from node.recordings.model import Day, play_warnings
 from node.recordings.options import ReadOptions
 
 if TYPE_CHECKING:
@@ -65,24 +65,6 @@ def name_of(paths: Sequence[Path]) -> str:
     return first if len(paths) == 1 else f"{first} and {len(paths) - 1} more"
 
 
-def play_warnings(days: Sequence[Day]) -> list[str]:
-    """Return a warning if contracts of one day have ticks and bars, or bars of different lengths. A bar's book stands
-    at its open, so the faster contract shows where the slower one will go.
-    """
-    first: dict[int, Day] = {}
-    for day in days:
-        other = first.setdefault(day.trading_day, day)
-        if other.period != day.period:
-            fast, slow = (
-                f"{one.contract.instrument_id} has {f'{period_name(one.period)} bars' if one.period else 'ticks'}"
-                for one in sorted((day, other), key=lambda one: one.period)
-            )
-            return [
-                f"Warning: {fast}, but {slow}. If they move together, the first gives away the second's next price."
-            ]
-    return []
-
-
 @subcommand(app, draw=describe, timeout_s=UPLOAD_TIMEOUT_S)
 @with_read_options
 def play(
@@ -116,7 +98,7 @@ def play(
             "--on cannot be used on an exchange started with `up --play`, whose clock follows recorded dates"
         )
     with read_files(files, options) as recording, progress_bar() as progress:
-        for line in (*findings(recording.report), *play_warnings(recording.days)):
+        for line in (*findings(recording.report), *(f"Warning: {one}" for one in play_warnings(recording.days))):
             typer.echo(line, err=True)
         days, disguise = recording.days, None
         if blind:

@@ -17,7 +17,7 @@ import typer
 
 from api.rest.admin.playback import speed_units
 from node.cli.markets.market_files import findings, progress_bar, read_files
-from node.cli.markets.playback import name_of, parse_speed, play_warnings
+from node.cli.markets.playback import name_of, parse_speed
 from node.cli.markets.read_options import with_read_options
 from node.config.loader import ClusterConfig, load_config
 from node.errors import OperatorError
@@ -28,7 +28,7 @@ from node.playback.disguise import Disguise
 from node.playback.packing import Packer
 from node.playback.store import Store
 from node.recordings.imports import bar_commands, tick_commands
-from node.recordings.model import DAILY, Day
+from node.recordings.model import DAILY, Day, play_warnings
 from node.recordings.options import ReadOptions
 from node.security import disk_identity
 
@@ -123,7 +123,7 @@ def pack(config: ClusterConfig, asked: PlayRequest, packed: Store) -> str:
     Raises OperatorError.
     """
     with read_files(asked.files, asked.options) as recording, progress_bar() as progress:
-        for line in (*findings(recording.report), *play_warnings(recording.days)):
+        for line in (*findings(recording.report), *(f"Warning: {one}" for one in play_warnings(recording.days))):
             typer.echo(line)
         days = recording.days
         disguise = Disguise(days) if asked.blind else None

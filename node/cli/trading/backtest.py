@@ -99,9 +99,12 @@ def backtest(
                 table = sweeps.sweep(strategy, grid, data, jobs=jobs, progress=progress, **shared)
         else:
             result = running.backtest(strategy, data, progress=progress, **shared)
-    for line in findings(open_market(data).index.report):
+    index = open_market(data).index
+    for line in findings(index.report):
         typer.echo(line)
     if grid:
+        for text in index.warnings:
+            typer.echo(f"Warning: {text}")
         getattr(table, f"write_{form}")(out / f"sweep.{form}")
         _show_sweep(table, len(grid), sweeps.size(grid), out / f"sweep.{form}")
     else:

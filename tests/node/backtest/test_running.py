@@ -153,6 +153,14 @@ def test_recorded_bars_arrive_unchanged_and_trade_at_the_next_open(tmp_path: Pat
     assert "The files have no 1m bars, so the strategy got 5m bars." in result.warnings
 
 
+def test_a_faster_contract_that_gives_away_a_slower_one_is_a_warning(tmp_path: Path) -> None:
+    (bars := tmp_path / "ru2109.csv").write_text(
+        "date,open,high,low,close,volume\n2021-03-09,14000,14050,13990,14045,9"
+    )
+    result, _ = play(Data(play=[write(tmp_path / "a.csv", RISING), bars]), lambda *_: None)
+    assert any(text.startswith("SHFE.ru2105 has ticks, but SHFE.ru2109 has 1d bars") for text in result.warnings)
+
+
 def test_rejections_reach_the_strategy_and_the_report(tmp_path: Path) -> None:
     data = write(tmp_path / "a.csv", RISING)
     result, seen = play(
