@@ -22,6 +22,7 @@ from node.playback.contracts import Configured
 from node.playback.files import Manifest, Moment
 from node.playback.packing import Packer
 from node.recordings import files as source_files
+from node.recordings.bar_days import TRADING_TIME
 from node.recordings.model import Bar, Day, Level, Snapshot, Trade, play_warnings
 from node.recordings.options import ReadOptions
 from node.recordings.reader import Recording, open_recording
@@ -213,5 +214,10 @@ def _read(data: Data, configured: Configured, progress: Progress, writer: Writer
                 )
         add_history(recording, played)
         writer.index.report, writer.index.warnings = recording.report, play_warnings(days)
+        if TRADING_TIME in recording.report.notes:
+            writer.index.warnings.append(
+                "The files' bars are counted in trading time, so the strategy's bars, which follow the clock, differ "
+                "from them. Export bars of 15 minutes or less."
+            )
         first, *others = (Path(path).resolve().name for path in data.play)
         writer.finish(f"{first} and {len(others)} more" if others else first, days, recording.snapshots, progress)

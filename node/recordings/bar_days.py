@@ -25,6 +25,7 @@ RUNNING_BARS_MIN: Final = 30  # bars needed to conclude that a file has the day'
 RISES_MIN: Final = 8  # rises of the volume, without a fall, that show a running total
 QUARTER_NS: Final = 900 * SECOND_NS  # sessions begin and end at quarter hours, and so do bars in trading time
 WHOLE_SHARE: Final = 0.8  # bars in trading time are whole, except at the end of a night or a day
+TRADING_TIME: Final = "the bars are counted in trading time, but the exchange's bars follow the clock"
 _PRICES: Final = ("open", "high", "low", "close")
 
 Sample = Sequence[tuple[Hours | None, list[int]]]  # the hours and the times of the rows, for some days of a file
@@ -155,7 +156,7 @@ class BarDay:
         length, times = source.day.period * SECOND_NS, source.rows["time_ns"]
         if hours is None or source.day.period == DAILY or (times % QUARTER_NS).max() or not (times % length).max():
             return {}
-        source.note("the bars are counted in trading time; each is charted in the period of the clock where it begins")
+        source.note(TRADING_TIME)
         spans = {}
         total = _elapsed(hours, hours.trading[-1][1])
         for (file,), rows in source.rows.group_by(FILE):

@@ -161,6 +161,14 @@ def test_a_faster_contract_that_gives_away_a_slower_one_is_a_warning(tmp_path: P
     assert any(text.startswith("SHFE.ru2105 has ticks, but SHFE.ru2109 has 1d bars") for text in result.warnings)
 
 
+def test_bars_in_trading_time_are_a_warning_because_the_strategy_gets_other_bars(tmp_path: Path) -> None:
+    lines = [f"2021-03-09 {end},8000,8005,7999,8001,110" for end in ("10:00", "11:15", "14:15", "15:00")]
+    (path := tmp_path / "AP105.csv").write_text("\n".join(["datetime,open,high,low,close,volume", *lines]))
+    result, seen = play(Data(play=[path], options=ReadOptions(period=3_600, stamped="end")), lambda *_: None)
+    assert [one.volume for one in seen if isinstance(one, Bar)] == [110, 1, 110]
+    assert any("counted in trading time" in text for text in result.warnings)
+
+
 def test_rejections_reach_the_strategy_and_the_report(tmp_path: Path) -> None:
     data = write(tmp_path / "a.csv", RISING)
     result, seen = play(
