@@ -10,10 +10,12 @@ import queue
 import sys
 import traceback
 import warnings
+from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Future, ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import redirect_stdout, suppress
+from copy import deepcopy
 from pathlib import Path
 from typing import Any, Final
 
@@ -120,13 +122,22 @@ def _run_all(tasks: Sequence[tuple[Any, ...]], jobs: int) -> Iterator[tuple[int,
 
 
 def run_one(source: loading.Source, values: Mapping[str, Any], setup: Setup, folder: Path) -> Row:
-    """Run one combination without its output. The file is loaded anew, so no run sees another's class attributes."""
+    """Run one combination without its output."""
     try:
         with open(os.devnull, "w", encoding="utf-8") as nowhere, redirect_stdout(nowhere):  # noqa: PTH123
-            result = setup.run(loading.load(source), values, Market(folder))
+            result = setup.run(_fresh(source), values, Market(folder))
     except (OperatorError, StrategyError):
         raise
     except Exception as error:
         message = "".join(traceback.format_exception_only(error)).strip().replace("\n", "; ")
         return dict.fromkeys(Statistics.__struct_fields__) | {"error": message}
     return msgspec.structs.asdict(result.statistics) | {"error": None}
+
+
+def _fresh(source: loading.Source) -> type:
+    """Return the strategy's class without what earlier runs have put in its lists, such as the prices of later days."""
+    if not isinstance(source, type):
+        return loading.load(source)
+    own = {name: getattr(source, name) for name in dir(source) if not name.startswith("__")}
+    copies = {name: deepcopy(value) for name, value in own.items() if isinstance(value, list | dict | set | deque)}
+    return type(source.__name__, (source,), copies | {"__module__": source.__module__})

@@ -6,7 +6,7 @@ import os
 from collections.abc import Callable
 from datetime import datetime, timedelta
 from pathlib import Path
-from typing import Any
+from typing import Any, ClassVar
 
 import polars as pl
 import pytest
@@ -241,6 +241,18 @@ def test_a_sweep_has_the_figures_of_single_runs_and_survives_a_failing_one(tmp_p
     assert table["error"][2].startswith("ZeroDivisionError")
     with pytest.raises(StrategyError, match="other processes cannot import Local"):
         sweep(type("Local", (Holder,), {"__module__": "a notebook"}), {"lots": [1, 2]}, path, jobs=2)
+
+
+def test_a_run_of_a_sweep_does_not_see_what_the_last_one_left_in_the_class(tmp_path: Path) -> None:
+    class Counter(Holder):
+        prices: ClassVar[list[float]] = []
+
+        def on_tick(self, tick: Tick) -> None:
+            self.prices.append(tick.last_price)
+            self.target("ru", len(self.prices))
+
+    table = sweep(Counter, {"lots": [1, 2]}, write(tmp_path / "a.csv", RISING), jobs=1)
+    assert table["volume"].to_list() == [10, 10]
 
 
 def test_the_annual_figures_are_those_that_empyrical_gave() -> None:
