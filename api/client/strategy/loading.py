@@ -15,7 +15,7 @@ from api.client.strategy.trader import checked_period
 
 MODULE: Final = "__strategy__"  # not `__main__`, so that the file's own main block does not run
 CALLBACKS: Final = ("on_start", "on_tick", "on_bar", "on_order", "on_fill", "on_stop")
-_LIBRARY: Final = ("api.client.", "vnpy_ctastrategy.template")  # the modules of the base classes
+_TEMPLATES: Final = "vnpy_ctastrategy.template"
 
 Source = str | Path | type  # a file, FILE:CLASS, or a class
 
@@ -54,7 +54,8 @@ def load(source: Source) -> type:
 
 
 def _is_strategy(kind: type) -> bool:
-    return not kind.__module__.startswith(_LIBRARY) and any(base.__module__.startswith(_LIBRARY) for base in kind.mro())
+    is_cta = any((base.__module__, base.__name__) == (_TEMPLATES, "CtaTemplate") for base in kind.__mro__)
+    return (is_cta or issubclass(kind, Strategy)) and not kind.__module__.startswith(("api.client.", _TEMPLATES))
 
 
 def parameters(kind: Any, values: Mapping[str, Any]) -> dict[str, Any]:

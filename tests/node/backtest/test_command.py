@@ -92,6 +92,17 @@ def test_a_mistake_gets_its_remedy(source: str, words: str, message: str, capsys
     assert "Traceback" not in told
 
 
+def test_a_subclass_of_another_class_of_the_libraries_is_no_strategy() -> None:
+    helpers = """
+from api.client.strategy import StrategyError
+CtaSignal = type("CtaSignal", (), {"__module__": "vnpy_ctastrategy.template"})
+class RsiSignal(CtaSignal): pass
+class Mistake(StrategyError): pass
+"""
+    Path("s.py").write_text(HOLDER + helpers)
+    assert backtest() == 0
+
+
 def test_an_exception_shows_only_the_strategys_frames_and_the_market_time(capsys: pytest.CaptureFixture[str]) -> None:
     assert backtest("--set", "lots=0") == 1
     lines = capsys.readouterr().err.splitlines()
