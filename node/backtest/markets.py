@@ -49,6 +49,11 @@ class Data:
     seed: int = 1
     config: Path | None = None  # for margins and fees; default: ./cluster.toml, or else the shipped one
 
+    def __post_init__(self) -> None:
+        for name in ("play", "history", "generate"):
+            if isinstance(value := getattr(self, name), str | Path):  # a text would be read letter by letter
+                object.__setattr__(self, name, [value])
+
 
 class Index(msgspec.Struct):
     """The table of contents of a converted market."""

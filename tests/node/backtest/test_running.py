@@ -199,6 +199,11 @@ def test_a_wrong_call_raises_with_the_market_time(tmp_path: Path, act: Any, mess
     assert raised.value.__notes__ == ["Market time: 2021-03-09 09:00:10.000"]
 
 
+def test_one_file_or_product_needs_no_list() -> None:
+    given: dict[str, Any] = {"play": "ticks", "history": Path("old"), "generate": "cu"}
+    assert Data(**given) == Data(play=["ticks"], history=[Path("old")], generate=["cu"])
+
+
 def test_files_are_converted_once_and_again_when_they_change(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = write(tmp_path / "a.csv", RISING)
     first = markets.open_market(Data(play=[path]))
