@@ -15,7 +15,8 @@ from typing import Final
 from node.errors import OperatorError
 
 BYTES_MAX: Final = 4 * 2**30  # above this, the least recently used markets are deleted
-_SOURCES: Final = ("backtest", "generator", "playback", "recordings", "terms")  # the packages that convert
+# The packages that convert
+_SOURCES: Final = "api/tables node/backtest node/exchange node/generator node/playback node/recordings node/terms"
 
 
 def root() -> Path:
@@ -50,9 +51,10 @@ def folder(inputs: object, build: Callable[[Path], None]) -> Path:
 @cache
 def _code() -> str:
     """Return a hash of the converting code, so that a corrected reader reads the files again."""
-    node, digest = Path(__file__).parents[1], hashlib.sha256()
-    for path in sorted(path for name in _SOURCES for path in (node / name).iterdir() if path.is_file()):
-        digest.update(path.read_bytes())
+    top, digest = Path(__file__).parents[2], hashlib.sha256()
+    for path in sorted(path for name in _SOURCES.split() for path in (top / name).rglob("*")):
+        if path.suffix in (".py", ".toml"):
+            digest.update(path.read_bytes())
     return digest.hexdigest()
 
 

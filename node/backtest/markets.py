@@ -135,7 +135,7 @@ def open_market(data: Data, progress: Progress = lambda *_: None) -> Market:
     if data.play:
         stamps = [
             [
-                (one.path.resolve(), one.member, one.size, one.path.stat().st_mtime_ns)
+                (one.path.resolve(), one.stem, one.member, one.size, one.path.stat().st_mtime_ns)
                 for one in source_files.find(paths)
             ]
             for paths in (data.play, data.history)

@@ -220,6 +220,13 @@ def test_files_are_converted_once_and_again_when_they_change(tmp_path: Path, mon
     assert list(cache.root().iterdir()) == [second.folder] != [first.folder]
 
 
+def test_the_name_of_a_link_is_part_of_the_cached_market(tmp_path: Path) -> None:
+    (tmp_path / "bars.csv").write_text("date,open,high,low,close,volume\n2021-03-09,4000,4050,3990,4045,9")
+    for code in ("rb2105", "hc2105"):
+        (link := tmp_path / f"{code}.csv").symlink_to("bars.csv")
+        assert markets.open_market(Data(play=[link])).resolve([]) == {f"SHFE.{code}": f"SHFE.{code}"}
+
+
 def test_a_fill_that_reverses_the_position_is_split_between_two_round_trips() -> None:
     trades = [("BUY", 100, 2), ("SELL", 110, 5), ("BUY", 104, 3), ("BUY", 1, 1)]
     fills = [
