@@ -6,12 +6,10 @@ of session, `_glide` saves the work that only a cluster needs, such as encoding 
 
 from __future__ import annotations
 
-import gc
 from array import array
 from bisect import bisect_left, bisect_right
 from collections import Counter, deque
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from decimal import Decimal
 from typing import Final
 
@@ -39,21 +37,10 @@ from node.exchange.trading_day import sessions, timers
 from node.exchange.types import MONEY_SCALE
 from node.playback import schedule
 from node.playback.files import Moment
+from node.recordings.reader import without_gc
 
 _TERMS: Final = msgspec.json.Decoder(OrderTerms, dec_hook=read_number, float_hook=read_decimal)
 _ORDER_EVENTS: Final = (happened.OrderAccepted, happened.OrderCancelled, happened.OrderModified)
-
-
-@contextmanager
-def _without_collections() -> Iterator[None]:
-    """Hold back the garbage collector. If the block frees as many objects as it creates, no collection is due."""
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if was_enabled:
-            gc.enable()
 
 
 class Engine:
@@ -108,7 +95,7 @@ class Engine:
                     place = bisect_right(parts, playback.position_ns, key=lambda one: one.last_ns)
                     if place != loaded:
                         self._catch_up()
-                        with _without_collections():
+                        with without_gc():
                             loaded, part = place, self._market.part(place)
                         progress(place, len(parts))
                     self._play(part)

@@ -57,8 +57,8 @@ def open_recording(
 
 
 @contextmanager
-def _no_collection() -> Iterator[None]:
-    """Pause the garbage collector, which would scan a day's lists again and again. They hold no cycles."""
+def without_gc() -> Iterator[None]:
+    """Pause the garbage collector, which would scan new snapshots again and again. They hold no cycles."""
     enabled = gc.isenabled()
     gc.disable()
     try:
@@ -101,7 +101,7 @@ class Recording:
         """
         source = self._rows((day.trading_day, day.contract.instrument_id), Report())
         if not day.period:
-            with _no_collection():
+            with without_gc():
                 return TickDay(source).snapshots()
         hours = source.hours
         found, trading = BarDay(source, self._stampings), hours.trading if hours else ()
