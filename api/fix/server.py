@@ -23,7 +23,7 @@ from api.backend.values import Caller
 from api.errors import TOO_MANY_REQUESTS, ApiError, Forbidden, Malformed, Unavailable
 from api.fix import schedule
 from api.fix.framing import Framer, UnreadableStream, frame
-from api.fix.logon import COMP_ID_MAX, Logon, read_logon
+from api.fix.logon import COMP_ID_MAX, Logon, check_sending_time, read_logon
 from api.fix.market_data import Feeds
 from api.fix.messages import InvalidMessage, Message, join, parse, timestamp
 from api.fix.order_messages import text_of
@@ -33,6 +33,7 @@ from api.identity.permissions import P, any_of
 from api.services import Services
 from api.sockets.connection import CLOSE_GRACE_S, RECEIVE_BYTES
 from api.sockets.outbox import OUTBOX_BYTES_MAX, Outbox
+from consensus.cluster_clock import BROADCAST_S
 from consensus.errors import ConsensusError
 from node.exchange.commands import OpenFixSession
 
@@ -156,6 +157,7 @@ class Connection:
             return
         caller = None
         try:
+            await self._let_clocks_agree(message)
             logon = read_logon(message, self._context.clock.wall_ns())
             caller = await self._server.gateway.log_in(logon.username, logon.password, self._address)
             key, connected = (caller.user_id, logon.name), self._server.connected
@@ -176,6 +178,15 @@ class Connection:
             self._refuse(message, str(problem), caller)
         except ApiError as error:
             self._refuse(message, text_of(error), caller)
+
+    async def _let_clocks_agree(self, logon: Message) -> None:
+        """Wait briefly if a Logon's time is wrong. When all clocks jump together, as on a laptop that wakes up, the
+        cluster's time follows only once the nodes have exchanged their readings.
+        """
+        try:
+            check_sending_time(logon, self._context.clock.wall_ns())
+        except InvalidMessage:
+            await trio.sleep(BROADCAST_S)
 
     async def _run_session(self, message: Message, logon: Logon, caller: Caller, bodies: list[str]) -> None:
         """Record a Logon in the Raft log, and serve its session. Raises ApiError or ConsensusError before it starts."""

@@ -346,3 +346,17 @@ async def test_a_client_whose_requests_wait_for_the_rate_limit_is_not_silent(nod
         for number in range(20):
             await alice.expect("0", (112, number))
     assert min(ticks[10:]) == 1
+
+
+@pytest.mark.parametrize(("later_s", "answer"), [(0, "A"), (-600, "5")])
+async def test_a_logon_waits_for_the_clusters_clock_to_follow_a_jump(node: Node, later_s: int, answer: str) -> None:
+    """When all clocks jump, as after a suspend, the leader keeps the old time until its peers have reported theirs."""
+    alice = Peer(node, *await node.add_trader("alice"))
+    await alice.connect()
+    logon = alice.message("A", (98, 0), (108, 300), (554, node.token(alice.user_id)))
+    node.clock.offset_ns = -600 * 10**9
+    await alice.stream.send_all(logon)
+    await trio.sleep(0.05)
+    node.clock.offset_ns = later_s * 10**9
+    reply = await alice.read()
+    assert (reply[35], "SendingTime" in reply.get(58, "")) == (answer, answer == "5")
