@@ -33,7 +33,6 @@ from api.identity.permissions import P, any_of
 from api.services import Services
 from api.sockets.connection import CLOSE_GRACE_S, RECEIVE_BYTES
 from api.sockets.outbox import OUTBOX_BYTES_MAX, Outbox
-from consensus.cluster_clock import BROADCAST_S
 from consensus.errors import ConsensusError
 from node.exchange.commands import OpenFixSession
 
@@ -43,6 +42,7 @@ T = TypeVar("T")
 LOGON_TIMEOUT_S: Final = 5.0
 REFUSALS_KEPT: Final = 10_000  # clients whose refused Logons are counted
 ENDING_S: Final = 1.0  # how long a Logon waits for the session's previous connection to end
+CLOCKS_S: Final = 0.5  # the nodes exchange clock readings this often
 POLL_S: Final = 0.005
 _EXPECTING: Final = re.compile(r"expect\D{1,12}([0-9]{1,15})", re.IGNORECASE).search  # in a Logout for a low number
 MAY_COPY: Final = {
@@ -186,7 +186,7 @@ class Connection:
         try:
             check_sending_time(logon, self._context.clock.wall_ns())
         except InvalidMessage:
-            await trio.sleep(BROADCAST_S)
+            await trio.sleep(CLOCKS_S)
 
     async def _run_session(self, message: Message, logon: Logon, caller: Caller, bodies: list[str]) -> None:
         """Record a Logon in the Raft log, and serve its session. Raises ApiError or ConsensusError before it starts."""
