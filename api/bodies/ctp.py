@@ -1,4 +1,4 @@
-"""What a CTP program needs to reach this exchange."""
+"""The settings with which a CTP program reaches this exchange."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a backtest returns: its figures, warnings and frames."""
+"""The result of a backtest: its figures, warnings and frames."""
 
 from __future__ import annotations
 

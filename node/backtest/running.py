@@ -20,7 +20,7 @@ LATENCY_S_MAX: Final = 3_600
 
 @dataclass(frozen=True)
 class Setup:
-    """What all runs of a sweep share, apart from the strategy and the market."""
+    """The settings that all runs of a sweep share, apart from the strategy and the market."""
 
     instruments: Sequence[str] = ()
     cash: float = CASH

@@ -37,7 +37,7 @@ class ImportRemoval(msgspec.Struct):
 
 
 class ImportedDay(msgspec.Struct):
-    """What has been imported for one trading day."""
+    """The imported history of one trading day."""
 
     trading_day: str
     periods: list[str]  # of its bars, without the 3-second bars that its ticks give

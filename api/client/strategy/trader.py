@@ -75,7 +75,7 @@ class Host(Protocol):
 
 
 class Watch:
-    """What the trader knows about one contract."""
+    """The trader's state for one contract."""
 
     __slots__ = ("bar_due_ns", "bar_start_ns", "contract", "order", "position", "retry_ns", "target", "tick")
 

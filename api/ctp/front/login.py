@@ -54,7 +54,7 @@ class Activity(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """What the parts of a trading session share."""
+    """The shared state of one trading session."""
 
     link: Link
     market: Market

@@ -1,4 +1,4 @@
-"""What all of a front's sessions share for one trading day: the contracts, their status and the exchange's clock."""
+"""The contracts, their status and the exchange's clock, which a front's sessions share for one trading day."""
 
 from __future__ import annotations
 

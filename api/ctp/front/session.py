@@ -1,4 +1,4 @@
-"""What trading and market data sessions share: the loop over requests, and the login's reply."""
+"""The base class of trading and market data sessions, with the request loop and the reply to a login."""
 
 from __future__ import annotations
 

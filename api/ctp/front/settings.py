@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class FrontSettings:
-    """How a front treats its programs.
+    """The settings of a CTP front.
 
     * `strict`: behave as a broker's production system does, where that is less convenient.
     * `secret`: accept only programs that have this secret, and trade for them in `account_id` with the front's own

@@ -27,7 +27,7 @@ def account(funds: Account) -> Row:
 
 
 class DayTotals:
-    """What an account has opened and closed today, and from that its positions at the start of the day.
+    """An account's openings and closes of today, which give its positions at the start of the day.
 
     CTP's YdPosition is fixed for the day, whereas the exchange counts only the older lots that are left.
     """

@@ -28,7 +28,7 @@ class _Sent(NamedTuple):
 
 
 class Numbering:
-    """What one client has received of each series."""
+    """One client's received rows of each series."""
 
     def __init__(self) -> None:
         self._sent: dict[Key, _Sent] = {}

@@ -1,4 +1,4 @@
-"""What a strategy sees and gets in a backtest, with values worked out by hand."""
+"""A strategy's ticks, bars and fills in a backtest, checked against fixed values."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Where a file has two plausible readings, the reader tests both against the data, or asks."""
+"""The reader tests both readings of an ambiguous file against its data, or asks."""
 
 import random
 
