@@ -170,6 +170,7 @@ async def serve_api(
         disconnects = partial(context.hub.session_registry.run, context.replica, services.leadership)
         nursery.start_soon(supervisor.run, "cancel_on_disconnect", disconnects)
         nursery.start_soon(supervisor.run, "klines", services.market.klines.run)
+        nursery.start_soon(server.fast_path.run)
         if context.post is not None:
             nursery.start_soon(supervisor.run, "mail", partial(context.post.run, partial(supervisor.count, "mail")))
         for protocol in server.protocols.values():
@@ -246,7 +247,7 @@ class ApiServer:
         self._detector = HandshakeDetector(self.protocols)
         context = services.context
         self.worker_pool = WorkerPool(services, context.worker_command, context.workers) if context.workers else None
-        self._fast_path = FastPathServer(services)
+        self.fast_path = FastPathServer(services)
         self._hypercorn: HypercornServer | None = None
         self._loading = trio.Lock()
         self._closing = False
@@ -254,7 +255,7 @@ class ApiServer:
     async def shut_down(self) -> None:
         """Close idle connections and WebSockets, and give requests in progress `GRACE_S` to finish."""
         self._closing = True
-        self._fast_path.close()
+        self.fast_path.close()
         if self._hypercorn is not None:
             await self._hypercorn.close()
         self.services.context.hub.close()
@@ -278,7 +279,7 @@ class ApiServer:
         Return the bytes already read of that request, or b"" if the connection ended.
         """
         try:
-            left = await self._fast_path.serve(stream, first, address)
+            left = await self.fast_path.serve(stream, first, address)
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             return b""
         return await self._detector.read(stream, left) if left else b""

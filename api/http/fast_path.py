@@ -13,23 +13,27 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from email.utils import formatdate
+from math import inf
 from typing import Final
 
 import trio
 
-from api import rest
+from api import poller, rest
 from api.cancellation import serving_client
 from api.http.dispatch import HttpRequest, HttpResponse, handle_request
 from api.http.head import EMPTY_LINE, END_OF_HEAD
-from api.http.tls import ClientStream
+from api.http.tls import ClientStream, receive_at_once, send_at_once
 from api.identity import forwarded
 from api.limits.defaults import HEAD_BYTES_MAX, KEEP_ALIVE_S, SEND_TIMEOUT_S
 from api.rest.route import JSON, Access, Route
 from api.services import Services
+from consensus.network.handshake import WOULD_BLOCK
+from consensus.ticks import next_tick
 
 PARTIAL_REQUEST_S: Final = 0.25  # wait this long for the rest of a request, then pass it to Hypercorn
 BODY_BYTES_MAX: Final = 65_536  # larger bodies go to Hypercorn, where the upload limit applies
 RECEIVE_BYTES: Final = 65_536
+IDLE_CHECKS: Final = 10  # searches for idle connections within `KEEP_ALIVE_S`
 _TARGET: Final = re.compile(r"(/[A-Za-z0-9._~/-]*)(?:\?([A-Za-z0-9._~=&:,-]*))?")  # nothing that needs decoding
 _NAME: Final = re.compile(r"[A-Za-z0-9-]+")
 _FORWARDED: Final = forwarded.HEADER.lower()
@@ -143,20 +147,34 @@ def fast_routes(routes: Sequence[Route]) -> list[Route]:
 
 
 class FastPathServer:
-    """A minimal HTTP/1.1 server that answers common REST requests without the overhead of Hypercorn and Quart."""
+    """A minimal HTTP/1.1 server that answers common REST requests without the overhead of Hypercorn and Quart.
+
+    A trio timeout costs a tenth of a request, so the usual request has none: `run` closes idle connections, and a
+    response gets a timeout only if the kernel does not accept it at once.
+    """
 
     def __init__(self, services: Services) -> None:
         self._services = services
         self._router = Router(fast_routes(rest.ROUTES))
-        self._idle: set[trio.CancelScope] = set()
+        self._idle: dict[poller.Registration, float] = {}  # waiting connections, and the time of their last response
         self._closing = False
         self._date = (0, b"")
+
+    async def run(self) -> None:
+        """Close the connections that have been idle for `KEEP_ALIVE_S`, until cancelled."""
+        while True:
+            await trio.sleep_until(next_tick(KEEP_ALIVE_S / IDLE_CHECKS))
+            self._close_idle(time.monotonic() - KEEP_ALIVE_S)
 
     def close(self) -> None:
         """Close idle connections now, and the others after their current response."""
         self._closing = True
-        for scope in self._idle:
-            scope.cancel()
+        self._close_idle(inf)
+
+    def _close_idle(self, before: float) -> None:
+        for registration in [one for one, since in self._idle.items() if since < before]:
+            del self._idle[registration]
+            registration.wake()
 
     async def serve(self, stream: ClientStream, first: bytes, address: str) -> bytes | None:
         """Serve a connection's simple HTTP requests. When one needs the full HTTP server, stop and return the bytes
@@ -165,14 +183,20 @@ class FastPathServer:
         Returns None at end of stream. Raises trio.BrokenResourceError or trio.ClosedResourceError if the client
         disconnects.
         """
-        with serving_client(stream.socket.fileno()):
-            return await self._serve(stream, first, address)
+        registration = poller.register(stream.socket.fileno())
+        try:
+            with serving_client(stream.socket.fileno()):
+                return await self._serve(stream, registration, first, address)
+        finally:
+            registration.leave()
 
-    async def _serve(self, stream: ClientStream, first: bytes, address: str) -> bytes | None:
+    async def _serve(
+        self, stream: ClientStream, registration: poller.Registration, first: bytes, address: str
+    ) -> bytes | None:
         buffer = bytearray(first)
         body_bytes_max = min(BODY_BYTES_MAX, self._services.context.settings.body_bytes_max)
         while True:
-            if not buffer and not await self._next(stream, buffer):
+            if not buffer and not await self._next(stream, registration, buffer):
                 return None
             await self._services.context.replica.turn()
             if buffer.startswith(EMPTY_LINE):
@@ -181,7 +205,7 @@ class FastPathServer:
             end = buffer.find(END_OF_HEAD)
             if end < 0:
                 with trio.move_on_after(PARTIAL_REQUEST_S):
-                    while end < 0 and len(buffer) <= HEAD_BYTES_MAX and await _receive(stream, buffer):
+                    while end < 0 and len(buffer) <= HEAD_BYTES_MAX and await _receive(stream, registration, buffer):
                         end = buffer.find(END_OF_HEAD)
             begin = end + len(END_OF_HEAD)
             head = read_head(bytes(buffer[:end])) if end >= 0 and begin <= HEAD_BYTES_MAX else None
@@ -191,7 +215,7 @@ class FastPathServer:
             stop = begin + head.length
             if len(buffer) < stop:
                 with trio.move_on_after(PARTIAL_REQUEST_S):
-                    while len(buffer) < stop and await _receive(stream, buffer):
+                    while len(buffer) < stop and await _receive(stream, registration, buffer):
                         pass
                 if len(buffer) < stop:
                     return bytes(buffer)
@@ -200,21 +224,32 @@ class FastPathServer:
             await self._send(stream, await handle_request(self._services, *found, request))
             if self._closing:
                 return None
+            if buffer:  # other clients go before a pipelined request
+                await trio.lowlevel.checkpoint()
 
-    async def _next(self, stream: ClientStream, buffer: bytearray) -> bool:
+    async def _next(self, stream: ClientStream, registration: poller.Registration, buffer: bytearray) -> bool:
         """Wait for the next request. Return False on timeout, disconnect or shutdown."""
-        with trio.move_on_after(KEEP_ALIVE_S) as scope:
-            self._idle.add(scope)
-            try:
-                return await _receive(stream, buffer)
-            finally:
-                self._idle.discard(scope)
-        return False
+        self._idle[registration] = time.monotonic()
+        try:
+            while True:
+                await registration.wait()
+                if registration not in self._idle:
+                    return False
+                try:
+                    data = receive_at_once(stream, RECEIVE_BYTES)
+                except WOULD_BLOCK:
+                    continue
+                if len(data) == RECEIVE_BYTES:
+                    registration.more()
+                buffer += data
+                return bool(data)
+        finally:
+            self._idle.pop(registration, None)
 
     async def _send(self, stream: ClientStream, response: HttpResponse) -> None:
         body = response.body
         assert isinstance(body, bytes), "fast path routes never stream"
-        head = "".join(f"{name.lower()}: {value}\r\n" for name, value in response.headers.items())
+        head = "".join([f"{name.lower()}: {value}\r\n" for name, value in response.headers.items()])
         data = b"HTTP/1.1 %d \r\n%bcontent-length: %d\r\ndate: %b\r\n\r\n%b" % (
             response.status,
             head.encode("latin-1"),
@@ -222,9 +257,11 @@ class FastPathServer:
             self._now(),
             body,
         )
-        with trio.move_on_after(SEND_TIMEOUT_S) as scope:
-            scope.shield = True  # send the result even during shutdown
-            await stream.send_all(data)
+        sent = send_at_once(stream, data)
+        if sent == len(data):
+            return
+        with trio.move_on_after(SEND_TIMEOUT_S, shield=True) as scope:  # send the result even during shutdown
+            await stream.send_all(data[sent:])
         if scope.cancelled_caught:
             raise trio.BrokenResourceError(f"the client did not read a response within {SEND_TIMEOUT_S:g} s")
 
@@ -263,7 +300,8 @@ def _http_request(head: Head, address: str, body: bytes) -> HttpRequest:
     )
 
 
-async def _receive(stream: ClientStream, buffer: bytearray) -> bool:
+async def _receive(stream: ClientStream, registration: poller.Registration, buffer: bytearray) -> bool:
+    registration.more()
     data = await stream.receive_some(RECEIVE_BYTES)
     buffer += data
     return bool(data)

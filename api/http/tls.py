@@ -190,6 +190,21 @@ def receive_at_once(stream: ClientStream, max_bytes: int) -> bytes:
         raise trio.BrokenResourceError(str(error)) from error
 
 
+def send_at_once(stream: ClientStream, data: bytes) -> int:
+    """Send as much of `data` as the kernel accepts without waiting, and return the number of bytes.
+
+    Raises trio.BrokenResourceError.
+    """
+    try:
+        if isinstance(stream, TlsStream):
+            return stream.send_now(data)
+        return os.write(stream.socket.fileno(), data)
+    except BlockingIOError:
+        return 0
+    except OSError as error:
+        raise trio.BrokenResourceError(str(error)) from error
+
+
 class Handshakes:
     """Performs and limits the TLS handshakes of one process."""
 
