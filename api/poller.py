@@ -1,4 +1,4 @@
-"""One edge-triggered epoll for all client connections of an event loop. Used by the node and by the standalone Python client.
+"""One edge-triggered epoll for all API connections of an event loop, in a node or in the Python client.
 
 Waiting on a socket in trio costs a system call and a cancel scope each time, which is as much as reading an order. Here
 each socket is registered once, and a single task waits for all of them. Where possible, that task also does the read

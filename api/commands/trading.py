@@ -192,7 +192,7 @@ def order_command(account: Account, terms: trading_schemas.OrderTerms, instrumen
         day_number(terms.gtd_day) if terms.gtd_day else 0,
     )
     try:
-        # An API worker passes a `Contract`, and leaves the wording of errors to the node (`api.workers.prepare`).
+        # Only `api.workers.retired` passes a `Contract`.
         risk.check_format(command, instrument if isinstance(instrument, Instrument) else None)
     except rejects.Refused as refused:
         raise Refused(refused.reject, refused.detail) from None

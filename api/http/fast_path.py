@@ -55,7 +55,7 @@ _UNUSUAL: Final = frozenset(
 )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Head:
     """The parsed request line and headers of an HTTP request that is simple enough to be served without Hypercorn."""
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from api.errors import LEADER_RETRY_MS, SERVICE_UNAVAILABLE, Unavailable
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class HttpRequest:
     """The parts of an HTTP request that are needed to authenticate and execute it."""
 
@@ -45,7 +45,7 @@ class Stream:
     what: str  # names the stream in the log; if empty, a successful end is not logged
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class HttpResponse:
     """An HTTP response, without the Content-Length header, which the server adds when sending it."""
 

@@ -51,7 +51,7 @@ class Result:
     document: bytes | None = None  # sent instead of `data`, with the route's content type
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Call:
     """A REST request that has been authenticated, authorised and parsed, as passed to a route's handler."""
 

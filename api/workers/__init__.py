@@ -12,7 +12,6 @@ The exchange runs in one thread. With `[api] workers` above 0, worker processes 
 | `pool`, `worker` | starts and restarts the workers; the worker process itself |
 | `protocol`, `link` | the messages between node and worker; their batching and flow control |
 | `remote_backend`, `backend_server` | the worker's `Backend`; the node's side of it |
-| `prepare`, `submit` | the fast path for new orders, in the worker and in the node |
 | `replica_status` | the worker's copy of the node's leader and clock |
 | `backpressure` | read scheduling and admission control in a worker |
 | `shared_rates` | rate limits across all processes |

@@ -32,13 +32,11 @@ from api.workers.protocol import (
     Listen,
     NodeStatus,
     Notification,
-    Place,
     Ready,
     Replied,
     Submit,
     UsageReport,
 )
-from api.workers.submit import PreparedSubmitter
 
 log = logging.getLogger(__name__)
 
@@ -119,14 +117,12 @@ class BackendServer:
         self._backend = services.backend
         self._number = number
         self._took = took
-        self._submitter = PreparedSubmitter(services, link.enqueue)
         self._subscriptions: dict[int, RemoteListener] = {}
         self._caller = lru_cache(CALLERS_MAX)(_caller)
         self._awaited = False  # the worker is blocked on a query result
         self._nursery: trio.Nursery
         self._handlers: dict[type, Callable[[Any], None]] = {
             Submit: self._submit,
-            Place: self._submit,
             Ask: self._ask,
             Do: lambda message: self._nursery.start_soon(self._do, message),
             Listen: self._listen,
@@ -161,7 +157,6 @@ class BackendServer:
                     "failed to handle a %s message from an API worker; closing its sockets", type(message).__name__
                 )
                 self._abandon_sockets()
-        self._submitter.propose()
         if self._awaited:
             self._awaited = False
             self.link.send()
@@ -177,18 +172,14 @@ class BackendServer:
 
     # Orders
 
-    def _submit(self, message: Submit | Place) -> None:
+    def _submit(self, message: Submit) -> None:
         try:
-            if isinstance(message, Place):
-                self._submitter.enter(message)
-            else:
-                self._enter(message)
+            self._enter(message)
         except Exception:
             log.exception("failed to submit orders that an API worker sent for user %s", message.user_id)
             self._reply(message, None)
 
     def _enter(self, message: Submit) -> None:
-        self._submitter.propose()  # keep the order: the same client may have sent prepared orders first
         orders, user_id = message.orders, message.user_id
         refusals: dict[int, OrderResponse] = {}
 
@@ -204,7 +195,7 @@ class BackendServer:
         if len(refusals) == len(orders):
             done(())
 
-    def _reply(self, message: Submit | Place, replies: Sequence[OrderResponse] | None) -> None:
+    def _reply(self, message: Submit, replies: Sequence[OrderResponse] | None) -> None:
         self.link.enqueue(Replied(message.number, replies))  # type: ignore[arg-type]
 
     def _record_usage(self, message: UsageReport) -> None:

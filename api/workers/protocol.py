@@ -18,7 +18,6 @@ from api.bodies.orders import OrderResult, Outcome
 from api.bodies.receipts import Receipt
 from api.errors import ApiError, ErrorBody
 from consensus.ports import ReplicaStatus
-from node.exchange.events import AnyEvent
 
 K = TypeVar("K")
 Usage = dict[str, dict[str, int]]  # bucket kind -> user or address -> tokens
@@ -91,30 +90,6 @@ class UsageReport(Message, frozen=True, tag=6):
     refused: int
 
 
-class Prepared(Message, frozen=True):
-    """An order that an API worker has already encoded as a command. The node must still check that the account belongs
-    to the user, and that the tick size is current.
-    """
-
-    account_id: str  # must belong to the user
-    instrument_id: str
-    tick_units: int  # must be the instrument's current tick size
-    command: bytes
-
-
-class Place(Message, frozen=True, tag=8):
-    """A message from an API worker to the node, with orders that the worker has already encoded as commands.
-
-    The node responds with the orders' events (`Executed`), or with finished responses (`Replied`) to which the worker
-    adds the clients' request ids.
-    """
-
-    number: int
-    user_id: str
-    key_id: str
-    orders: list[Prepared]
-
-
 class Ready(Message, frozen=True, tag=7):
     """A message that tells the node that an API worker has started and can take connections."""
 
@@ -163,18 +138,6 @@ class Replied(Message, frozen=True, tag=4):
     replies: msgspec.Raw
 
 
-class Executed(Message, frozen=True, tag=9):
-    """A message from the node to an API worker with the events that each of its submitted orders produced. All of them
-    come from one log entry.
-    """
-
-    number: int
-    index: int
-    time_ns: int
-    digest: bytes
-    results: list[list[AnyEvent]]
-
-
 class Failure(Message, frozen=True):
     """An ApiError, serialized so that the node can send it to an API worker."""
 
@@ -210,8 +173,8 @@ class UsageElsewhere(Message, frozen=True, tag=7):
     spent: Usage
 
 
-FromWorker = Submit | Ask | Do | Listen | Leave | UsageReport | Ready | Place
-FromNode = Init | NodeStatus | Replied | Answered | Notification | UsageElsewhere | Certificate | Executed
+FromWorker = Submit | Ask | Do | Listen | Leave | UsageReport | Ready
+FromNode = Init | NodeStatus | Replied | Answered | Notification | UsageElsewhere | Certificate
 
 # The argument type of each listener method. Methods that are not listed take no argument.
 ARGUMENT_TYPES: Final[dict[str, Any]] = {

@@ -26,18 +26,15 @@ from api.sockets.encoding import Update
 from api.workers import protocol as workers_protocol
 from api.workers.backpressure import Backpressure
 from api.workers.link import Link
-from api.workers.prepare import OrderPreparer
 from api.workers.protocol import (
     ARGUMENT_TYPES,
     Answer,
     Answered,
     Ask,
     Do,
-    Executed,
     Leave,
     Listen,
     Notification,
-    Place,
     Replied,
     Submit,
     result_type,
@@ -76,16 +73,10 @@ class RemoteBackend:
     takes_rows = False  # the worker expands packed rows into requests, which costs the node nothing
 
     def __init__(self, link: Link[workers_protocol.FromNode], *, traces: bool = False) -> None:
-        """Create an API worker's connection to the exchange. If `traces` is true, orders are sent to the node as the
-        original requests instead of as encoded commands, so that the node can trace them.
-        """
-        self._traces = traces
+        """Create an API worker's connection to the exchange. `traces` is ignored."""
         self._link = link
         self._numbers = count(1)
         self._submitted: dict[int, Done] = {}
-        self._placed: dict[int, tuple[Sequence[Order], Done]] = {}  # prepared submissions
-        self._preparer = OrderPreparer(self._look_up)
-        self._looked_up: set[str] = set()  # instruments with a lookup in progress
         self._awaited: dict[int, Callable[[Answered], None]] = {}
         self._subscriptions: dict[Hashable, Subscription] = {}
         self._by_number: dict[int, Subscription] = {}
@@ -95,7 +86,6 @@ class RemoteBackend:
         self._prefetched: list[tuple[backend_queries.Query[Any], Answer]] = []
         self._handlers: dict[type, Callable[[Any], None]] = {
             Replied: self._replied,
-            Executed: self._executed,
             Answered: self._answered,
             Notification: self._reported,
         }
@@ -145,44 +135,14 @@ class RemoteBackend:
         passed to the callback `done`.
         """
         number = next(self._numbers)
-        prepared = None if self._traces else self._preparer.prepare(caller, orders)
         self.backpressure.sent(number, len(orders))
-        if prepared is not None:
-            self._placed[number] = orders, done
-            self._link.enqueue(Place(number, caller.user_id, caller.key_id, prepared))
-            return {}
         self._submitted[number] = done
         self._link.enqueue(Submit(number, caller.user_id, caller.key_id, time.monotonic(), list(orders)))
         return {}
 
     def _replied(self, message: Replied) -> None:
         self.backpressure.answered(message.number)
-        replies = workers_protocol.replies_of(message.replies)
-        if (done := self._submitted.pop(message.number, None)) is None:
-            orders, done = self._placed.pop(message.number)
-            replies = None if replies is None else self._preparer.refused(orders, replies)
-        done(replies)
-
-    def _executed(self, message: Executed) -> None:
-        self.backpressure.answered(message.number)
-        orders, done = self._placed.pop(message.number)
-        done(self._preparer.answered(orders, message))
-
-    def _look_up(self, instrument_id: str) -> None:
-        """Ask the node for an instrument's contract terms without waiting, so that this worker can encode later orders
-        for it itself.
-        """
-        if instrument_id in self._looked_up:
-            return
-        self._looked_up.add(instrument_id)
-        number = next(self._numbers)
-
-        def came(answered: Answered) -> None:
-            self._looked_up.discard(instrument_id)
-            self._preparer.learn(self._outcome(answered.answer, backend_queries.Listed))
-
-        self._awaited[number] = came
-        self._link.enqueue(Ask(number, backend_queries.Listed([instrument_id])))
+        self._submitted.pop(message.number)(workers_protocol.replies_of(message.replies))
 
     # Queries
 

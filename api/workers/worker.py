@@ -97,7 +97,7 @@ class Worker:
         begin, status, *_ = link.exchange()
         assert isinstance(begin, Init)
         assert isinstance(status, NodeStatus)
-        self._backend = backend = RemoteBackend(link, traces=begin.traces)
+        self._backend = backend = RemoteBackend(link)
         self._clock, self._replica = Clock(), Replica(status.status, backend.backpressure)
         self._clock.ahead_ns = status.ahead_ns
         self._status_received = trio.Event()  # set and replaced on each status message

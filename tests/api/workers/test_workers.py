@@ -18,8 +18,6 @@ from api.backend.queries import Admit
 from api.client import TrioClient
 from api.context import ApiContext
 from api.workers import pool as workers_pool
-from api.workers.protocol import Place
-from api.workers.submit import PreparedSubmitter
 from consensus.overload import WINDOW_MIN
 from node.config.loader import load_config
 from node.exchange.commands import AdvanceClock, RevokeTokens
@@ -108,17 +106,7 @@ async def test_sockets_are_spread_over_workers_and_survive_the_death_of_another(
                 assert await second.closed() == 4403
 
 
-async def test_prepared_and_unprepared_orders_get_the_same_replies(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The node handles an instrument's first orders, because the worker does not know the instrument yet."""
-    enter, prepared = PreparedSubmitter.enter, []
-
-    def entered(placing: PreparedSubmitter, word: Place) -> None:
-        prepared.append(len(word.orders))
-        enter(placing, word)
-
-    monkeypatch.setattr(PreparedSubmitter, "enter", entered)
+async def test_a_worker_passes_on_the_reply_to_each_order(tmp_path: Path) -> None:
     async with exchange(tmp_path, workers=1) as cluster:
         node = await cluster.leader()
         alice, ours = await node.add_trader("alice")
@@ -145,7 +133,6 @@ async def test_prepared_and_unprepared_orders_get_the_same_replies(
                     assert only["receipt"]["state_hash"] == node.machine.digest().hex()
                     large = await trader.ask(type="submit_order", **order(ours, volume=10**9))
                     assert large["error"]["name"] == "VOLUME_OUTSIDE_LIMITS"
-                assert prepared == [1, 5, 1, 5, 1]
                 await node.has_free(0)
                 assert (await trader.ask(type="submit_order", **order(ours)))["error"]["name"] == "DISK_FULL"
 

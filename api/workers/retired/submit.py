@@ -19,7 +19,8 @@ from api.identity.principal import Principal
 from api.identity.tokens import claims_of
 from api.ports import Outcome
 from api.services import Services
-from api.workers.protocol import Executed, Message, Place, Replied
+from api.workers.protocol import Message, Replied
+from api.workers.retired.messages import Executed, Place
 from consensus.errors import ConsensusError
 from consensus.ports import Receipt
 from node.exchange import rejects

@@ -19,7 +19,7 @@ from api.commands.results import ResultBuilder
 from api.context import ApiContext
 from api.errors import SERVICE_UNAVAILABLE, ApiError
 from api.identity.principal import Principal
-from api.workers.protocol import Executed, Prepared
+from api.workers.retired.messages import Executed, Prepared
 from consensus.ports import Receipt
 from node.exchange.codec import encode_command
 from node.exchange.machine import Machine
