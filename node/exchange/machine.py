@@ -127,6 +127,8 @@ class Machine(State):
             if contests or retired:
                 contest_progress.observe(self, events)
             results.append(events)
+        if contests or retired:
+            contest_progress.end_entry(self, results)
         work.clear()
         idempotency_eviction.end_entry(self, len(commands))
         chained = blake2b(self._digest, digest_size=32)

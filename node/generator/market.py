@@ -15,6 +15,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from node.exchange.admin.contests import Status
 from node.exchange.codes import CONTINUOUS
 from node.exchange.commands import PlaySnapshot
 from node.exchange.contracts.instruments import Instrument
@@ -67,7 +68,7 @@ class GeneratedMarket:
             product = self._products[name]
             scenario = state.generator.scenario(name, time_ns, state.trading_day)
             profile = of_product(state, name, instruments[0])
-            product.advance(instruments, profile, scenario, elapsed_ns, state.trading_day)
+            product.advance(state, instruments, profile, scenario, elapsed_ns)
             if (index + self._steps) % turns == 0:
                 commands += [product.snapshot(state, month, rank, turns) for rank, month in enumerate(instruments)]
         return commands
@@ -89,6 +90,7 @@ class _Month:
         interest = instrument.played.open_interest if instrument.played is not None else 0
         self.book = GeneratedBook(rng, price, interest or usual_open_interest(profile))
         self.basis = 0.0
+        self.number = 0 if instrument.played is None else instrument.played.number  # of its latest snapshot
         self.tick_units = instrument.terms.tick_units
         self._log_anchor = math.log(price) - log_return
 
@@ -108,12 +110,17 @@ class _Product:
         self._activity = 1.0
 
     def advance(
-        self, instruments: Sequence[Instrument], profile: Profile, scenario: Scenario | None, elapsed_ns: int, day: int
+        self,
+        state: State,
+        instruments: Sequence[Instrument],
+        profile: Profile,
+        scenario: Scenario | None,
+        elapsed_ns: int,
     ) -> None:
         """Advance a product's simulated price by one half-second step."""
-        path, started = self._path, bool(self._months)
+        path, started, day = self._path, bool(self._months), state.trading_day
         self._months = {
-            instrument.instrument_id: self._month(instruments, rank, of_month(profile, rank))
+            instrument.instrument_id: self._month(state, instruments, rank, of_month(profile, rank))
             for rank, instrument in enumerate(instruments)
         }
         self._profile = profile
@@ -140,14 +147,18 @@ class _Product:
         elif self._scenario_day == day:  # a book that a scenario locked opens again when it ends
             path.log_return += min(0.0, self._gap(instruments[0], 1)) - min(0.0, self._gap(instruments[0], -1))
 
-    def _month(self, instruments: Sequence[Instrument], rank: int, profile: Profile) -> _Month:
+    def _month(self, state: State, instruments: Sequence[Instrument], rank: int, profile: Profile) -> _Month:
         instrument, nearest = instruments[rank], instruments[0]
         month = self._months.get(instrument.instrument_id)
-        if month is not None and month.tick_units == instrument.terms.tick_units:
-            return month
         played = instrument.played
+        overtaken = month is not None and played is not None and played.number > month.number  # by a recording
+        if month is not None and month.tick_units == instrument.terms.tick_units and not overtaken:
+            return month
+        awaited = any(
+            one.status != Status.FINISHED and one.includes(instrument) for one in state.contests.by_id.values()
+        )
         if played is not None and (
-            instrument.contested or played.bid_ticks or played.ask_ticks or has_quotes(instrument)
+            instrument.contested or awaited or played.bid_ticks or played.ask_ticks or has_quotes(instrument)
         ):
             price = played.mark_ticks or played.price_ticks  # unlike the last price, users cannot have moved these
         elif played is not None or instrument.day_volume:
@@ -185,5 +196,5 @@ class _Product:
         # While it is past the limit, the market makes no trades, because those would reward buying there.
         trades = limits[0] - 1 <= price <= limits[1] + 1 or self._scenario_day == state.trading_day
         made = month.book.snapshot(0, price, self._activity * trades, of_month(self._profile, rank), limits, steps)
-        number = snapshot_orders.next_number(state, name)
+        number = month.number = snapshot_orders.next_number(state, name)
         return PlaySnapshot(name, number, made.bids, made.asks, made.trades, made.open_interest, LEVELS_MAX)

@@ -985,6 +985,13 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "real_name must be 1 to {most} characters long, with no control characters and no leading or trailing spaces",
         "姓名须为 1 至 {most} 个字符，不能包含控制字符，首尾不能有空格",
     ),
+    "recording_in_round": (
+        (
+            "entrants of {name!r} hold {instrument_id}, whose price would jump to the recording's; finish the round "
+            "first, or wait until they have closed their positions"
+        ),
+        "{name!r} 的参赛者持有 {instrument_id}，开始回放会使其价格跳变；请先结束本轮，或等他们平仓",
+    ),
     "recording_in_the_past": (
         (
             "this exchange's clock is already at {now_ns:time} and cannot go back; play a recording of later days, or "
@@ -1102,6 +1109,10 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "请先设置合约 {instruments} 的结算价",
     ),
     "settlement_running": ("trading day {trading_day} is being settled", "交易日 {trading_day} 正在结算"),
+    "snapshot_in_recording": (
+        "{instrument_id} plays a recording, so it takes no generated snapshot",
+        "合约 {instrument_id} 正在回放行情，不接受模拟行情快照",
+    ),
     "snapshot_invalid": (
         (
             "a market snapshot of {instrument_id} must have sorted price levels, bids below asks, and sizes of 1 to "

@@ -28,7 +28,7 @@ SINCE_LEVEL_7 = {
     "plain_text", "import_removals_full",
     "stop_after_liquidation", "stop_queued_at_limit", "stop_while_halted", "stop_without_counterparty",
     "exchange_has_real_time", "moment_not_next", "no_playback", "recording_in_the_past", "snapshot_invalid",
-    "snapshot_not_next",
+    "snapshot_not_next", "snapshot_in_recording", "recording_in_round",
     "contest_account_fixed", "contest_account_retired", "contest_capital_range", "contest_end_early",
     "contest_entrants_full", "contest_excludes_instrument", "contest_frozen", "contest_full", "contest_name_invalid",
     "contest_name_taken", "contest_not_found", "contest_not_started", "contest_other_round", "contest_over",

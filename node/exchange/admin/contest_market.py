@@ -85,6 +85,11 @@ def _contests(state: State, instrument: Instrument) -> list[Contest]:
     return [contest for contest in running if _holds(contest, instrument)]
 
 
+def holder(state: State, instrument: Instrument) -> Contest | None:
+    """Return a running contest in which an entrant has a position in an instrument, or None."""
+    return next((one for one in state.contests.by_id.values() if one.running and _holds(one, instrument)), None)
+
+
 def _holds(contest: Contest, instrument: Instrument) -> bool:
     for entrant in contest.entrants.values():
         position = entrant.account.positions.get(instrument.instrument_id)

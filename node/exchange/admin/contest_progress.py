@@ -24,6 +24,7 @@ from node.exchange.events import (
     FillReversed,
     InstrumentStatusChanged,
     LiquidationEnded,
+    SnapshotPlayed,
     StatementCorrected,
     TradeBusted,
     TradeExecuted,
@@ -38,7 +39,7 @@ from node.exchange.stops import triggers
 from node.exchange.trading_day import sessions
 from node.exchange.types import MARKET_ACCOUNT, ConditionalState, FundsKind, InstrumentStatus, saturate
 
-SAMPLE_NS: Final = 5 * 10**9  # log time between samples of the entrants' equity
+SAMPLE_NS: Final = 5 * 10**9  # log time between periodic samples of the entrants' equity
 STEPS_PER_COMMAND: Final = 500  # accounts visited plus orders cancelled
 PENDING: Final = int(ConditionalState.PENDING)
 
@@ -82,19 +83,61 @@ def observe(state: State, events: list[Event]) -> None:
     elif reversals:  # a bust reverses each side of one trade, except the market account's
         other_id = reversals[1].account_id if len(reversals) > 1 else MARKET_ACCOUNT
         _count(state, reversals[0].account_id, other_id, -reversals[0].volume)
-    is_due = state.time_ns >= contests.sample_ns and state.settlements.running is None
-    if fair and (is_due or contest_market.may_have_changed(state, events)):
-        contest_market.refresh(state)
-        for contest in contests.by_id.values():
-            queue_forbidden(state, contest)
+    if fair:
+        if contest_market.may_have_changed(state, events):
+            _refresh(state)
+    elif _begin_sample(state):
+        for one in _running_entrants(state):
+            one.sample(one.equity())
+
+
+def end_entry(state: State, results: list[list[Event]]) -> None:
+    """Sample the entrants' equity after a log entry: everybody's if that is due, and otherwise the new extremes of
+    those whose instruments moved. Within an entry, one month of a spread may have moved before the other.
+    """
+    if not state.rules.fair_contests or state.settlements.running is not None:
+        return
+    if _begin_sample(state):
+        _refresh(state)
+        for one in _running_entrants(state):
+            one.record_sample(state.index)
+        return
+    moved: dict[str, bool] = {}
+    affected: dict[str, Entrant] = {}
+    for events in results:
+        for event in events:
+            if type(event) is SnapshotPlayed:
+                moved[event.instrument_id] = True
+            elif type(event) is TradeExecuted:
+                if not state.instruments[event.instrument_id].contested:
+                    moved[event.instrument_id] = True
+                for account_id in (event.buy_account_id, event.sell_account_id):
+                    if entrant := _competing(state, account_id):
+                        affected[account_id] = entrant
+    for one in _running_entrants(state) if moved else ():
+        for name, position in one.account.positions.items():
+            if name in moved and position.long.volume != position.short.volume:
+                affected[one.account.account_id] = one
+    for one in affected.values():
+        one.record_extreme(state.index)
+
+
+def _begin_sample(state: State) -> bool:
+    """Return True if the periodic sample is due, and schedule the next one."""
+    is_due = state.time_ns >= state.contests.sample_ns and state.settlements.running is None
     if is_due:
-        contests.sample_ns = state.time_ns + SAMPLE_NS
-        for contest in contests.by_id.values():
-            for one in contest.entrants.values() if contest.running else ():
-                if fair:
-                    one.record_sample(state.index)
-                else:
-                    one.sample(one.equity())
+        state.contests.sample_ns = state.time_ns + SAMPLE_NS
+    return is_due
+
+
+def _running_entrants(state: State) -> list[Entrant]:
+    return [one for contest in state.contests.by_id.values() if contest.running for one in contest.entrants.values()]
+
+
+def _refresh(state: State) -> None:
+    contest_market.refresh(state)
+    for contest in state.contests.by_id.values():
+        queue_forbidden(state, contest)
 
 
 def _competing(state: State, account_id: str) -> Entrant | None:

@@ -213,6 +213,12 @@ class Entrant:
         self.begin_curve().add(Sample(index, equity, encode_holdings(holdings)))
         self.sample(equity)
 
+    def record_extreme(self, index: int) -> None:
+        """Sample the equity if it is at a new peak, or deepens the drawdown."""
+        equity = saturate(self.equity() + self.settlement_gap())
+        if equity > self.peak_units or fall_from(self.peak_units, equity) > self.drawdown:
+            self.record_sample(index)
+
     def drawdown_at(self, equity_units: int) -> int:
         """Return the entrant's maximum drawdown so far, assuming that the equity is now `equity_units`."""
         return max(self.drawdown, fall_from(self.peak_units, equity_units))
@@ -223,7 +229,8 @@ class Entrant:
         self.peak_units = max(self.peak_units, equity_units)
 
     def score(self, trading_day: int, equity_units: int) -> Score:
-        drawdown = self.drawdown_at(equity_units + self.settlement_gap())
+        """Return the score at this equity. From level 8 on, only samples count for the drawdown, so it never falls."""
+        drawdown = self.drawdown_at(equity_units + self.settlement_gap()) if self.curve is None else self.drawdown
         return Score(trading_day, saturate(equity_units), drawdown, self.trades, self.lots)
 
     def standing(self, score: Score) -> Standing:

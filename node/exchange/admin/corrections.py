@@ -283,6 +283,8 @@ def _forget_day(instrument: Instrument) -> None:
     instrument.last_ticks = instrument.pre_settlement_ticks
     instrument.settlement_ticks = instrument.pre_open_interest = instrument.market_volume = 0
     instrument.day_volume = instrument.day_turnover_ticks = instrument.hour_volume = instrument.hour_turnover_ticks = 0
+    if instrument.played is not None:
+        instrument.played.reset_day()
     instrument.day_open_ticks = instrument.day_high_ticks = instrument.day_low_ticks = 0
 
 

@@ -258,6 +258,12 @@ class Instrument:
         """The price at which a contest values the instrument: the played market's own, or else the last price."""
         return self.played.mark_ticks if self.contested and self.played is not None else self.last_ticks
 
+    @property
+    def closing_ticks(self) -> int:
+        """The price at which the day would close now: a played market's own if that has traded today."""
+        played = self.played
+        return played.mark_ticks if played is not None and played.day_volume else self.mark_ticks
+
     def reach(self, direction: int) -> int:
         """Return the worst price, in ticks, at which an order may trade now: the daily price limit, or the edge of the
         price band if that is closer.

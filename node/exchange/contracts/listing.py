@@ -401,6 +401,7 @@ def _change_identity(state: State, instrument: Instrument, terms: Terms, prices:
     ) = prices
     instrument.assessed_ticks = instrument.last_ticks
     if instrument.played is not None:
+        instrument.played.reset_day()
         instrument.played.price_ticks = instrument.last_ticks
         instrument.played.mark_ticks = instrument.played.mark_ticks and instrument.last_ticks
 

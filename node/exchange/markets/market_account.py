@@ -18,7 +18,7 @@ from node.exchange.funds.ledger import Account, AccountSums, InsuranceFund
 from node.exchange.funds.positions import Position, ProductMargin
 from node.exchange.identity.users import User
 from node.exchange.limits.work_budget import WorkBudget
-from node.exchange.types import MARKET_ACCOUNT, MONEY_SCALE
+from node.exchange.types import MARKET_ACCOUNT, MONEY_SCALE, saturate
 
 DEPOSIT_UNITS: Final = 10**12 * MONEY_SCALE
 BACKSTOP_TICKS: Final = 10  # how far behind its best price the market closes any position of an entrant
@@ -74,7 +74,11 @@ class Played:
         "bid_ticks",
         "bids",
         "cash_units",
+        "day_turnover_ticks",
+        "day_volume",
         "generated",
+        "hour_turnover_ticks",
+        "hour_volume",
         "index",
         "mark_ticks",
         "net",
@@ -98,6 +102,9 @@ class Played:
         self.price_ticks = instrument.last_ticks  # the source's last price, which users cannot move
         # From level 8: the source's best prices (0: none), and its last price moved to lie between them.
         self.bid_ticks = self.ask_ticks = self.mark_ticks = 0
+        # From level 8: the instrument's totals of these names, for the source's trades alone. They give the settlement
+        # price, except on a recording's dates, where the limits yield to the recorded prices.
+        self.day_volume = self.day_turnover_ticks = self.hour_volume = self.hour_turnover_ticks = 0
         self.open_interest = 0  # the source's; the instrument's also includes what users hold
         self.net = 0  # lots bought from users, minus lots sold to them
         self.cash_units = 0  # the value of those sales, minus that of the purchases
@@ -115,6 +122,14 @@ class Played:
         self.ask_ticks = ask_ticks if lower <= ask_ticks <= upper else 0
         price = self.price_ticks if bid_ticks or ask_ticks or traded or not self.mark_ticks else self.mark_ticks
         self.mark_ticks = min(max(price, bid_ticks, lower), ask_ticks or upper, upper)
+
+    def count(self, price_ticks: int, lots: int) -> None:
+        """Add a trade of the source to the day's totals."""
+        self.day_volume = saturate(self.day_volume + lots)
+        self.day_turnover_ticks = saturate(self.day_turnover_ticks + price_ticks * lots)
+
+    def reset_day(self) -> None:
+        self.day_volume = self.day_turnover_ticks = self.hour_volume = self.hour_turnover_ticks = 0
 
     def backstop_ticks(self, direction: int) -> int:
         """Return the price at which an entrant's closing order of this direction fills whatever others have taken from

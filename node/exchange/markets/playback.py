@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from node.exchange import rejects
+from node.exchange.admin import contest_market
 from node.exchange.commands import PlayMoment, SetPace, StartPlayback, StopPlayback
 from node.exchange.events import Event, MomentPlayed, PlaybackChanged
 from node.exchange.identity.logins import check_known
@@ -48,6 +49,8 @@ def start(state: State, command: StartPlayback, raw: bytes, events: list[Event])
             raise Refused(rejects.PLAYBACK_REFUSED, Message("recording_in_the_past", now_ns=state.time_ns))
     elif command.recorded_time and (state.trading_day or state.instruments):
         raise Refused(rejects.PLAYBACK_REFUSED, Message("exchange_has_real_time"))
+    elif state.rules.fair_contests:
+        _check_not_held(state, command.instruments)
     events.append(PlaybackChanged())
     _clear_books(state, events)
     playback.recording, playback.name = command.recording, command.name
@@ -65,6 +68,17 @@ def start(state: State, command: StartPlayback, raw: bytes, events: list[Event])
     playback.request_id = command.request_id
     if state.rules.fair_contests:  # the generator's last quotes would stand until the recording jumps away from them
         _clear_books(state, events)
+
+
+def _check_not_held(state: State, instrument_ids: list[str]) -> None:
+    """Raise Refused if an entrant's position would take the foreseeable jump to a recording's first price."""
+    for name in instrument_ids:
+        instrument = state.instruments.get(name)
+        contest = None if instrument is None else contest_market.holder(state, instrument)
+        if contest is not None:
+            raise Refused(
+                rejects.PLAYBACK_REFUSED, Message("recording_in_round", instrument_id=name, name=contest.name)
+            )
 
 
 def stop(state: State, command: StopPlayback, raw: bytes, events: list[Event]) -> None:

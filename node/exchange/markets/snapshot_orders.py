@@ -45,6 +45,10 @@ def next_number(state: State, instrument_id: str) -> int:
 def play_snapshot(state: State, command: PlaySnapshot, raw: bytes, events: list[Event]) -> None:
     check_known(state, command, state.rules.has_market)
     instrument = state.instrument(command.instrument_id)
+    if state.rules.fair_contests and state.playback.plays(instrument.instrument_id):  # sent before the recording began
+        raise Refused(
+            rejects.SNAPSHOT_OUT_OF_ORDER, Message("snapshot_in_recording", instrument_id=command.instrument_id)
+        )
     expected = next_number(state, instrument.instrument_id)
     if command.number != expected:
         raise Refused(
@@ -146,6 +150,8 @@ def _trade(
 ) -> None:
     """Execute one recorded or generated trade, as an immediate-or-cancel order against the queue at its price."""
     played.price_ticks = price
+    if state.rules.fair_contests and not state.playback.recorded_time:
+        played.count(price, lots)
     makers, key = played.side(-direction), -direction * price
     _remove_from(played, makers, key + 1)
     _remove_from(played, played.side(direction), -key)

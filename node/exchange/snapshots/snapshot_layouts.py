@@ -246,7 +246,8 @@ PRESENCE: Final = Layout(ArmedSessions, linked="armed agenda")
 MARKET: Final = Layout(MarketAccount, stored="deposit_units", derived="owner")
 PLAYED: Final = Layout(
     Played,
-    stored="number index order_count price_ticks open_interest net cash_units generated bid_ticks ask_ticks mark_ticks",
+    stored="number index order_count price_ticks open_interest net cash_units generated bid_ticks ask_ticks mark_ticks "
+    "day_volume day_turnover_ticks hour_volume hour_turnover_ticks",
     linked="bids asks",
     derived="owner position",
 )

@@ -85,7 +85,7 @@ def locked_direction(instrument: Instrument) -> int:
         best = instrument.book.best(direction)
         waiting = rate and best is not None and best.price_ticks == limit
         untraded = not (instrument.day_volume or instrument.contested)
-        if waiting and (instrument.mark_ticks == limit or untraded):
+        if waiting and (instrument.closing_ticks == limit or untraded):
             return direction
     return 0
 

@@ -154,6 +154,8 @@ def _begin_last_hour(state: State, calendar: Calendar) -> int:
         if instrument.terms.calendar == calendar.calendar_id:
             instrument.hour_volume = instrument.day_volume
             instrument.hour_turnover_ticks = instrument.day_turnover_ticks
+            if (played := instrument.played) is not None:
+                played.hour_volume, played.hour_turnover_ticks = played.day_volume, played.day_turnover_ticks
             count += 1
     return count
 

@@ -417,6 +417,8 @@ def _end_day(state: State, instrument: Instrument, trading_day: int, locked: int
     instrument.day_volume = instrument.day_turnover_ticks = instrument.market_volume = 0
     instrument.day_open_ticks = instrument.day_high_ticks = instrument.day_low_ticks = 0
     instrument.hour_volume = instrument.hour_turnover_ticks = 0
+    if instrument.played is not None:
+        instrument.played.reset_day()
 
 
 def expires(instrument: Instrument, cutoff: int) -> bool:

@@ -81,11 +81,16 @@ def from_trades(instrument: Instrument) -> Price:
 
 def _traded_price(instrument: Instrument) -> Price:
     volume, turnover = instrument.day_volume, instrument.day_turnover_ticks
+    early_volume, early_turnover = instrument.hour_volume, instrument.hour_turnover_ticks
+    played = instrument.played
+    if played is not None and played.day_volume:  # users must not move the limits within which it plays tomorrow
+        volume, turnover = played.day_volume, played.day_turnover_ticks
+        early_volume, early_turnover = played.hour_volume, played.hour_turnover_ticks
     rule = instrument.terms.settlement_rule
     if rule == LAST_PRICE or instrument.contested:  # users could move an average, and foresee it on the last day
-        return Price(instrument.mark_ticks, int(PriceSource.LAST_PRICE))
-    if rule == LAST_HOUR_AVERAGE and volume > instrument.hour_volume:
-        ticks = half_even(turnover - instrument.hour_turnover_ticks, volume - instrument.hour_volume)
+        return Price(instrument.closing_ticks, int(PriceSource.LAST_PRICE))
+    if rule == LAST_HOUR_AVERAGE and volume > early_volume:
+        ticks = half_even(turnover - early_turnover, volume - early_volume)
         return Price(ticks, int(PriceSource.LAST_HOUR_AVERAGE))
     return Price(half_even(turnover, volume), int(PriceSource.DAY_AVERAGE))
 

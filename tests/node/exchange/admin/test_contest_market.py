@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from node.exchange import commands, rejects
-from node.exchange.admin.contests import Status
+from node.exchange.admin.contests import ONE, Status
+from node.exchange.codec import encode_command
 from node.exchange.events import OrderCancelled, TradeExecuted
 from node.exchange.markets.snapshot_orders import next_number
+from node.exchange.trading_day import settlement_prices
+from node.exchange.trading_day.scheduled_terms import locked_direction
 from node.exchange.types import (
     RATE_SCALE,
     CancelReason,
@@ -15,8 +19,10 @@ from node.exchange.types import (
     ConditionType,
     InstrumentStatus,
     PriceType,
+    SettlementRule,
     VolumeCondition,
 )
+from node.generator.market import GeneratedMarket
 from node.messages.render import english
 from tests.node.exchange.admin.test_contests import CAPITAL, CU, FEE, Cup
 from tests.node.exchange.driver import BUY, CLOSETODAY, IOC, SELL, YUAN, code, copper, of
@@ -36,7 +42,7 @@ class PlayedCup(Cup):
 
     def quote(self, bid: int, ask: int, *trades: tuple[int, int, int]) -> list:
         sides = ([(price, 5)] if price else [] for price in (bid, ask))
-        return self.do(commands.PlaySnapshot(CU, next_number(self.machine, CU), *sides, list(trades)))
+        return play(self, *sides, list(trades))
 
     def print_at(self, price: int, lots: int = 1) -> None:
         """Have two outsiders take the market's lots on one side, and trade with each other beyond them."""
@@ -55,10 +61,18 @@ def cup() -> PlayedCup:
     return PlayedCup()
 
 
-def start(cup: Cup, source: str, instrument_id: str = CU) -> None:
+def play(cup: Cup, *book: list) -> list:
+    """Play a snapshot's bids, asks and trades as the current source would."""
+    snapshot, at = commands.PlaySnapshot(CU, next_number(cup.machine, CU), *book), cup.machine.playback.position_ns
+    return cup.do(
+        commands.PlayMoment(RECORDING, at, at + 1, [snapshot]) if cup.machine.playback.plays(CU) else snapshot
+    )
+
+
+def start(cup: Cup, source: str, instrument_id: str = CU) -> list:
     now = cup.machine.time_ns
-    recording = commands.StartPlayback(RECORDING, "r", [instrument_id], now, now + 10**13, False, 1_000, True)
-    cup.do(recording if source == "recording" else commands.SetGenerator(True))
+    recording = commands.StartPlayback(RECORDING, "r", [instrument_id], now, now + 10**13, False, 1_000, False)
+    return cup.do(recording if source == "recording" else commands.SetGenerator(True))
 
 
 def fills(events: list) -> list[tuple[int, int]]:
@@ -263,7 +277,7 @@ def test_entrants_wait_for_the_first_snapshot(source: str) -> None:
     assert code(cup.place(cup.ada, BUY, 2, 6_300)) == rejects.CONTEST_NOT_OPEN.code
     assert reasons(cup.let_pass(1)) == [CancelReason.BY_ADMINISTRATOR]
     cup.check_snapshot()
-    cup.do(commands.PlaySnapshot(CU, 1, [(6_998, 5)], [(7_002, 5)], []))
+    play(cup, [(6_998, 5)], [(7_002, 5)], [])
     assert fills(cup.place(cup.ada, BUY, 2, 7_002)) == [(7_002, 2)]
 
 
@@ -296,3 +310,94 @@ def test_a_liquidation_waits_at_the_mark_while_the_market_has_no_prices(cup: Pla
     cup.do(commands.ForceLiquidate(cup.ada, "test"))
     assert [fills(cup.let_pass(1)) for _ in range(3)] == [[]] * 3
     assert fills(cup.quote(7_000, 7_004)) == [(7_000, 2)]
+
+
+def test_a_recording_cannot_start_under_an_entrants_position(cup: PlayedCup) -> None:
+    start(cup, "generator")
+    cup.quote(7_098, 7_102, (7_100, 1, BUY))
+    cup.place(cup.ada, SELL, 1, 7_098)
+    assert code(start(cup, "recording")) == rejects.PLAYBACK_REFUSED.code
+    cup.status(Status.FINISHED)
+    start(cup, "recording")
+    assert cup.machine.playback.plays(CU)
+
+
+def test_a_generated_snapshot_that_arrives_after_the_start_of_a_recording_is_rejected(cup: PlayedCup) -> None:
+    start(cup, "generator")
+    late = commands.PlaySnapshot(CU, next_number(cup.machine, CU), [(7_098, 5)], [(7_102, 5)], [])
+    start(cup, "recording")
+    cup.do(late)
+    assert fills(cup.place(cup.ada, SELL, 1, 7_098)) == []
+
+
+def generate(cup: PlayedCup, market: GeneratedMarket) -> int:
+    """Play one step of the generator, and return its price."""
+    for snapshot in market.step(cup.machine, cup.machine.time_ns):
+        cup.do(snapshot)
+    return cup.instrument.played.mark_ticks
+
+
+def test_the_generator_continues_from_a_recording_that_played_between_two_of_its_steps(cup: PlayedCup) -> None:
+    start(cup, "generator")
+    generate(cup, market := GeneratedMarket(1))
+    start(cup, "recording")
+    cup.quote(7_298, 7_302, (7_300, 1, BUY))
+    cup.do(commands.StopPlayback(RECORDING))
+    assert generate(cup, market) == pytest.approx(7_300, abs=5)
+
+
+def test_users_cannot_choose_where_the_generator_restarts_before_a_round(cup: PlayedCup) -> None:
+    cup.do(commands.ResetContest(1, 1))
+    cup.settle()
+    cup.trade(cup.friend, cup.outsider, 1, 7_690)
+    start(cup, "generator")
+    assert generate(cup, GeneratedMarket(1)) == pytest.approx(7_000, abs=5)
+
+
+@pytest.mark.parametrize(
+    ("rule", "expected"),
+    [
+        (SettlementRule.DAY_AVERAGE, 7_010),
+        (SettlementRule.LAST_HOUR_AVERAGE, 7_010),
+        (SettlementRule.LAST_PRICE, 7_020),
+    ],
+)
+def test_users_cannot_move_the_settlement_price_before_a_round(cup: PlayedCup, rule: int, expected: int) -> None:
+    cup.do(commands.ResetContest(1, 1))
+    cup.instrument.terms = replace(cup.instrument.terms, settlement_rule=int(rule))
+    cup.quote(7_018, 7_022, (7_020, 1, BUY))
+    cup.print_at(7_700, 20)
+    cup.place(cup.friend, BUY, 1, 7_700)
+    assert locked_direction(cup.instrument) == 0, "a locked day would widen the limits"
+    cup.check_snapshot()
+    cup.settle()
+    assert cup.instrument.pre_settlement_ticks == expected
+    cup.quote(7_098, 7_102, (7_100, 1, BUY))
+    assert settlement_prices.from_trades(cup.instrument).ticks == 7_100
+
+
+def test_a_loss_between_two_periodic_samples_stays_in_the_drawdown(cup: PlayedCup) -> None:
+    cup.place(cup.ada, BUY, 2, 7_002)
+    cup.quote(7_098, 7_102, (7_100, 1, BUY))
+    peak = cup.scores()[0].equity_units
+    cup.quote(6_898, 6_902, (6_900, 1, SELL))
+    assert cup.scores()[0].drawdown == 20_000 * YUAN * ONE // peak
+    cup.quote(7_098, 7_102, (7_100, 1, BUY))
+    assert cup.scores()[0].drawdown == 20_000 * YUAN * ONE // peak
+    cup.check_snapshot()
+
+
+def test_months_that_move_together_give_a_spread_no_drawdown(cup: PlayedCup) -> None:
+    months, machine = (CU, "SHFE.cu2702"), cup.machine
+    cup.do(copper(instrument_id=months[1]))
+
+    def move(price: int) -> None:
+        book = [(price - 1, 5)], [(price + 1, 5)], [(price, 1, BUY)]
+        raws = [encode_command(commands.PlaySnapshot(name, next_number(machine, name), *book)) for name in months]
+        machine.apply(machine.index + 1, machine.real_ns + 6 * 10**9, raws)
+
+    move(7_000)
+    cup.place(cup.ada, BUY, 1, 7_001)
+    cup.place(cup.ada, SELL, 1, 6_999, instrument=months[1])
+    move(6_900)
+    assert cup.scores()[0].drawdown == (2 * FEE + 100 * YUAN) * ONE // CAPITAL
