@@ -147,6 +147,8 @@ async def test_a_provisional_result_is_corrected_and_the_rounds_are_totalled(nod
 
 async def test_a_recording_waits_during_a_pause(node: Node, root: str) -> None:
     await open_cup(node, root)
+    await ask(node, root, "POST", f"{CUP}/reset", round=1)  # no recording starts while entrants hold positions
+    await ask(node, root, "POST", f"{CUP}/open")
     await node.apply(StartPlayback("0" * 64, "ticks", [COPPER], 10**18, 2 * 10**18, False, 1_000))
     for action, body, playing in (("pause", {}, False), ("open", {}, True), ("pause", {"halt_market": False}, True)):
         await ask(node, root, "POST", f"{CUP}/{action}", **body)
