@@ -23,7 +23,9 @@ FIRST_MONDAY: Final = day_number(2050_01_03)
 class Disguise:
     """Renames a recording's contracts, and moves its dates by whole weeks and its prices by whole ticks.
 
-    Each product's first price is rounded up to one significant digit of ticks, and its months keep their differences.
+    Each product's first price is rounded up to 1, 2 or 5 times a power of ten ticks, and its months keep their
+    differences. Price limits are left out, because they are a known share of the real price, and so is the open
+    interest, which identifies the day.
     The same files always get the same disguise, so that `up --play` can continue their exchange.
     """
 
@@ -42,7 +44,7 @@ class Disguise:
         codes = (code for code in map(_code, count()) if code not in used)
         for ((exchange, _), months), code in zip(products.items(), codes, strict=False):
             price = next((price for day in months.values() if (price := day.pre_settlement or day.open)), 0)
-            shift = -price % 10 ** (len(str(price)) - 1)
+            shift = _round_up(price) - price
             for month, name in enumerate(sorted(months), 1):
                 self._names[name], self._shifts[name] = f"{exchange}.{code}{month}", shift
 
@@ -66,13 +68,16 @@ class Disguise:
     def day(self, day: Day) -> Day:
         """Disguise a day's summary. It keeps its product until `terms`, because that decides margins and fees."""
         move = self._mover(day)
-        prices = "pre_settlement", "upper_limit", "lower_limit", "settlement", "open", "high", "low", "close"
+        prices = "pre_settlement", "settlement", "open", "high", "low", "close"
         return replace(
             day,
             contract=replace(day.contract, instrument_id=self._names[day.contract.instrument_id]),
             trading_day=day_of(day_number(day.trading_day) + self._days),
             first_ns=day.first_ns + self._ns,
             last_ns=day.last_ns + self._ns,
+            upper_limit=0,
+            lower_limit=0,
+            open_interest=0,
             **{name: move(getattr(day, name)) for name in prices},
         )
 
@@ -85,7 +90,7 @@ class Disguise:
                 [(price + shift, lots) for price, lots in row.bids],
                 [(price + shift, lots) for price, lots in row.asks],
                 [(price + shift, lots, direction) for price, lots, direction in row.trades],
-                row.open_interest,
+                0,
                 row.auction,
                 move(row.last),
                 move(row.high),
@@ -108,7 +113,6 @@ class Disguise:
                 bar.close + shift,
                 bar.volume,
                 bar.turnover and bar.turnover + shift * bar.volume,
-                bar.open_interest,
             )
             for bar in bars
         ]
@@ -117,6 +121,16 @@ class Disguise:
     def terms(terms: ListInstrument) -> ListInstrument:
         """Remove the real product and its name from the terms of a renamed contract."""
         return replace(terms, name=terms.instrument_id.partition(".")[2], product=_product_of(terms.instrument_id))
+
+
+def _round_up(price: int) -> int:
+    """Round a price up to 1, 2 or 5 times a power of ten.
+
+    >>> _round_up(2_000), _round_up(2_001), _round_up(7_400)
+    (2000, 5000, 10000)
+    """
+    unit: int = 10 ** (len(str(price)) - 1)
+    return next(step * unit for step in (0, 1, 2, 5, 10) if step * unit >= price)
 
 
 def _code(number: int) -> str:

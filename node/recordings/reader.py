@@ -107,6 +107,12 @@ class Recording:
         found, trading = BarDay(source, self._stampings), hours.trading if hours else ()
         return bar_paths.snapshots_of(found.bars, day.period, trading, self._open_interest_before(day), found.ends)
 
+    def merged_snapshots(self, day: Day, period: int) -> list[Snapshot]:
+        """Return the snapshots that the day would have if the files held bars of `period` seconds."""
+        hours = self._rows((day.trading_day, day.contract.instrument_id), Report()).hours
+        trading = hours.trading if hours else ()
+        return bar_paths.snapshots_of(self.bars(day, period), period, trading, self._open_interest_before(day))
+
     def _open_interest_before(self, day: Day) -> int:
         place = bisect_left(self.days, day.trading_day, key=lambda one: one.trading_day)
         earlier = (self.days[index] for index in reversed(range(place)))

@@ -20,7 +20,7 @@ from node.cli.subcommands import group, subcommand
 from node.console.playback_line import describe
 from node.exchange.markets.playback_state import SPEED_MAX, SPEED_SCALE, STEP_NS_MAX
 from node.exchange.types import MONEY_SCALE
-from node.recordings.model import Day, play_warnings
+from node.recordings.model import Day
 from node.recordings.options import ReadOptions
 
 if TYPE_CHECKING:
@@ -86,10 +86,17 @@ def play(
     blind: Annotated[
         bool, typer.Option("--blind", help="Hide the files, dates, contracts and price level from users.")
     ] = False,
+    mixed: Annotated[
+        bool,
+        typer.Option(
+            "--mixed", help="Keep each file's resolution, although ticks and short bars give away longer bars."
+        ),
+    ] = False,
 ) -> Playback:
     """Play recorded ticks or bars as orders on the running exchange, adding any contracts that it does not list."""
     from node.playback.disguise import Disguise
     from node.playback.packing import Packer
+    from node.playback.resolution import playable
 
     status = client.playback()
     recorded_time = status.recorded_time
@@ -98,16 +105,17 @@ def play(
             "--on cannot be used on an exchange started with `up --play`, whose clock follows recorded dates"
         )
     with read_files(files, options) as recording, progress_bar() as progress:
-        for line in (*findings(recording.report), *(f"Warning: {one}" for one in play_warnings(recording.days))):
+        days, snapshots, notes = playable(recording, mixed=mixed)
+        for line in (*findings(recording.report), *notes):
             typer.echo(line, err=True)
-        days, disguise = recording.days, None
+        disguise = None
         if blind:
             today = int((status.trading_day or "0").replace("-", ""))
             disguise = Disguise(days, listed=[one.instrument_id for one in client.instruments()], after_day=today)
         shown = days if disguise is None else [disguise.day(day) for day in days]
         targets = {} if recorded_time else _targets(client, shown, on)
         packer = Packer(client.upload_recording, disguise=disguise)
-        packer.add_days(days, recording.snapshots, targets, lambda done: progress("Uploading", done, len(days)))
+        packer.add_days(days, snapshots, targets, lambda done: progress("Uploading", done, len(days)))
         digest = packer.finish(name_of(files), recorded_time=recorded_time)
     return client.start_playback(digest, speed=speed, paused=paused)
 

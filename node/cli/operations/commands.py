@@ -259,15 +259,20 @@ def up(
     blind: Annotated[
         bool, typer.Option("--blind", help="With --play: hide the files, dates, contracts and price level from users.")
     ] = False,
+    mixed: Annotated[
+        bool, typer.Option("--mixed", help="With --play: keep each file's resolution, although that gives prices away.")
+    ] = False,
 ) -> None:
     """Run the whole cluster on this machine, with a simulated market and a live status table, until Ctrl-C."""
     from node.cli.operations.up import run
 
     more, recording = context.args if context is not None else [], None
-    if play or history or speed or paused or restart or blind or more:
+    if play or history or speed or paused or restart or blind or mixed or more:
         from node.cli.operations.up_play import parse_request
 
-        recording = parse_request(play or [], history or [], speed, more, paused=paused, restart=restart, blind=blind)
+        recording = parse_request(
+            play or [], history or [], speed, more, paused=paused, restart=restart, blind=blind, mixed=mixed
+        )
     seconds = 0.0 if once else seconds
     raise typer.Exit(run(config, demo=not no_demo, plain=plain, seconds=seconds, play=recording, classroom=classroom))
 

@@ -26,9 +26,10 @@ from node.local.cluster import check_free
 from node.playback import opening
 from node.playback.disguise import Disguise
 from node.playback.packing import Packer
+from node.playback.resolution import playable
 from node.playback.store import Store
 from node.recordings.imports import bar_commands, tick_commands
-from node.recordings.model import DAILY, Day, play_warnings
+from node.recordings.model import DAILY, Day
 from node.recordings.options import ReadOptions
 from node.security import disk_identity
 
@@ -48,6 +49,7 @@ class PlayRequest:
     paused: bool = False
     restart: bool = False
     blind: bool = False
+    mixed: bool = False
 
 
 def parse_request(
@@ -59,6 +61,7 @@ def parse_request(
     paused: bool,
     restart: bool,
     blind: bool = False,
+    mixed: bool = False,
 ) -> PlayRequest:
     """Validate the playback options of `qaexchange up --play`.
 
@@ -85,6 +88,7 @@ def parse_request(
             paused=paused,
             restart=restart,
             blind=blind,
+            mixed=mixed,
         )
 
     return typer.main.get_command(parser).main(more, "qaexchange up", standalone_mode=False)
@@ -123,12 +127,12 @@ def pack(config: ClusterConfig, asked: PlayRequest, packed: Store) -> str:
     Raises OperatorError.
     """
     with read_files(asked.files, asked.options) as recording, progress_bar() as progress:
-        for line in (*findings(recording.report), *(f"Warning: {one}" for one in play_warnings(recording.days))):
+        days, snapshots, notes = playable(recording, mixed=asked.mixed)
+        for line in (*findings(recording.report), *notes):
             typer.echo(line)
-        days = recording.days
         disguise = Disguise(days) if asked.blind else None
         packer = Packer(packed.write, [*config.instruments, *config.contracts], disguise)
-        packer.add_days(days, recording.snapshots, None, lambda done: progress("Packing", done, len(days)))
+        packer.add_days(days, snapshots, None, lambda done: progress("Packing", done, len(days)))
     if asked.history:
         packer.add_history(_history(asked, days, disguise))
     return packer.finish(name_of(asked.files), recorded_time=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import json
 import re
 from pathlib import Path
@@ -105,15 +106,43 @@ def test_up_gives_each_recording_its_own_exchange(
 
 
 @pytest.mark.integration
-async def test_ticks_played_with_bars_give_a_warning(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+async def test_ticks_played_with_bars_become_such_bars(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Otherwise the ticks would show where the bar will close, while its book still stands at the open."""
     config, store = load_config(default.path(), {}), Exchange(tmp_path).store
     bars = tmp_path / "ru2109.csv"
-    rows = (f"2021-03-10 09:{minute:02}:00,14000,14010,13990,14005,7" for minute in range(0, 60, 5))
+    rows = (f"2021-03-10 14:{minute:02}:00,14000,14010,13990,14005,7" for minute in range(0, 60, 5))
     bars.write_text("\n".join(["datetime,open,high,low,close,volume", *rows]))
-    up_play.pack(config, PlayRequest(files=[bars], options=ReadOptions()), store)
-    assert "Warning" not in capsys.readouterr().out
-    up_play.pack(config, PlayRequest(files=[bars, ticks.one_day(tmp_path)], options=ReadOptions()), store)
+    asked = PlayRequest(files=[bars, ticks.one_day(tmp_path)], options=ReadOptions(stamped="begin"))
+
+    def trades(request: PlayRequest) -> dict[str, dict[int, int]]:
+        """Return the lots that each contract trades at each time."""
+        found: dict[str, dict[int, int]] = {}
+        for part in files.decode(store.read(up_play.pack(config, request, store)), Manifest).parts:
+            for time_ns, snapshots in files.decode(store.read(part.digest), list[Moment]):
+                for one in (one for one in snapshots if one.trades):
+                    found.setdefault(one.instrument_id, {})[time_ns] = sum(lots for _, lots, _ in one.trades)
+        return found
+
+    fast, slow = map(trades(asked).get, (ticks.RUBBER, "SHFE.ru2109"))
+    assert [time_ns for time_ns in fast if time_ns >= min(slow)] == list(slow)[-2:]
+    assert "SHFE.ru2105 plays as 5m bars" in capsys.readouterr().out
+    recorded = trades(dataclasses.replace(asked, mixed=True))[ticks.RUBBER]
+    assert (len(recorded), sum(recorded.values())) == (81, sum(fast.values()))
     assert "Warning: SHFE.ru2105 has ticks, but SHFE.ru2109 has 5m bars." in capsys.readouterr().out
+
+
+@pytest.mark.integration
+async def test_blind_recordings_that_differ_only_in_their_level_look_the_same(tmp_path: Path) -> None:
+    """Limits are a known share of the real price, and each day's open interest is published."""
+    config, store, digests = load_config(default.path(), {}), Exchange(tmp_path).store, set()
+    for price, interest in ((60_000, 5_000), (85_000, 7_777)):
+        (path := tmp_path / "bars.csv").write_text(
+            "symbol,date,open,high,low,close,volume,open_interest,upper_limit,lower_limit\n"
+            f"cu2405,2024-03-05,{price},{price + 500},{price - 500},{price + 100},900,{interest},"
+            f"{price * 11 // 10},{price * 9 // 10}\n"
+        )
+        digests.add(up_play.pack(config, PlayRequest(files=[path], options=ReadOptions(), blind=True), store))
+    assert len(digests) == 1
 
 
 @pytest.mark.integration
@@ -140,7 +169,7 @@ async def test_a_blind_exchange_never_learns_what_it_plays(
     ]
     lasts = [day[-1].split(",") for day in days]
     assert settled == [
-        (20500105, name, int(row[2]) + 1_000, int(row[7]), int(row[10]) + 1_000)
+        (20500105, name, int(row[2]) + 11_000, int(row[7]), int(row[10]) + 11_000)
         for name, row in zip(("SHFE.xa1", "SHFE.xa2"), lasts, strict=True)
     ]
     assert list(exchange.machine.imports.contracts["SHFE.xa1"].periods) == [20500104]
