@@ -44,7 +44,7 @@ class Disguise:
         codes = (code for code in map(_code, count()) if code not in used)
         for ((exchange, _), months), code in zip(products.items(), codes, strict=False):
             price = next((price for day in months.values() if (price := day.pre_settlement or day.open)), 0)
-            shift = _round_up(price) - price
+            shift = round_up(price) - price
             for month, name in enumerate(sorted(months), 1):
                 self._names[name], self._shifts[name] = f"{exchange}.{code}{month}", shift
 
@@ -123,10 +123,10 @@ class Disguise:
         return replace(terms, name=terms.instrument_id.partition(".")[2], product=_product_of(terms.instrument_id))
 
 
-def _round_up(price: int) -> int:
+def round_up(price: int) -> int:
     """Round a price up to 1, 2 or 5 times a power of ten.
 
-    >>> _round_up(2_000), _round_up(2_001), _round_up(7_400)
+    >>> round_up(2_000), round_up(2_001), round_up(7_400)
     (2000, 5000, 10000)
     """
     unit: int = 10 ** (len(str(price)) - 1)

@@ -15,6 +15,8 @@ from msgspec.structs import asdict, replace
 
 from node.exchange.commands import (
     Command,
+    ListInstrument,
+    ListMedianInstrument,
     ModifyInstrument,
     ModifyMedianInstrument,
     PlayMoment,
@@ -30,6 +32,7 @@ from node.exchange.markets.playback_state import SPEED_SCALE
 from node.exchange.trading_day import sessions
 from node.exchange.trading_day.calendar import SECOND_NS
 from node.exchange.types import LIMIT_MULTIPLE, RATE_SCALE, InstrumentStatus, Phase
+from node.playback.disguise import round_up
 from node.playback.files import DayPrices, Manifest, Moment, PlannedDay
 
 BAR_NS: Final = 3 * SECOND_NS  # the shortest K-line; all trades of a log entry go into the same bar
@@ -46,12 +49,23 @@ def listings(machine: Machine, manifest: Manifest) -> list[Command]:
     """Return the commands that create a market recording's instruments and trading calendars, if the exchange does not
     have them yet.
     """
-    missing = [terms for terms in manifest.instruments if terms.instrument_id not in machine.instruments]
+    missing = [
+        _before_listing(terms) for terms in manifest.instruments if terms.instrument_id not in machine.instruments
+    ]
     if not missing:
         return []
     first_defined = {one.calendar_id: one for day in reversed(manifest.days) for one in day.calendars}
     needed = dict.fromkeys(terms.calendar for terms in missing if terms.calendar not in machine.calendars)
     return [*(first_defined[name] for name in needed if name in first_defined), *missing]
+
+
+def _before_listing(terms: ListInstrument | ListMedianInstrument) -> ListInstrument | ListMedianInstrument:
+    """Return the terms that a contract has until its first day. Its real price would show where its product is going,
+    so it gets a round one, without limits. `_settlement` and `_day_terms` put both right.
+    """
+    if not terms.listing_day:
+        return terms
+    return replace(terms, pre_settlement_ticks=round_up(terms.pre_settlement_ticks), limit_down_rate=0, limit_up_rate=0)
 
 
 def is_open(machine: Machine) -> bool:
@@ -100,7 +114,7 @@ def next_commands(machine: Machine, manifest: Manifest, part: Sequence[Moment]) 
         yield StopPlayback(playback.recording)
     elif day.trading_day != machine.trading_day or position_ns >= day.last_ns:
         yield from [_skip(machine, change_ns)] if change_ns else _settlement(machine, manifest, day)
-    elif position_ns <= day.start_ns and (changes := _day_terms(machine, day)):
+    elif position_ns <= day.start_ns and (changes := _day_terms(machine, manifest, day)):
         yield from changes
     elif position_ns < day.start_ns - LEAD_NS:
         yield _skip(machine, min(change_ns or day.start_ns, day.start_ns - LEAD_NS))
@@ -218,7 +232,15 @@ def _settlement(machine: Machine, manifest: Manifest, day: PlannedDay) -> list[C
         for one, instrument in _listed(machine, day)
         if one.settlement and day.trading_day == machine.trading_day and not instrument.contested
     ]
-    return [*([SetSettlementPrices(day.trading_day, prices)] if prices else []), SettleDay(machine.trading_day)]
+    if following is not None:
+        prices += [(one.instrument_id, one.pre_settlement_ticks) for one in _beginning(machine, manifest, following)]
+    return [*([SetSettlementPrices(machine.trading_day, prices)] if prices else []), SettleDay(machine.trading_day)]
+
+
+def _beginning(machine: Machine, manifest: Manifest, day: PlannedDay) -> list[Terms]:
+    """Return the real terms of the contracts that were listed to begin on this day."""
+    waiting = {one.instrument_id for _, one in _listed(machine, day) if one.terms.listing_day == day.trading_day}
+    return [terms for terms in manifest.instruments if terms.listing_day and terms.instrument_id in waiting]
 
 
 def _listed(machine: Machine, day: PlannedDay) -> list[tuple[DayPrices, Instrument]]:
@@ -226,15 +248,17 @@ def _listed(machine: Machine, day: PlannedDay) -> list[tuple[DayPrices, Instrume
     return [(one, known) for one, known in found if known is not None and known.status < InstrumentStatus.DELISTED]
 
 
-def _day_terms(machine: Machine, day: PlannedDay) -> list[Command]:
+def _day_terms(machine: Machine, manifest: Manifest, day: PlannedDay) -> list[Command]:
     """Return the commands that give the exchange the sessions and price limits of a recorded day."""
     commands: list[Command] = []
     for calendar in day.calendars:
         known = machine.calendars.get(calendar.calendar_id)
         if known is None or (known.day, known.night) != (calendar.day, calendar.night):
             commands.append(calendar)
+    first = {one.instrument_id: (one.limit_down_rate, one.limit_up_rate) for one in _beginning(machine, manifest, day)}
     for prices, instrument in _listed(machine, day):
-        if (change := _modification(instrument, prices.calendar_id, *limit_rates(instrument, prices))) is not None:
+        rates = first.get(prices.instrument_id) or limit_rates(instrument, prices)
+        if (change := _modification(instrument, prices.calendar_id, *rates)) is not None:
             commands.append(change)
     return commands
 

@@ -198,6 +198,26 @@ async def test_a_contest_settles_at_the_mark_and_keeps_the_recorded_limits(
     assert (rubber.lower_limit_ticks * 5, rubber.upper_limit_ticks * 5) == (14_300 - 875, 14_300 + 880)
 
 
+async def test_a_contract_that_begins_later_does_not_show_its_price_in_advance(
+    tmp_path: Path, virtual_time: trio.abc.Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    table = terms_of
+    monkeypatch.setattr(packing, "terms_of", lambda *given: replace(table(*given), limit_up_rate=100_000_000))
+    (path := tmp_path / "bars.csv").write_text(
+        "symbol,date,open,high,low,close,volume\n"
+        "cu2405,2024-03-04,70000,70500,69500,70000,900\ncu2405,2024-03-05,70000,76000,70000,76000,900\n"
+        "cu2406,2024-03-07,78000,78500,77500,78100,900\n"
+    )
+    exchange = Exchange(tmp_path)
+    exchange.start(exchange.pack(path))
+    later = exchange.machine.instruments["SHFE.cu2406"]
+    assert (later.pre_settlement_ticks, later.last_ticks) == (10_000, 10_000)
+    async with exchange.playing():
+        await exchange.until(lambda: later.day_volume)
+        assert (later.pre_settlement_ticks, later.upper_limit_ticks) == (7_800, 8_580)
+    assert not exchange.of_kind(CommandRejected)
+
+
 async def play_daily_bars(directory: Path, last: str, limits: str = ",") -> tuple[set[str], InstrumentSettled, int]:
     """Play an ordinary day of copper and then the bar `last`. Return everything that users see before that bar ends,
     its settlement, and its upper limit.
