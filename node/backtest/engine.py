@@ -73,6 +73,7 @@ class Engine:
         self.days = {day.trading_day: day for day in manifest.days}
         self._requests: deque[tuple[int, Request]] = deque()  # with the time at which each arrives
         self._until_ns = 0  # `_glide` stops before this time
+        self._unskimmed: list[Moment] = []  # the strategy has had their ticks, but the machine lags behind
         self._minute_end_ns = (machine.time_ns // MINUTE_NS + 1) * MINUTE_NS
         self.fills: list[Fill] = []
         self.equity = array("q", (machine.time_ns, cash_units, 0))  # time, balance and margin of each minute
@@ -143,10 +144,10 @@ class Engine:
         self._until_ns = min(sessions.due_ns(machine) or NEVER, arrival_ns + 1)
         began_ns, events = playback.position_ns, list[Event]()
         index = bisect_right(part, began_ns, key=lambda moment: moment[0])
-        only_bars = calm and len(feeds) == 1 and type(trader.strategy).on_tick is Strategy.on_tick
+        alone = next(iter(feeds.values())) if calm and len(feeds) == 1 else None
         while index < len(part):
-            if only_bars:
-                index = self._skip_to_bar(part, index)
+            if alone is not None and alone.quiet and not alone.bounds:
+                index = self._coast(alone, part, index)
             time_ns, snapshots = part[index]
             index += 1
             if time_ns >= self._until_ns:
@@ -179,29 +180,51 @@ class Engine:
                     trader.tick(feed.watch, feed.tick(now_ns))
         return playback.position_ns != began_ns
 
-    def _skip_to_bar(self, part: Sequence[Moment], first: int) -> int:
-        """Skim all but the last snapshot of a minute at once, for a strategy that has one contract, ignores ticks and
-        has nothing left to trade. Return the index of the next moment.
+    def _coast(self, feed: Feed, part: Sequence[Moment], first: int) -> int:
+        """Play all but the last snapshot of a minute, or those until the strategy sends a request, and then skim them
+        at once. The feed must be the only one, and have no order. Return the index of the next moment.
         """
-        machine, monitor, (feed,) = self.machine, self.machine.monitor, self.feeds.values()
-        watch = feed.watch
-        if watch is None or watch.target not in (None, watch.position) or feed.bounds or not feed.quiet:
+        machine, trader, watch, moments = self.machine, self.trader, feed.watch, self._unskimmed
+        if watch is None or part[first][0] <= machine.time_ns or not feed.instrument.day_volume:
             return first
-        end_ns = min(watch.bar_due_ns, self._until_ns, self._minute_end_ns)
+        blind = type(trader.strategy).on_tick is Strategy.on_tick and watch.target in (None, watch.position)
+        until_ns = self._until_ns
+        end_ns = min(watch.bar_due_ns if blind else NEVER, until_ns, self._minute_end_ns)
         last = bisect_left(part, end_ns, first, key=lambda moment: moment[0]) - 1
-        if last <= first or part[first][0] <= machine.time_ns or not feed.instrument.day_volume:
+        if last <= first:
             return first
+        playback, stretch = machine.playback, part[first:last]
+        if blind:
+            moments += stretch
+            machine.time_ns = playback.position_ns = stretch[-1][0]
+        else:
+            for moment, tick in feed.ticks(stretch):
+                moments.append(moment)
+                machine.time_ns = playback.position_ns = moment[0]
+                trader.tick(watch, tick)
+                if self._until_ns != until_ns:
+                    last = first + stretch.index(moment) + 1
+                    break
+        self._skim()
+        return last
+
+    def _skim(self) -> None:
+        """Bring the day's statistics and the risk monitor up to the last tick of `_coast`."""
+        if not self._unskimmed:
+            return
+        monitor, (feed,) = self.machine.monitor, self.feeds.values()
         snapshots: list[PlaySnapshot] = []
-        trades, due_ns = feed.instrument.venue.trade_count, monitor.round_ns + risk_monitor.ROUND_NS
-        for time_ns, played in part[first:last]:
-            if time_ns >= due_ns and trades != monitor.trades:
-                monitor.round_ns, monitor.trades, due_ns = time_ns, trades, time_ns + risk_monitor.ROUND_NS
+        trades, seen = feed.instrument.venue.trade_count, monitor.trades
+        due_ns = monitor.round_ns + risk_monitor.ROUND_NS
+        for time_ns, played in self._unskimmed:
+            if time_ns >= due_ns and trades != seen:
+                seen, due_ns = trades, time_ns + risk_monitor.ROUND_NS
             for snapshot in played:
                 snapshots.append(snapshot)
                 trades += len(snapshot.trades)
-        machine.time_ns = machine.playback.position_ns = time_ns
+        monitor.round_ns, monitor.trades = due_ns - risk_monitor.ROUND_NS, seen
         feed.skim_all(snapshots)
-        return last
+        self._unskimmed.clear()
 
     def _worst_level(self) -> int:
         """Return the highest risk level that the day's prices can give the account as it is. Return LIQUIDATION if the
@@ -328,10 +351,12 @@ class Engine:
         return self.machine.time_ns
 
     def funds(self) -> Funds:
+        self._skim()
         account = self.account
         return Funds(account.balance() / MONEY_SCALE, account.available() / MONEY_SCALE, account.margin / MONEY_SCALE)
 
     def book(self, instrument_id: str, depth: int) -> Book:
+        self._skim()
         feed = self.feeds[instrument_id]
         feed.catch_up(self.machine.time_ns)
         unit, sides = feed.instrument.tick_units, (feed.instrument.book.depth(side, depth) for side in (1, -1))

@@ -7,7 +7,8 @@ book before anything reads it. tests/node/backtest/test_shortcuts.py shows that 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -19,7 +20,10 @@ from node.exchange.commands import PlaySnapshot
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.markets.snapshot_orders import FILLED_LEVELS, KEPT_TICKS
 from node.exchange.types import MONEY_SCALE, PRICE_TICKS_MAX
+from node.playback.files import Moment
 from node.recordings.model import Level, Trade
+
+STRIDE: Final = 16  # `_relevant` looks at one of this many snapshots
 
 
 class Feed:
@@ -47,12 +51,15 @@ class Feed:
         self.quiet = False
         if played is None or played.bids.taken or played.asks.taken or instrument.phase != CONTINUOUS:
             return
-        self.quiet, self.bounds = True, []
+        self.bounds = []
         for side, market in ((instrument.book.bids, played.bids), (instrument.book.asks, played.asks)):
             if side.count != len(queues := market.queues):
+                if side.levels[top := side.keys[-1]].count > 1 or top not in queues:
+                    return  # the next snapshot will almost certainly show this level
                 keys = [key for key, level in side.levels.items() if level.count > 1 or key not in queues]
                 deepest = min([key for key in keys if key in queues], default=PRICE_TICKS_MAX)
                 self.bounds.append((side.direction, max(keys), deepest + KEPT_TICKS))
+        self.quiet = True
 
     def skim(self, snapshot: PlaySnapshot) -> bool:
         """Record a snapshot's trades and open interest without touching the book, or return False if that would not
@@ -98,7 +105,7 @@ class Feed:
         limits = range(instrument.lower_limit_ticks, instrument.upper_limit_ticks + 1)
         for side in (played.bids, played.asks):
             before = {key: side.lots(key) for key in side.queues}
-            after = _levels_after(dict(before), side.direction, self.skimmed, limits)
+            after = _levels_after(dict(before), side.direction, _relevant(self.skimmed, side.direction), limits)
             for key in sorted(before.keys() | after.keys()):
                 missing = after.get(key, 0) - before.get(key, 0)
                 if missing > 0:
@@ -135,6 +142,48 @@ class Feed:
             instrument.open_interest,
         )
 
+    def ticks(self, moments: Sequence[Moment]) -> Iterator[tuple[Moment, Tick]]:
+        """Yield the tick that would follow each moment if it were skimmed. The contract must have traded today."""
+        instrument, played = self.instrument, self.instrument.played
+        assert played is not None
+        name, unit, value = instrument.instrument_id, instrument.tick_units, instrument.tick_value
+        volume, turnover = instrument.day_volume, instrument.day_turnover_ticks
+        own_interest, now = instrument.open_interest - played.open_interest, self.tick(0)
+        last, high, low, money = now.last_price, now.high or 0.0, now.low or 0.0, now.turnover
+        for moment in moments:
+            for snapshot in moment[1]:
+                for price, lots, _ in snapshot.trades:
+                    last = price * unit / MONEY_SCALE
+                    volume += lots
+                    turnover += price * lots
+                    money = turnover * value / MONEY_SCALE
+                    if last > high:
+                        high = last
+                    elif last < low:
+                        low = last
+            bid, bid_lots = snapshot.bids[0] if snapshot.bids else (0, 0)
+            ask, ask_lots = snapshot.asks[0] if snapshot.asks else (0, 0)
+            yield moment, Tick(
+                name, moment[0], last, bid * unit / MONEY_SCALE or None, bid_lots, ask * unit / MONEY_SCALE or None,
+                ask_lots, high, low, volume, money, own_interest + snapshot.open_interest,
+            )  # fmt: skip
+
+
+def _relevant(snapshots: Sequence[PlaySnapshot], direction: int) -> Sequence[PlaySnapshot]:
+    """Return the last snapshots, which alone decide one side of the book. A level's history survives a snapshot only
+    within `KEPT_TICKS` behind its last shown level, so no history survives a move of that many ticks.
+    """
+    least, most = PRICE_TICKS_MAX, -PRICE_TICKS_MAX
+    for place in range(len(snapshots) - 1, 0, -STRIDE):
+        snapshot = snapshots[place]
+        levels = snapshot.bids if direction > 0 else snapshot.asks
+        if len(levels) < snapshot.depth:
+            return snapshots[place:]
+        least, most = min(least, levels[-1][0]), max(most, levels[-1][0])
+        if most - least >= KEPT_TICKS:
+            return snapshots[place:]
+    return snapshots
+
 
 def _levels_after(
     behind: dict[int, int], direction: int, snapshots: Sequence[PlaySnapshot], limits: range
@@ -145,16 +194,18 @@ def _levels_after(
     """
     shown: list[Level] = []
     edge = 0  # the key of the last shown level; 0 if the side has nothing behind it
+    edge_price = 0
     for snapshot in snapshots:
         levels = snapshot.bids if direction > 0 else snapshot.asks
-        new_edge = direction * levels[-1][0] if len(levels) >= snapshot.depth else 0
-        if edge and new_edge == edge:
+        price = levels[-1][0] if len(levels) >= snapshot.depth else 0
+        if price == edge_price and price:
             for trade in snapshot.trades:
-                if direction * trade[0] < edge:
+                if trade[0] < price if direction > 0 else trade[0] > price:
                     break
             else:
                 shown = levels
                 continue
+        edge_price, new_edge = price, direction * price
         for price, lots in shown:
             behind[direction * price] = lots
         end = new_edge  # the levels from this key on are replaced or traded through

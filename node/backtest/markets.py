@@ -67,7 +67,7 @@ class Index(msgspec.Struct):
     warnings: list[str] = []
 
 
-class _Snapshot(PlaySnapshot, frozen=True, tag=PlaySnapshot.__struct_config__.tag):
+class _Snapshot(PlaySnapshot, frozen=True, gc=False, tag=PlaySnapshot.__struct_config__.tag):
     """A snapshot with tuples for lists. The garbage collector soon ignores those, which saves time."""
 
     bids: tuple[Level, ...]  # type: ignore[assignment]

@@ -135,7 +135,8 @@ class Trader:
             tick.volume == old.volume
             and tick.bid_volume == old.bid_volume
             and tick.ask_volume == old.ask_volume
-            and (tick.bid_price, tick.ask_price) == (old.bid_price, old.ask_price)
+            and tick.bid_price == old.bid_price
+            and tick.ask_price == old.ask_price
             and tick.open_interest == old.open_interest
         ) or not (tick.volume or tick.bid_volume or tick.ask_volume):
             return

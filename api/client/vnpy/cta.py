@@ -14,6 +14,7 @@ from vnpy_ctastrategy.base import STOPORDER_PREFIX, EngineType, StopOrder, StopO
 
 from api.client.strategy import Bar, Fill, Order, Strategy, StrategyError, Tick
 from api.client.strategy.records import HISTORY_MAX
+from api.client.strategy.trader import NEVER
 from api.client.vnpy.bars import PERIODS
 from api.client.vnpy.translation import CHINA, DIRECTIONS, OFFSETS, STATUSES, moment, symbol_of
 
@@ -34,13 +35,17 @@ class CtaAdapter(Strategy):
     def on_start(self) -> None:
         if len(self.instruments) > 1:
             raise StrategyError(f"a CtaTemplate trades one contract; choose it with --trade {self.instruments[0]}")
-        self._symbol, self._exchange = symbol, exchange = symbol_of(self.instruments[0])
+        symbol, exchange = symbol_of(self.instruments[0])
         self.names = {"gateway_name": GATEWAY, "symbol": symbol, "exchange": exchange}
+        self._watch = self._trader.watch(self.instruments[0])
+        self._blank_tick = vars(TickData(**self.names, datetime=self.now()))
         self.cta = cta = self._kind(self._engine, self._kind.__name__, f"{symbol}.{exchange.value}", self._setting)
         cta.on_init()
         cta.inited, cta.pos = True, self.position(self.instruments[0])
         cta.on_start()
         cta.trading = True
+        if not self._only_bars:
+            self._watch.bar_due_ns = NEVER  # the strategy builds its own bars
 
     def on_stop(self) -> None:
         self.cta.on_stop()
@@ -49,13 +54,14 @@ class CtaAdapter(Strategy):
         if self._engine.stops:
             self._engine.trigger_stops(tick.last_price, tick.last_price)
         if not self._only_bars:
-            data = TickData(
-                GATEWAY, self._symbol, self._exchange, datetime.fromtimestamp(tick.time_ns // 1_000 / 1e6, CHINA),
-                last_price=tick.last_price, volume=tick.volume,
-                turnover=tick.turnover, open_interest=tick.open_interest, high_price=tick.high or 0,
-                low_price=tick.low or 0, bid_price_1=tick.bid_price or 0, bid_volume_1=tick.bid_volume,
-                ask_price_1=tick.ask_price or 0, ask_volume_1=tick.ask_volume,
-            )  # fmt: skip
+            data = object.__new__(TickData)  # its constructor would take longer than most strategies
+            data.__dict__ = fields = self._blank_tick.copy()
+            fields["datetime"] = datetime.fromtimestamp(tick.time_ns // 1_000 / 1e6, CHINA)
+            fields["last_price"], fields["open_interest"] = tick.last_price, tick.open_interest
+            fields["volume"], fields["turnover"] = tick.volume, tick.turnover
+            fields["high_price"], fields["low_price"] = tick.high or 0, tick.low or 0
+            fields["bid_price_1"], fields["bid_volume_1"] = tick.bid_price or 0, tick.bid_volume
+            fields["ask_price_1"], fields["ask_volume_1"] = tick.ask_price or 0, tick.ask_volume
             self.cta.on_tick(data)
 
     def on_bar(self, bar: Bar) -> None:

@@ -123,6 +123,20 @@ class Diarist(Strategy):
         self.diary.append(msgspec.structs.replace(record, time_ns=0) if self.timeless else record)
 
 
+class Idler(Diarist):
+    """Trades seldom and leaves no order, so the engine plays long stretches at once. Looks around within them."""
+
+    def on_tick(self, tick: Tick) -> None:
+        name, chance = tick.instrument_id, self.rng.random()
+        self.diary += [tick, self.now()]
+        if chance < 0.01:
+            self.target(name, self.rng.randint(-2, 2))
+        elif chance < 0.02:
+            self.diary.append(self.book(name, 20))
+        elif chance < 0.04:
+            self.diary.append(self.funds())
+
+
 class BarDiarist(Diarist):
     """Ignores ticks, so the engine may skip them."""
 

@@ -20,7 +20,7 @@ from tests.node.backtest import rough
 def outcome(market: Market, seed: int, *, shortcuts: bool) -> tuple[dict[str, Any], Engine]:
     rng = random.Random(seed)
     greed = rng.random() < 0.4
-    kind = (rough.Diarist, rough.Diarist, rough.BarDiarist, rough.Lurker)[seed % 4]
+    kind = (rough.Diarist, rough.Diarist, rough.BarDiarist, rough.Lurker, rough.Idler)[seed % 5]
     activity = 0.7 if kind is rough.BarDiarist else rng.choice((0.02, 0.1))
     strategy = loading.create(kind, {"seed": seed, "greed": greed, "activity": activity})
     cash, latency_ns = 100_000 if greed else 5_000_000, rng.choice((0, 0, 30 * 10**6, 500 * 10**6, 3 * 10**9))
