@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import AsyncIterable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
-from itertools import count
+from itertools import count, takewhile
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -32,6 +32,7 @@ from api.client.websocket.wire import TickEvent
 T = TypeVar("T")
 
 PAGE_SIZE: Final = 200
+LISTED_MAX: Final = 1_000  # an account's older trades are only in the history
 RETRY_S: Final = 1.0
 HISTORY_TIMEOUT_S: Final = 120.0  # a busy node answers queries of the history last
 WAKE_S: Final = 0.25  # on Windows, Ctrl-C does not interrupt a wait
@@ -133,7 +134,7 @@ class Live:
     def _begin(self) -> None:
         for name in self._trader.watches:
             self._tick(name)  # sets the clock
-        while self._new_trades():  # they precede this run
+        while self._new_trades(complete=False):  # they precede this run
             pass
         self._trader.start()
         self._refresh()
@@ -220,7 +221,8 @@ class Live:
         trader, client = self._trader, self._client
         rows = {one.order_id: one for one in self._pages(partial(client.orders, alive=True))}
         rows |= {name: self._ask(client.order, name) for name in trader.placed.keys() - rows.keys()}
-        fills = [_as(Fill, one) for one in self._new_trades() if one.instrument_id in trader.watches and not one.busted]
+        trades = self._new_trades(complete=True)
+        fills = [_as(Fill, one) for one in trades if one.instrument_id in trader.watches and not one.busted]
         changes = []
         for name, row in sorted(rows.items()):
             if row.instrument_id in trader.watches:
@@ -231,9 +233,9 @@ class Live:
                     self._own.discard(order)
         trader.report(fills, changes)
 
-    def _new_trades(self) -> list[models.Trade]:
-        """Return the trades since the last call, oldest first. If there are none, adopt the exchange's positions,
-        because the fills do not add up to them after a bust, or after more trades than the exchange lists.
+    def _new_trades(self, *, complete: bool) -> list[models.Trade]:
+        """Return the trades since the last call, oldest first; with `complete`, also those that are only in the
+        history. If there are none, adopt the exchange's positions, which a bust changes without a fill.
         """
         positions = self._ask(self._client.positions, self._account_id)
         trades: dict[tuple[str, str], models.Trade] = {}  # a new trade makes a page repeat the end of the last one
@@ -241,6 +243,11 @@ class Live:
             if trade.log_index <= self._fills_index:
                 break
             trades[trade.exchange_id, trade.trade_id] = trade
+        if complete and len(trades) >= LISTED_MAX:
+            oldest = min(trade.log_index for trade in trades.values())
+            for trade in self._ask(self._past_trades):
+                if trade.log_index <= oldest:
+                    trades.setdefault((trade.exchange_id, trade.trade_id), trade)
         if trades:
             self._fills_index = max(trade.log_index for trade in trades.values())
         else:
@@ -248,6 +255,11 @@ class Live:
             for name, watch in self._trader.watches.items():
                 watch.position = held.get(name, 0)
         return list(reversed(trades.values()))
+
+    def _past_trades(self) -> list[models.Trade]:
+        patient = self._client.with_options(timeout_s=HISTORY_TIMEOUT_S)
+        trades = patient.iter_trades(self._account_id, allow_gaps=True)
+        return list(takewhile(lambda trade: trade.log_index > self._fills_index, trades))
 
     def _pages(self, call: Callable[..., Any]) -> Iterator[Any]:
         for page in count(1):

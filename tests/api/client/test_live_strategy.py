@@ -10,6 +10,7 @@ import pytest
 
 from api.client import errors
 from api.client.strategy import Fill, Strategy, Tick, live
+from node.market.tape import ACCOUNT_FILLS_MAX
 
 NAME = "SHFE.ru2105"
 
@@ -54,8 +55,17 @@ class Client:
     def tick(self, name: str) -> Body:
         return Body(**dict.fromkeys((*Tick.__struct_fields__, "log_index"), self.index) | {"instrument_id": name})
 
-    def trades(self, *_: object, **__: object) -> Body:
-        return Body(items=self.traded)
+    def trades(self, _: str, page: int, page_size: int) -> Body:
+        return Body(items=self.traded[:ACCOUNT_FILLS_MAX][(page - 1) * page_size : page * page_size])
+
+    def with_options(self, **_: object) -> Client:
+        return self
+
+    def klines(self, *_: object, **__: object) -> Body:
+        return Body(columns=[], rows=[])
+
+    def iter_trades(self, *_: object, **__: object) -> list[Body]:
+        return self.traded
 
     def positions(self, _: str) -> list[Body]:
         lots = sum(trade.volume for trade in self.traded if not trade.busted)
@@ -97,6 +107,18 @@ def test_the_position_follows_the_exchange_through_busts() -> None:
         Client(lambda c: c.buy(3), lambda c: setattr(c.traded[0], "busted", True), lambda c: c.buy(7, busted=True)),
     )
     assert seen == ["bought 3", 5, 2, 2]
+
+
+def test_more_fills_at_once_than_the_exchange_lists_come_from_the_history() -> None:
+    seen: list[int] = []
+
+    class Watcher(Strategy):
+        def on_fill(self, fill: Fill) -> None:
+            seen.append(fill.volume)
+
+    lots = list(range(1, ACCOUNT_FILLS_MAX + 50))
+    run(Watcher, Client(lambda c: [c.buy(one) for one in lots], lambda _: None))
+    assert seen == lots
 
 
 class Bidder(Strategy):
