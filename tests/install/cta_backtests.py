@@ -6,11 +6,15 @@ import random
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
+from zoneinfo import ZoneInfo
 
+from vnpy.trader.constant import Exchange
+from vnpy.trader.object import TickData
 from vnpy_ctastrategy import CtaTemplate
 from vnpy_ctastrategy.strategies.king_keltner_strategy import KingKeltnerStrategy
 
 from api.client._qaexchange.backtest import Data, ReadOptions, backtest
+from tests.api.client import test_live_strategy as scripted
 from tests.node.backtest.conftest import own_cache  # noqa: F401 (a fixture)
 from tests.node.backtest.test_running import RISING, write
 
@@ -35,6 +39,39 @@ def test_a_stock_strategy_trades_with_stop_orders(tmp_path: Path) -> None:
     result = backtest(KingKeltnerStrategy, Data(**minute_bars(tmp_path, 12, 70)[1]), parameters={"kk_dev": 0.3})
     assert result.statistics.round_trips > 1
     assert not any("rejected" in text for text in result.warnings)
+
+
+def test_pos_follows_the_exchange_through_a_bust() -> None:
+    seen: list[int] = []
+
+    class Watcher(CtaTemplate):
+        def on_init(self) -> None:
+            pass
+
+        def on_tick(self, tick: Any) -> None:
+            seen.append(self.pos)
+
+    scripted.run(Watcher, scripted.Client(lambda c: c.buy(3), lambda c: setattr(c.traded[0], "busted", True)))
+    assert seen == [5, 2]
+
+
+def test_a_template_gets_the_ticks_that_the_constructor_of_vnpy_makes(tmp_path: Path) -> None:
+    seen: list[Any] = []
+
+    class Keeper(CtaTemplate):
+        def on_init(self) -> None:
+            pass
+
+        def on_tick(self, tick: Any) -> None:
+            seen.append(tick)
+
+    backtest(Keeper, write(tmp_path / "a.csv", RISING))
+    expected = TickData(
+        "QAEXCHANGE", "ru2105", Exchange.SHFE, datetime(2021, 3, 9, 9, 0, 40, tzinfo=ZoneInfo("Asia/Shanghai")),
+        volume=200, turnover=28_005_000, open_interest=5_000, last_price=14_005, high_price=14_005, low_price=14_000,
+        bid_price_1=14_005, bid_volume_1=10, ask_price_1=14_010, ask_volume_1=10,
+    )  # fmt: skip
+    assert (type(seen[1]), vars(seen[1])) == (TickData, vars(expected))
 
 
 def test_a_template_gets_ticks_and_its_own_ids(tmp_path: Path) -> None:

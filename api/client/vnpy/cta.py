@@ -41,7 +41,8 @@ class CtaAdapter(Strategy):
         self._blank_tick = vars(TickData(**self.names, datetime=self.now()))
         self.cta = cta = self._kind(self._engine, self._kind.__name__, f"{symbol}.{exchange.value}", self._setting)
         cta.on_init()
-        cta.inited, cta.pos = True, self.position(self.instruments[0])
+        cta.inited = True
+        cta.pos = self._counted = self._watch.position
         cta.on_start()
         cta.trading = True
         if not self._only_bars:
@@ -51,6 +52,8 @@ class CtaAdapter(Strategy):
         self.cta.on_stop()
 
     def on_tick(self, tick: Tick) -> None:
+        if self._counted != self._watch.position:  # the exchange has busted a trade
+            self._count(self._watch.position - self._counted)
         if self._engine.stops:
             self._engine.trigger_stops(tick.last_price, tick.last_price)
         if not self._only_bars:
@@ -102,8 +105,12 @@ class CtaAdapter(Strategy):
             direction=_FROM_EXCHANGE[fill.direction], offset=_FROM_EXCHANGE[fill.offset], price=fill.price,
             volume=fill.volume,
         )  # fmt: skip
-        self.cta.pos += fill.volume if fill.direction == "BUY" else -fill.volume
+        self._count(fill.volume if fill.direction == "BUY" else -fill.volume)
         self.cta.on_trade(data)
+
+    def _count(self, lots: int) -> None:
+        self._counted += lots
+        self.cta.pos += lots  # a template may set `pos` itself
 
 
 class _Engine:
