@@ -370,5 +370,5 @@ class Engine:
         return side.his, side.today
 
     def bars(self, instrument_id: str, period: str, count: int, start_ns: int | None = None) -> list[Bar]:
-        seconds, now_ns = PERIODS[self._market.period_for(period)], self._minute_end_ns - MINUTE_NS
+        seconds, now_ns = PERIODS[self._market.period_for(period, [instrument_id])], self._minute_end_ns - MINUTE_NS
         return self.feeds[instrument_id].bars.finished(seconds, now_ns, self.machine.trading_day, count, start_ns)

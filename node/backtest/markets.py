@@ -60,7 +60,7 @@ class Index(msgspec.Struct):
 
     manifest: str = ""
     history: list[tuple[str, str]] = []  # instrument id, and the file with one day's `bars.COLUMNS`
-    period: int = 0  # of the longest recorded bars, in seconds; 0: there are only ticks
+    periods: dict[str, int] = {}  # of each contract's longest recorded bars, in seconds; 0: it has only ticks
     snapshots: int = 0
     generated: bool = False
     report: Report = msgspec.field(default_factory=Report)
@@ -102,9 +102,13 @@ class Market:
     def history(self) -> Iterator[tuple[str, list[int]]]:
         return ((name, files.decode(self._read(digest), list[int])) for name, digest in self.index.history)
 
-    def period_for(self, period: str) -> str:
-        """Return `period`, or the next longer one if the recorded bars cannot be merged to it."""
-        recorded = self.index.period or 1
+    def period_of(self, instruments: Iterable[str]) -> int:
+        """Return the length of the contracts' longest recorded bars in seconds, or 0 if they have only ticks."""
+        return max(self.index.periods[name] for name in instruments)
+
+    def period_for(self, period: str, instruments: Iterable[str]) -> str:
+        """Return `period`, or the next longer one if the contracts' recorded bars cannot be merged to it."""
+        recorded = self.period_of(instruments) or 1
         fitting = (name for name, length in PERIODS.items() if length >= PERIODS[period] and length % recorded == 0)
         return next(fitting, "1d")
 
@@ -176,7 +180,9 @@ class Writer:
 
         self._packer.add_days(days, counted, None, lambda done: progress("Converting", done, len(days)))
         self.index.manifest = self._packer.finish(name, recorded_time=True)
-        self.index.period = max(day.period for day in days)
+        self.index.periods = {
+            day.contract.instrument_id: day.period for day in sorted(days, key=lambda day: day.period)
+        }
         (self._folder / INDEX).write_bytes(msgspec.msgpack.encode(self.index))
 
 

@@ -27,8 +27,8 @@ _MONEY: Final = ("close_profit", "position_profit", "commission", "margin", "ava
 
 
 class Result:
-    """The outcome of a backtest. `statistics` has its figures, and `warnings` the reasons to doubt them. The tables are
-    polars frames with times in Shanghai.
+    """The outcome of a backtest. `statistics` has its figures, and `warnings` the reasons to doubt them. `findings`
+    has what the reader left out of the files or concluded. The tables are polars frames with times in Shanghai.
     """
 
     def __init__(self, name: str, parameters: Mapping[str, Any], engine: Engine, market: Market) -> None:
@@ -39,6 +39,9 @@ class Result:
         self._statements = [one for one in engine.statements if one.trading_day in engine.days]
         multipliers = {name: watch.contract.volume_multiple for name, watch in engine.trader.watches.items()}
         self._trips = list(statistics.round_trips(engine.fills, multipliers))
+        self.rejections, self.liquidations = engine.rejections.total(), len(engine.liquidations)
+        self.findings = list(market.index.report.findings())
+        self._period = market.period_of(self.instruments)
         self.statistics = self._figures()
         self.warnings = list(self._warnings())
 
@@ -70,7 +73,7 @@ class Result:
             volume=own.total(),
             volume_share=own.total() / max(total, 1),
             # A recorded bar's volume trades in its last minute, so only bars of a minute or less have this share.
-            minute_share=min(1, own.total() / max(meanwhile if self._market.index.period <= 60 else total, 1)),
+            minute_share=min(1, own.total() / max(meanwhile if self._period <= 60 else total, 1)),
             **statistics.daily_figures(balances),
         )
 
@@ -92,10 +95,13 @@ class Result:
         yield from index.warnings
         if index.generated:
             yield "The market is generated and unpredictable, so a profit says nothing about the strategy's edge."
-        if index.period:
+        if self._period:
             yield "The files have only bars, so the order book and the order of trades within a bar are made up."
-        if (period := engine.trader.strategy.period) != (longer := self._market.period_for(period)):
-            yield f"The files have no {period} bars, so the strategy got {longer} bars."
+        period = engine.trader.strategy.period
+        for name in self.instruments:
+            if (longer := self._market.period_for(period, [name])) != period:
+                which = f" of {name}" if len(self.instruments) > 1 else ""
+                yield f"The files have no {period} bars{which}, so the strategy got {longer} bars."
         if figures.days < DAYS_MIN:
             yield f"The annual figures and the Sharpe ratio mean little for fewer than {DAYS_MIN} days."
 

@@ -32,7 +32,8 @@ class Setup:
                 raise StrategyError(f"{name} is {getattr(self, name)}; it must be from {least} to {most:,}")
 
     def run(self, kind: type, values: Mapping[str, Any], market: Market, progress: Progress | None = None) -> Result:
-        bars = market.period_for("1m") if market.index.period else ""
+        traded = market.resolve(self.instruments).values()
+        bars = market.period_for("1m", traded) if market.period_of(traded) else ""
         strategy = loading.create(kind, values, self.instruments, bars)
         engine = Engine(strategy, market, round(self.cash * MONEY_SCALE), round(self.latency * 1e9))
         engine.run(lambda done, total: progress and progress("Playing", done, total))

@@ -16,6 +16,7 @@ from concurrent.futures import Future, ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import redirect_stdout, suppress
 from copy import deepcopy
+from numbers import Real
 from pathlib import Path
 from typing import Any, Final
 
@@ -32,6 +33,8 @@ from node.errors import OperatorError
 COMBINATIONS_MAX: Final = 10_000
 JOBS_MAX: Final = 60  # Windows waits for at most 61 processes
 WAKE_S: Final = 0.2  # once polars is imported, Ctrl-C does not interrupt a wait
+
+FLAGS: Final = ("rejections", "liquidations", "error")  # the columns after the figures
 
 Row = dict[str, Any]
 
@@ -57,12 +60,13 @@ def sweep(
     if not grid or not 1 <= total <= COMBINATIONS_MAX:
         sizes = " × ".join(f"{len(values):,} of {name}" for name, values in grid.items())
         raise StrategyError(f"the sweep has {total:,} combinations ({sizes}); the limit is {COMBINATIONS_MAX:,}")
-    columns = {name: f"{name}_set" if name in (*Statistics.__struct_fields__, "error") else name for name in grid}
+    columns = {name: f"{name}_set" if name in (*Statistics.__struct_fields__, *FLAGS) else name for name in grid}
     setup, kind = Setup(instruments, cash, latency), loading.load(strategy)
     combinations = [
         loading.parameters(kind, {**(parameters or {}), **dict(zip(grid, values, strict=True))})
         for values in itertools.product(*grid.values())
     ]
+    shown = {name: _column([values[name] for values in combinations]) for name in grid}
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     jobs = min(jobs or cores, total, JOBS_MAX)
     source = _file_of(strategy) if jobs > 1 else strategy
@@ -70,7 +74,7 @@ def sweep(
     rows: dict[int, Row] = {}
     try:
         for place, row in _run_all([(source, values, setup, market.folder) for values in combinations], jobs):
-            rows[place] = {column: combinations[place][name] for name, column in columns.items()} | row
+            rows[place] = {column: shown[name][place] for name, column in columns.items()} | row
             if progress is not None:
                 progress("Sweeping", len(rows), total)
     except KeyboardInterrupt:
@@ -79,6 +83,14 @@ def sweep(
         warnings.warn(f"the sweep was interrupted after {len(rows):,} of {total:,} combinations", stacklevel=2)
     frame = pl.DataFrame([rows[place] for place in sorted(rows)], infer_schema_length=None)
     return frame.sort("sharpe", "profit", descending=True, nulls_last=True, maintain_order=True)
+
+
+def _column(values: list[Any]) -> list[Any]:
+    """Return a parameter's values, as text unless they are all numbers, all texts or all bools."""
+    kinds = {float if isinstance(one, Real) and not isinstance(one, bool) else type(one) for one in values}
+    if any(kinds <= {kind, type(None)} for kind in (float, str, bool)):
+        return values
+    return [None if one is None else str(one) for one in values]
 
 
 def size(grid: Mapping[str, Sequence[Any]]) -> int:
@@ -130,8 +142,9 @@ def run_one(source: loading.Source, values: Mapping[str, Any], setup: Setup, fol
         raise
     except Exception as error:
         message = "".join(traceback.format_exception_only(error)).strip().replace("\n", "; ")
-        return dict.fromkeys(Statistics.__struct_fields__) | {"error": message}
-    return msgspec.structs.asdict(result.statistics) | {"error": None}
+        return dict.fromkeys((*Statistics.__struct_fields__, *FLAGS)) | {"error": message}
+    flags = {"rejections": result.rejections, "liquidations": result.liquidations, "error": None}
+    return msgspec.structs.asdict(result.statistics) | flags
 
 
 def _fresh(source: loading.Source) -> type:

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from typing import Final
+
 import msgspec
+
+NAMES_SHOWN: Final = 5
 
 
 class FileSummary(msgspec.Struct):
@@ -41,3 +46,12 @@ class Report(msgspec.Struct):
         subjects = self.notes.setdefault(text, [])
         if subject not in subjects:
             subjects.append(subject)
+
+    def findings(self) -> Iterator[str]:
+        """Yield a message for each reason for which rows were skipped, and then the notes on the files."""
+        for one in self.left_out:
+            rows = "1 row" if one.rows == 1 else f"{one.rows:,} rows"
+            yield f"Left out {rows}: {one.reason} (first in {one.file}, line {one.line})"
+        for note, subjects in self.notes.items():
+            more = f" and {len(subjects) - NAMES_SHOWN} more" if len(subjects) > NAMES_SHOWN else ""
+            yield f"{', '.join(subjects[:NAMES_SHOWN])}{more}: {note}"

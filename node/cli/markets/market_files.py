@@ -30,7 +30,6 @@ if TYPE_CHECKING:
 app = group("")
 
 ROWS_SHOWN: Final = 30  # more days than this are summarized by contract
-NAMES_SHOWN: Final = 5
 SHANGHAI: Final = timezone(timedelta(hours=8))
 _PRICES: Final = ("open", "high", "low", "close", "pre_settlement", "lower_limit", "upper_limit", "settlement")
 
@@ -90,15 +89,8 @@ def inspect(
 
 
 def findings(report: Report) -> Iterator[str]:
-    """Yield messages that tell the user which rows of the tick or bar files were skipped and why, followed by any other
-    notes on the files.
-    """
-    for one in report.left_out:
-        rows = "1 row" if one.rows == 1 else f"{one.rows:,} rows"
-        yield plain(f"Left out {rows}: {one.reason} (first in {one.file}, line {one.line})")
-    for note, subjects in report.notes.items():
-        more = f" and {len(subjects) - NAMES_SHOWN} more" if len(subjects) > NAMES_SHOWN else ""
-        yield plain(f"{', '.join(subjects[:NAMES_SHOWN])}{more}: {note}")
+    """Return the report's findings, made safe for a terminal."""
+    return map(plain, report.findings())
 
 
 def _described(day: Day) -> dict[str, Any]:

@@ -19,7 +19,7 @@ from api.schemas.trading import PERIODS, day_number
 from node.cli.admin.correct import Yes, confirmed
 from node.cli.cluster import RequestFailed
 from node.cli.markets import import_preview
-from node.cli.markets.market_files import NAMES_SHOWN, Files, findings, progress_bar, read_files
+from node.cli.markets.market_files import Files, findings, progress_bar, read_files
 from node.cli.markets.read_options import parse_day, with_read_options
 from node.cli.subcommands import group, subcommand
 from node.exchange.commands import ImportedBar, ImportedTick
@@ -27,6 +27,7 @@ from node.exchange.trading_day.calendar import DAY_MAX
 from node.exchange.types import MONEY_SCALE
 from node.recordings.model import BUY, Bar, Day
 from node.recordings.options import ReadOptions
+from node.recordings.report import NAMES_SHOWN
 
 if TYPE_CHECKING:
     from node.recordings.reader import Recording

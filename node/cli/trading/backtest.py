@@ -138,11 +138,16 @@ def _values(text: str) -> Sequence[str]:
 
 def _show_sweep(table: pl.DataFrame, parameters: int, total: int, path: Path) -> None:
     names, failed = table.columns[:parameters], table.drop_nulls("error")
+    flags = [name for name in ("rejections", "liquidations") if table[name].max()]
     rows = [
-        [*(str(row[name]) for name in names), *(report.formatted(name, row[name]) for name in SWEEP_FIGURES)]
+        [
+            *(str(row[name]) for name in names),
+            *(report.formatted(name, row[name]) for name in SWEEP_FIGURES),
+            *(f"{row[name]:,}" if row[name] else "" for name in flags),
+        ]
         for row in table.head(ROWS_SHOWN).iter_rows(named=True)
     ]
-    titles = [*names, *(report.FIGURES[name][0] for name in SWEEP_FIGURES)]
+    titles = [*names, *(report.FIGURES[name][0] for name in SWEEP_FIGURES), *map(str.capitalize, flags)]
     console().print(Columns(titles, rows, right=range(len(titles))))
     typer.echo(f"\n{table.height:,} of {total:,} combinations: {path}")
     typer.echo("The best of many is partly luck, so check it on other days. `--set` gives its report.")

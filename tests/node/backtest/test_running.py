@@ -161,6 +161,25 @@ def test_a_faster_contract_that_gives_away_a_slower_one_is_a_warning(tmp_path: P
     assert any(text.startswith("SHFE.ru2105 has ticks, but SHFE.ru2109 has 1d bars") for text in result.warnings)
 
 
+def test_a_contract_with_ticks_keeps_its_minute_bars_beside_one_with_daily_bars(tmp_path: Path) -> None:
+    bars = tmp_path / "ru2109.csv"
+    bars.write_text("date,open,high,low,close,volume\n2021-03-09,14000,14050,13990,14045,9")
+    data = Data(play=[write(tmp_path / "a.csv", RISING), bars])
+    result, seen = play(data, lambda *_: None)
+    assert [one.time.minute for one in seen if isinstance(one, Bar)][:4] == [0, 1, 2, 3]
+    assert "The files have no 1m bars of SHFE.ru2109, so the strategy got 1d bars." in result.warnings
+    result, _ = play(data, lambda *_: None, instruments=[RUBBER])
+    assert not any(text.startswith("The files have") for text in result.warnings)
+
+
+def test_the_result_and_the_report_name_the_rows_that_were_left_out(tmp_path: Path) -> None:
+    row = "2021-03-09,14000,14050,13990,14045,9\n"
+    (path := tmp_path / "ru2105.csv").write_text(f"date,open,high,low,close,volume\n{row}{row}")
+    result, _ = play(path, lambda *_: None)
+    assert result.findings[0].startswith("Left out 1 row: repeats of another row")
+    assert result.findings[0] in result.save(tmp_path / "out").read_text("utf-8")
+
+
 def test_bars_in_trading_time_are_a_warning_because_the_strategy_gets_other_bars(tmp_path: Path) -> None:
     lines = [f"2021-03-09 {end},8000,8005,7999,8001,110" for end in ("10:00", "11:15", "14:15", "15:00")]
     (path := tmp_path / "AP105.csv").write_text("\n".join(["datetime,open,high,low,close,volume", *lines]))
@@ -253,6 +272,21 @@ def test_a_sweep_has_the_figures_of_single_runs_and_survives_a_failing_one(tmp_p
     assert table["error"][2].startswith("ZeroDivisionError")
     with pytest.raises(StrategyError, match="other processes cannot import Local"):
         sweep(type("Local", (Holder,), {"__module__": "a notebook"}), {"lots": [1, 2]}, path, jobs=2)
+
+
+def test_a_sweep_counts_rejections_and_liquidations(tmp_path: Path) -> None:
+    path = write(tmp_path / "a.csv", [14_000, 14_000, 13_100, 13_050, 13_050, 13_050])
+    table = sweep(Holder, {"lots": [1, 6, -6]}, path, cash=16_000, jobs=1).sort("lots")
+    assert (table["rejections"] > 0).to_list()[:2] == [False, True]
+    assert table["liquidations"].to_list() == [0, 0, 1]
+
+
+def test_a_sweep_shows_values_of_mixed_types_as_text(tmp_path: Path) -> None:
+    kind = type("Mixed", (Holder,), {"stop": "off", "share": 1.0})
+    grid = {"stop": ["off", 2, True, (1, 2), None], "share": [1, 0.5]}
+    table = sweep(kind, grid, write(tmp_path / "a.csv", RISING[:1]), jobs=1)
+    assert table["stop"].to_list()[::2] == ["off", "2", "True", "(1, 2)", None]
+    assert table["share"].to_list()[:2] == [1, 0.5]
 
 
 def test_a_run_of_a_sweep_does_not_see_what_the_last_one_left_in_the_class(tmp_path: Path) -> None:
