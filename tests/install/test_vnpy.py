@@ -68,3 +68,8 @@ def test_cta_strategies_run_in_a_backtest(tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_backtests_agree_with_vnpy_and_empyrical(tmp_path: Path) -> None:
     run_with((*PACKAGES, *CTA_PACKAGES, *BACKTEST_PACKAGES), tmp_path, "tests/install/backtest_peers.py")
+
+
+@pytest.mark.slow
+def test_a_cta_strategy_runs_on_a_cluster(tmp_path: Path) -> None:
+    run_with((*PACKAGES, *CTA_PACKAGES), tmp_path, "tests/install/cta_cluster.py")
