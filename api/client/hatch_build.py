@@ -11,7 +11,7 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-SHARED = ("bodies", "frame_reader.py", "poller.py")
+SHARED = ("bodies", "frame_reader.py", "poller.py", "tls_stream.py")
 PACKAGES = ("calls", "strategy", "vnpy", "websocket")
 ALIASES = ("aliases.py", "aliases.txt")
 

@@ -1,8 +1,8 @@
 """One WebSocket connection: the `websockets` sans-I/O protocol on a trio stream.
 
 Queued messages are written in one system call, and all messages from one read are returned together, so a burst costs
-one task switch. A lone request is written immediately. On Linux, one task reads all plain TCP connections of an event
-loop (`api.poller`).
+one task switch. A lone request is written immediately. On Linux, one task reads all connections of an event loop
+(`api.poller`).
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import logging
 import os
 import ssl
 from collections.abc import Callable, Iterable
+from functools import partial
 from itertools import chain
 from typing import Any, Final, NoReturn
 from urllib.parse import urlsplit
@@ -26,6 +27,7 @@ from websockets.uri import parse_uri
 from api import poller
 from api.client.websocket.frames import masked
 from api.frame_reader import FrameReader
+from api.tls_stream import WOULD_BLOCK, TlsStream
 
 DATA: Final = (Opcode.TEXT, Opcode.BINARY)
 RECEIVE_BYTES: Final = 65_536  # each read allocates a buffer of this size
@@ -54,10 +56,17 @@ class Link:
     One task calls `receive` or runs `read_loop`, one runs `write_loop`, and any task may call `send`.
     """
 
-    def __init__(self, stream: trio.abc.Stream, protocol: ClientProtocol) -> None:
+    def __init__(self, stream: trio.abc.Stream | TlsStream, protocol: ClientProtocol) -> None:
         self._stream = stream
-        # Without TLS, use the descriptor directly: trio's calls cost two system calls and a loop iteration each.
-        self._fd = stream.socket.fileno() if isinstance(stream, trio.SocketStream) and os.name == "posix" else None
+        # Use the socket directly where possible: trio's calls cost two system calls and a loop iteration each.
+        self._fd: int | None = None
+        self._receive_now: Callable[[int], bytes]
+        self._send_now: Callable[[bytes], int]
+        if isinstance(stream, TlsStream):
+            self._fd, self._receive_now, self._send_now = stream.socket.fileno(), stream.receive_now, stream.send_now
+        elif isinstance(stream, trio.SocketStream) and os.name == "posix":
+            self._fd = stream.socket.fileno()
+            self._receive_now, self._send_now = partial(os.read, self._fd), partial(os.write, self._fd)
         self._protocol = protocol
         self._opcode = Opcode.TEXT if protocol.subprotocol is None else Opcode.BINARY
         self._inlet = FrameReader(protocol, self._opcode, MESSAGE_BYTES_MAX, masked=False)
@@ -134,21 +143,14 @@ class Link:
         if self._fd is None:
             return 0
         try:
-            return os.write(self._fd, data)
+            return self._send_now(data)
         except OSError:  # the buffer is full, or the connection is closed and `write_loop` will notice
             return 0
 
     async def _read(self) -> bytes:
         """Wait for data and return it, or b"" at end of stream. Raises LinkLost."""
         try:
-            if self._fd is None:
-                return bytes(await self._stream.receive_some(RECEIVE_BYTES))
-            while True:
-                await trio.lowlevel.wait_readable(self._fd)
-                try:
-                    return os.read(self._fd, RECEIVE_BYTES)
-                except BlockingIOError:
-                    continue
+            return bytes(await self._stream.receive_some(RECEIVE_BYTES))
         except (OSError, trio.BrokenResourceError, trio.ClosedResourceError) as error:
             raise LinkLost(f"read failed: {error}") from None
 
@@ -177,8 +179,8 @@ class Link:
             """Handle the available input. Return False if this task must continue or fail."""
             try:
                 try:
-                    data = os.read(fd, RECEIVE_BYTES)
-                except BlockingIOError:
+                    data = self._receive_now(RECEIVE_BYTES)
+                except WOULD_BLOCK:
                     return True
                 except OSError as error:
                     raise LinkLost(f"read failed: {error}") from None
@@ -265,23 +267,27 @@ async def open_link(url: str, path: str, ssl_context: ssl.SSLContext, subprotoco
     host = parts.hostname or ""
     port = parts.port or (443 if secure else 80)
     try:
-        stream: trio.abc.Stream = await trio.open_tcp_stream(host, port)
+        tcp = await trio.open_tcp_stream(host, port)
     except OSError as error:
         raise LinkLost(f"cannot connect: {error}") from None
+    stream: trio.abc.Stream | TlsStream = tcp
     try:
-        if secure:
-            tls = trio.SSLStream(stream, ssl_context, server_hostname=host, https_compatible=True)
-            stream = tls
-            await tls.do_handshake()
+        if secure and poller.AVAILABLE:
+            stream = await TlsStream.over(tcp, ssl_context, host)
+        elif secure:  # contexts that ask macOS or Windows to verify a certificate need this kind of handshake
+            stream = trio.SSLStream(tcp, ssl_context, server_hostname=host, https_compatible=True)
+            await stream.do_handshake()
         return Link(stream, await _handshake(stream, url, path, subprotocol))
     except BaseException as error:
         await trio.aclose_forcefully(stream)
-        if isinstance(error, InvalidHandshake | InvalidMessage | trio.BrokenResourceError | EOFError):
+        if isinstance(error, InvalidHandshake | InvalidMessage | trio.BrokenResourceError | OSError | EOFError):
             raise LinkLost(f"handshake failed: {type(error).__name__} {error}") from None
         raise
 
 
-async def _handshake(stream: trio.abc.Stream, url: str, path: str, subprotocol: str | None) -> ClientProtocol:
+async def _handshake(
+    stream: trio.abc.Stream | TlsStream, url: str, path: str, subprotocol: str | None
+) -> ClientProtocol:
     uri = parse_uri(url.replace("http", "ws", 1) + path)
     offered: Any = None if subprotocol is None else [subprotocol]
     protocol = ClientProtocol(uri, subprotocols=offered, max_size=MESSAGE_BYTES_MAX, logger=_logger)
