@@ -42,7 +42,6 @@ from benchmarks.headline.flow import MAKER_TICKS, MID_TICKS
 from benchmarks.report import Figure, number, percentile, show
 from benchmarks.wire_load import apart, connect, masked, order_answers
 from node.local.cluster import LocalCluster
-from node.native import loader as native_loader
 from node.replay import instrument
 from node.replay.instrument import INSTRUMENT_ID
 from node.runtime import entropy
@@ -134,13 +133,8 @@ async def our_cluster(folder: Path) -> AsyncIterator[Contender]:
                 account = await client.open_account(f"{number}", init_cash=INIT_CASH)
                 assert client.token is not None
                 traders.append((client.token, account.account_id))
-            kind = (
-                "compiled"
-                if native_loader.build_of().is_dir()
-                else "interpreted: `qaexchange compile` makes it quicker"
-            )
             pids = [cluster.pid(node.name) for node in cluster.config.nodes]
-            yield Contender(Trading(leader.api.port, tuple(traders), QUIET), pids, f"accounts, margin, durable; {kind}")
+            yield Contender(Trading(leader.api.port, tuple(traders), QUIET), pids, "accounts, margin, durable")
 
 
 async def _listed(client: TrioClient) -> bool:

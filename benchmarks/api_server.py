@@ -392,18 +392,22 @@ async def started(nodes: int, *, tls: bool = False, **api: object) -> AsyncItera
     clients = {"clients": "tls" if tls else "plain"}
     with tempfile.TemporaryDirectory(prefix="qaexchange-bench-") as folder:
         async with LocalCluster.temporary(Path(folder), nodes, api=NO_LIMITS | api, tls=clients) as cluster:
-            overview = await cluster.wait_until_ready(timeout_s=120.0)
-            assert overview.leader is not None
-            leader = cluster.config.node(overview.leader.node)
             if tls:
                 os.environ[wire_load.TRUSTED] = str(cluster.config.tls_dir / "ca.pem")
-            trust = client_tls.trust(cluster.config)
-            async with TrioClient([leader.api_url], timeout_s=60.0, ssl_context=trust) as client:
-                await client.register("bench", PASSWORD)
-                await client.login("bench", PASSWORD)
-                account = await client.open_account("bench", init_cash=10_000_000_000)
-                assert client.token is not None
-                yield cluster, ApiServer(leader.api.port, cluster.pid(leader.name), client.token, account.account_id)
+            yield cluster, await with_trader(cluster)
+
+
+async def with_trader(cluster: LocalCluster) -> ApiServer:
+    """Register a funded trader, and return the leader's API server with that trader's credentials."""
+    overview = await cluster.wait_until_ready(timeout_s=120.0)
+    assert overview.leader is not None
+    leader = cluster.config.node(overview.leader.node)
+    async with TrioClient([leader.api_url], timeout_s=60.0, ssl_context=client_tls.trust(cluster.config)) as client:
+        await client.register("bench", PASSWORD)
+        await client.login("bench", PASSWORD)
+        account = await client.open_account("bench", init_cash=10_000_000_000)
+        assert client.token is not None
+        return ApiServer(leader.api.port, cluster.pid(leader.name), client.token, account.account_id)
 
 
 SCENARIOS: dict[str, Callable[[ApiServer, float], Awaitable[list[Figure]]]] = {

@@ -15,7 +15,7 @@ class Benchmark:
     arguments: tuple[str, ...]
     quick: tuple[str, ...]
     limit_s: float  # timeout
-    default: bool  # `python -m benchmarks` runs it; all of these together take under 25 minutes
+    default: bool  # `python -m benchmarks` runs it
 
     def command(self, quick: bool) -> list[str]:
         """Return the arguments for `python -m`."""
@@ -29,7 +29,7 @@ def _of(module: str, quick: str = "", limit_s: float = 600, arguments: str = "",
 BENCHMARKS: Final = {
     benchmark.name: benchmark
     for benchmark in (
-        _of("headline", "--rounds 1 --seconds 1 --sustained 10", 1_500, "--rounds 4"),
+        _of("headline", "--rounds 1 --seconds 1 --sustained 10", 2_400, "--rounds 4"),
         _of("alternatives", "--seconds 1"),
         _of("failover", "--strikes 1", arguments="--strikes 7 --only SIGKILL --only etcd"),
         _of("machine", "--commands 20000", arguments="--workload synth --accounts 100 --commands 300000"),
@@ -42,6 +42,9 @@ BENCHMARKS: Final = {
         Benchmark("market", "recorded_market", (), ("--only", "speed", "--seconds", "600"), 900, default=False),
         _of("free_money", "--only bars", 1_200, default=False),
         _of("backtest", "--only speed --rounds 1", 2_400, default=False),
+        _of("hour", "--minutes 1", 4_500, default=False),
+        _of("workers", "--rounds 1 --seconds 1", 1_200, default=False),
+        _of("fast_paths", "--rounds 1 --seconds 1", 1_800, default=False),
         _of("first_command", default=False),
         _of("year", "--days 60 --orders 120000 --accounts 20 --daily-orders 20", 3_600, default=False),
         _of("greedy", "--seconds 15", default=False),
@@ -88,6 +91,11 @@ BESIDE_CLAIMS: Final = (
     Row("Settlement, per account", "settlement", "one account", "under 1,000 µs"),
 )
 OTHERS: Final = (
+    *(
+        Row(f"200 users with TLS, {rate} orders per second: {what}", "headline", f"200 users.*{rate}.*{what} latency")
+        for rate in ("1,000", "5,000")
+        for what in ("median", "p99")
+    ),
     Row("REST orders on one node", "api_server", "REST submit"),
     Row("A book change reaches 1,000 subscribers, median", "api_server", "a book change to .* p50"),
     Row("FIX orders, three durable nodes", "fix", "pipelined: FIX"),

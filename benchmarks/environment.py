@@ -12,9 +12,14 @@ from benchmarks.report import Figure, percentile
 PROBES = 200
 
 
-def cpu_seconds(pid: int) -> float:
-    """Return a process's user and system time so far."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+def cpu_seconds(pid: int, *, main_thread: bool = False) -> float:
+    """Return the user and system time so far of a process, or of its main thread alone."""
+    fields = (
+        Path(f"/proc/{pid}/task/{pid}/stat" if main_thread else f"/proc/{pid}/stat")
+        .read_text()
+        .rpartition(")")[2]
+        .split()
+    )
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 

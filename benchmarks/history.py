@@ -142,7 +142,7 @@ def main() -> None:
     parser.add_argument("--rows", type=int, default=1_000_000)
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
-    show("Queries over the history", trio.run(queries_over, options.rows), options.json)
+    show("Queries over the history", trio.run(queries_over, options.rows), options.json, compiled=False)
 
 
 if __name__ == "__main__":

@@ -170,7 +170,7 @@ def main() -> None:
             figures += measure(goog(accounts), accounts, collector)
         if options.workload in ("synth", "all"):
             figures += measure(synth(accounts, options.commands), accounts, collector)
-    show(f"The state machine alone, {'compiled' if COMPILED else 'interpreted'}", figures, options.json)
+    show("The state machine alone", figures, options.json, compiled=COMPILED)
 
 
 if __name__ == "__main__":

@@ -192,7 +192,7 @@ def main() -> None:
         rows = monitored(options.accounts, options.positions, collector)
         rows += conditional(1_000, collector)
     title = f"Risk monitor over {options.accounts:,} accounts with {options.positions} positions each"
-    show(title, rows, options.json)
+    show(title, rows, options.json, compiled=False)
 
 
 if __name__ == "__main__":

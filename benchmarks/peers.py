@@ -194,7 +194,7 @@ def main() -> None:
         figures += compare(goog(100))
     if options.workload in ("synth", "all"):
         figures += compare(synth(100, options.commands))
-    show("The machine and its peers", figures, options.json)
+    show("The machine and its peers", figures, options.json, compiled=False)
 
 
 if __name__ == "__main__":

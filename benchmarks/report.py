@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import platform
 import statistics
+import subprocess
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -50,7 +51,8 @@ class Report(msgspec.Struct, frozen=True):
 
     title: str
     figures: list[Figure]
-    timelines: dict[str, list[int]] = {}  # requests in each second, by program
+    timelines: dict[str, list[int]] = {}  # a value for each second or minute, by name
+    build: str = ""  # "compiled" or "interpreted"
 
 
 def percentile(ordered: Sequence[float], percent: float) -> float:
@@ -77,12 +79,30 @@ def machine() -> str:
     return f"{len(os.sched_getaffinity(0))} × {model}"
 
 
-def show(title: str, figures: Sequence[Figure], as_json: bool, timelines: dict[str, list[int]] | None = None) -> None:
-    """Print the table, or the same as one JSON object."""
+def nodes_run_compiled() -> bool:
+    """Return True if a new process of this install finds a compiled build."""
+    check = "from node.native import loader; raise SystemExit(not loader.use())"
+    return not subprocess.run([sys.executable, "-c", check], check=False).returncode
+
+
+def show(
+    title: str,
+    figures: Sequence[Figure],
+    as_json: bool,
+    timelines: dict[str, list[int]] | None = None,
+    *,
+    compiled: bool | None = None,
+) -> None:
+    """Print the table, or the same as one JSON object.
+
+    `compiled` says which build was measured. The default is the one that the nodes of this install use.
+    """
+    build = "compiled" if (nodes_run_compiled() if compiled is None else compiled) else "interpreted"
     if as_json:
-        print(msgspec.json.format(msgspec.json.encode(Report(title, list(figures), timelines or {}))).decode())
+        report = Report(title, list(figures), timelines or {}, build)
+        print(msgspec.json.format(msgspec.json.encode(report)).decode())
         return
-    measured = f"{datetime.now(UTC):%Y-%m-%d}, {machine()}, Python {platform.python_version()}"
+    measured = f"{datetime.now(UTC):%Y-%m-%d}, {machine()}, Python {platform.python_version()}, {build}"
     table = Table(title=title, caption=measured, title_justify="left", caption_justify="left")
     for column, justify in (
         ("", "left"),
@@ -110,4 +130,4 @@ def show(title: str, figures: Sequence[Figure], as_json: bool, timelines: dict[s
     Console(width=None if sys.stdout.isatty() else 160).print(table)
     for name, timeline in (timelines or {}).items():
         means = (statistics.mean(timeline[start : start + 10]) for start in range(0, len(timeline), 10))
-        print(f"{name}, per second in steps of 10 s: {'  '.join(map(number, means))}")
+        print(f"{name}, means of ten: {'  '.join(map(number, means))}")

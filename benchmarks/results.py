@@ -80,9 +80,12 @@ class Results:
             "[README.md](README.md) describes the benchmarks.",
             *self._conditions(),
             *self._headline(),
+            *self._hour(),
             *_section("Beside etcd", self._beside_etcd(), ("", "qaexchange", "etcd", "ratio"), _ETCD),
             *_section("Beside qaexchange-rs", self._beside_claims(), ("", "measured here", "its claim"), _CLAIMS),
-            *_section("Other figures", self._others(), ("", "measured", "compared with")),
+            *_section("Worker processes", self._all("workers"), _ALL, _WORKERS),
+            *_section("Fast paths", self._all("fast_paths"), _ALL, _FAST_PATHS),
+            *_section("Other figures", self._others(), _ALL),
         ]
         return "\n\n".join(parts) + "\n"
 
@@ -91,6 +94,7 @@ class Results:
         for name in filter(self.runs.__contains__, BENCHMARKS):
             run = self.runs[name]
             conditions = f"{run.began:%Y-%m-%d} at commit {run.commit}, on {run.machine} with Python {run.python}"
+            conditions += f", {run.report.build}" if run.report.build else ""
             groups.setdefault(conditions, []).append(f"[{name}](results/{name}.json)")
         for conditions, names in groups.items():
             yield f"Measured on {conditions}. Commands and all figures: {', '.join(names)}."
@@ -111,6 +115,19 @@ class Results:
         notes = [f"* {_capital(figure.name)}: {figure.note}." for figure in report.figures if figure.note]
         if notes:
             yield "\n".join(notes)
+
+    def _hour(self) -> Iterator[str]:
+        if "hour" not in self.runs:
+            return
+        timelines = self.runs["hour"].report.timelines
+        minutes = [one for one in _MINUTES if one <= min(map(len, timelines.values()))]
+        yield from _section("An hour at full load", self._all("hour"), _ALL, _HOUR)
+        rows = [(name, *(number(values[one - 1]) for one in minutes)) for name, values in timelines.items()]
+        yield _table(("minute", *map(str, minutes)), rows)
+
+    def _all(self, benchmark: str) -> Iterator[Sequence[str]]:
+        for figure in self.runs[benchmark].report.figures if benchmark in self.runs else ():
+            yield _capital(figure.name), _value(figure), figure.beside or figure.note
 
     def _beside_etcd(self) -> Iterator[Sequence[str]]:
         for row in BESIDE_ETCD:
@@ -156,6 +173,11 @@ _SUMMARIES: Final = {
         "* 一次只发一笔委托时，延迟中位数为 {latency} 毫秒。\n"
     ),
 }
+_ALL: Final = ("", "measured", "compared with")
+_MINUTES: Final = (1, 2, 5, 10, 20, 30, 40, 50, 60)
+_HOUR: Final = "Three nodes get batches of 100. Memory includes a node's child processes."
+_WORKERS: Final = "CPU time of one node's matching thread per request or book change."
+_FAST_PATHS: Final = "CPU time of one node's matching thread per request, in batches of 100."
 _ETCD: Final = (
     "Three durable nodes each, loaded through raw sockets. qaexchange checks risk, matches and clears each order; etcd "
     "stores the same bytes with a gRPC put."

@@ -88,6 +88,7 @@ def main() -> None:
             Figure("longest command", times[-1] * 1e3, "ms", COMMAND_GATE_MS, COMMAND_AIM_MS, True, longest),
         ],
         options.json,
+        compiled=False,
     )
 
 

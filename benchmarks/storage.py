@@ -409,7 +409,7 @@ def main() -> None:
         figures = measure(directory, options.rows)
     finally:
         shutil.rmtree(directory)
-    show(f"The storage engine, {options.rows:,} rows of 109 bytes", figures, options.json)
+    show(f"The storage engine, {options.rows:,} rows of 109 bytes", figures, options.json, compiled=False)
 
 
 if __name__ == "__main__":

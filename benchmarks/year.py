@@ -219,7 +219,12 @@ def main() -> None:
         gc.collect()
     if "restart" in parts:
         figures += restart(options.days, options.accounts, options.daily_orders)
-    show(f"{options.days} days with {options.accounts:,} accounts and {options.orders:,} orders", figures, options.json)
+    show(
+        f"{options.days} days with {options.accounts:,} accounts and {options.orders:,} orders",
+        figures,
+        options.json,
+        compiled=False,
+    )
 
 
 if __name__ == "__main__":

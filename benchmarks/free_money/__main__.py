@@ -71,7 +71,7 @@ def main() -> None:
         for strategy, score in found.items()
     ]  # fmt: skip
     figures.append(Figure("bought in a minute from an offer of one lot", retaken(), "lots", RETAKEN_MAX, None, True))
-    show("Naive strategies after fees", figures, options.json)
+    show("Naive strategies after fees", figures, options.json, compiled=False)
     sys.exit(any(figure.verdict == "below" for figure in figures))
 
 

@@ -1,6 +1,6 @@
 """Compare whole clusters of this checkout with those of a release, under a realistic order flow.
 
-    python -m benchmarks.headline                                  # everything, in about twelve minutes
+    python -m benchmarks.headline                                  # everything, in about twenty minutes
     python -m benchmarks.headline --only singles --rounds 1        # one scenario
     python -m benchmarks.headline --only sustained --sustained 10 --no-release
 
@@ -14,6 +14,9 @@ Scenarios:
   singles     single requests on 50 sockets, eight in flight on each
   offered     5,000 single requests per second on 50 sockets; latency counts from the time each was due
   one         one request at a time
+  users       200 clients with TLS send single requests, 1,000 and then 5,000 per second together. Each follows its
+              fills and the order book, and the generated market runs
+  reads       REST reads of an account on a cluster of one node, from 16 raw sockets
   idle        the CPU use of three nodes without clients
   status      the time that `qaexchange status` takes
 
@@ -59,7 +62,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(
         prog="python -m benchmarks.headline", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--release", default="0.9.0", help="release number or git revision (default: %(default)s)")
+    parser.add_argument("--release", default="0.10.0", help="release number or git revision (default: %(default)s)")
     parser.add_argument("--no-release", action="store_true", help="measure only this checkout")
     parser.add_argument("--only", nargs="+", choices=SCENARIOS, default=SCENARIOS, metavar="SCENARIO")
     parser.add_argument("--rounds", type=positive, default=2, help="rounds of the short scenarios (default: 2)")
@@ -87,7 +90,7 @@ def main() -> None:
         for build, measurements in zip(sides, results, strict=True)
         for sample in measurements.samples.get("sustained", [])
     }
-    show("Whole clusters on this machine", figures, options.json, timelines)
+    show("Whole clusters on this machine", figures, options.json, timelines, compiled=not options.interpreted)
     if any(sample.history_s is None for sample in results[0].samples.get("sustained", [])):
         raise SystemExit("the history of this checkout did not count every trade")
 

@@ -9,6 +9,7 @@ import gc
 import math
 import os
 import secrets
+import ssl
 import sys
 import time
 from collections import Counter
@@ -21,7 +22,7 @@ import msgspec
 import trio
 
 from api.client import ClientError, NotFound, TrioClient
-from benchmarks.environment import tree_cpu_seconds, tree_megabytes
+from benchmarks.environment import cpu_seconds, tree_cpu_seconds, tree_megabytes
 from benchmarks.headline.flow import INSTRUMENT_ID, Request, Trader
 from benchmarks.report import percentile
 
@@ -35,8 +36,10 @@ HISTORY_WAIT_S: Final = 60.0
 # With the default thresholds, a client with thousands of orders in flight spends a quarter of its time in GC.
 GC_THRESHOLDS: Final = (50_000, 50, 1_000)
 
-Pattern = Literal["batches", "singles", "offered", "one"]
-TRADERS: Final[dict[Pattern, int]] = {"batches": 4, "singles": 50, "offered": 50, "one": 4}
+Pattern = Literal["batches", "singles", "offered", "one", "users_1000", "users_5000"]
+USERS: Final[tuple[Pattern, ...]] = ("users_1000", "users_5000")  # each trader also follows the order book
+TRADERS: Final[dict[Pattern, int]] = {"batches": 4, "singles": 50, "offered": 50, "one": 4, **dict.fromkeys(USERS, 200)}
+MATCHING_THREAD: Final = "matching thread"
 
 
 class Job(msgspec.Struct, frozen=True):
@@ -46,6 +49,7 @@ class Job(msgspec.Struct, frozen=True):
     leader: int  # process id
     followers: list[int]
     check_history: bool = False
+    authority: str = ""  # the CA file, if the nodes use TLS
 
 
 class Sample(msgspec.Struct, kw_only=True):
@@ -55,7 +59,7 @@ class Sample(msgspec.Struct, kw_only=True):
     timeline: list[int]  # requests in each whole second
     p50_ms: float
     p99_ms: float
-    cpu_us: dict[str, float]  # CPU time per request of the leader, the average follower and the client
+    cpu_us: dict[str, float]  # CPU time per request: the leader, its matching thread, the average follower, the client
     megabytes: float  # memory of the largest node with its child processes, at the end
     counts: dict[str, int]  # requests, cancels, closes, fills, late cancels and errors, including the warm-up
     history_s: float | None = None  # time from the last response until SQL counted every fill
@@ -99,7 +103,7 @@ async def in_parallel(meter: Meter, traders: Sequence[Trader], size: int, in_fli
             nursery.start_soon(closed_loop, meter, [trader], size)
 
 
-async def open_loop(meter: Meter, traders: Sequence[Trader]) -> None:
+async def open_loop(meter: Meter, traders: Sequence[Trader], rate: int = OFFERED_PER_SECOND) -> None:
     """Send single requests at a fixed rate. Latency counts from the due time, so that stalls are not hidden."""
 
     async def collect(trader: Trader, sent: trio.MemoryReceiveChannel[tuple[list[Request], Any, float]]) -> None:
@@ -115,13 +119,13 @@ async def open_loop(meter: Meter, traders: Sequence[Trader]) -> None:
             if due >= meter.end:
                 break
             if trio.current_time() >= meter.end + BACKLOG_S:
-                meter.counts["error never sent"] += round((meter.end - due) * OFFERED_PER_SECOND)
+                meter.counts["error never sent"] += round((meter.end - due) * rate)
                 break
             if due > trio.current_time():
                 await trio.sleep_until(due)
             requests = trader.requests(1)
             send.send_nowait((requests, await trader.socket.begin(requests), due))
-            due += 1 / OFFERED_PER_SECOND
+            due += 1 / rate
         for send, _ in channels:
             send.close()
 
@@ -131,6 +135,8 @@ PATTERNS: Final[dict[Pattern, Callable[[Meter, Sequence[Trader]], Awaitable[None
     "singles": lambda meter, traders: in_parallel(meter, traders, 1, SINGLES_IN_FLIGHT),
     "offered": open_loop,
     "one": lambda meter, traders: closed_loop(meter, traders, 1),
+    "users_1000": lambda meter, traders: open_loop(meter, traders, 1_000),
+    "users_5000": lambda meter, traders: open_loop(meter, traders, 5_000),
 }
 
 
@@ -138,8 +144,9 @@ async def enrol(job: Job, stack: AsyncExitStack, counts: Counter[str]) -> tuple[
     """Register a new user for each trader, with an account and an open socket."""
     clients, traders = [], []
     password = secrets.token_urlsafe()
+    trust = ssl.create_default_context(cafile=job.authority) if job.authority else None
     for number in range(TRADERS[job.pattern]):
-        client = await stack.enter_async_context(TrioClient(job.urls, timeout_s=60.0))
+        client = await stack.enter_async_context(TrioClient(job.urls, timeout_s=60.0, ssl_context=trust))
         name = f"bench{os.getpid()}x{number}"
         await client.register(name, password)
         await client.login(name, password)
@@ -173,7 +180,11 @@ async def wait_for_history(client: TrioClient, counts: Counter[str]) -> float | 
 
 
 def cpu_used(job: Job) -> dict[str, float]:
-    used = {"leader": tree_cpu_seconds(job.leader), "client": time.process_time()}
+    used = {
+        "leader": tree_cpu_seconds(job.leader),
+        MATCHING_THREAD: cpu_seconds(job.leader, main_thread=True),
+        "client": time.process_time(),
+    }
     if job.followers:
         used["follower"] = sum(map(tree_cpu_seconds, job.followers)) / len(job.followers)
     return used
@@ -185,6 +196,8 @@ async def run(job: Job) -> Sample:
         clients, traders = await enrol(job, stack, counts)
         async with trio.open_nursery() as listeners:
             for trader in traders:
+                if job.pattern in USERS:
+                    await trader.socket.subscribe_orderbook(INSTRUMENT_ID)
                 listeners.start_soon(trader.listen)
             meter = Meter(job.seconds, counts)
             async with trio.open_nursery() as nursery:

@@ -9,22 +9,27 @@ import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 import trio
 
+from api.client import TrioClient
 from api.settings import PASSWORD_COST_MIN
+from benchmarks import api_server
 from benchmarks.environment import tree_cpu_seconds
 from benchmarks.headline.builds import Build
-from benchmarks.headline.load import Job, Pattern, Sample
+from benchmarks.headline.load import USERS, Job, Pattern, Sample
+from benchmarks.wire_load import apart
 from node.local.cluster import Launch, LocalCluster
 from node.observability.cluster_status import NodeView, StatusPoller
+from node.security import client_tls
 
-# Scenarios that share one cluster of three nodes, lightest first. "alone" and "sustained" each get a new cluster.
+# Scenarios that share one cluster of three nodes, lightest first. The others each get a new cluster.
 SHARED: Final = ("idle", "status", "one", "offered", "singles", "json")
-SCENARIOS: Final = (*SHARED, "alone", "sustained")
+SCENARIOS: Final = (*SHARED, "users", "reads", "alone", "sustained")
 STATUS_RUNS: Final = 3
+SETUP_S: Final = 180.0  # limit on a client process's work before and after its load
 SETTLING_S: Final = 2.0  # a new cluster is still listing its instruments
 
 
@@ -34,14 +39,15 @@ class Measurements(msgspec.Struct):
     idle_cores: list[float] = []  # of all three nodes
     status_s: list[float] = []
     samples: dict[str, list[Sample]] = {}  # by scenario
+    reads_per_second: list[float] = []
 
 
 @asynccontextmanager
-async def running(build: Build, nodes: int) -> AsyncIterator[LocalCluster]:
-    """Run a new cluster with the build's default settings, once it has reached its newest rules level."""
+async def running(build: Build, nodes: int, **tables: dict[str, Any]) -> AsyncIterator[LocalCluster]:
+    """Run a new cluster, once it has reached its newest rules level. `tables` change the build's default settings."""
     with tempfile.TemporaryDirectory(prefix="qaexchange-bench-") as folder:
-        api = {"password_cost": PASSWORD_COST_MIN}
-        cluster = LocalCluster.temporary(Path(folder), nodes, base=build.root / "cluster.toml", api=api)
+        tables["api"] = {"password_cost": PASSWORD_COST_MIN, **tables.get("api", {})}
+        cluster = LocalCluster.temporary(Path(folder), nodes, base=build.root / "cluster.toml", **tables)
         cluster.launches = {node.name: Launch(environ=build.environ) for node in cluster.config.nodes}
         async with cluster:
             await cluster.wait_until_ready()
@@ -51,6 +57,18 @@ async def running(build: Build, nodes: int) -> AsyncIterator[LocalCluster]:
             if build.compiled and not leader.compiled:
                 raise SystemExit(f"{build.name} runs interpreted: {leader.interpreted_because}")
             yield cluster
+
+
+@asynccontextmanager
+async def running_for_users(build: Build, nodes: int, **tables: dict[str, Any]) -> AsyncIterator[LocalCluster]:
+    """Run a new cluster with TLS for its clients, and with the generated market."""
+    async with running(build, nodes, tls={"clients": "tls"}, **tables) as cluster:
+        urls = [node.api_url for node in cluster.config.nodes]
+        async with TrioClient(urls, timeout_s=60.0, ssl_context=client_tls.trust(cluster.config)) as client:
+            assert cluster.administrator_password is not None
+            await client.login("admin", cluster.administrator_password)
+            await client.start_generator(seed=7, history_days=0)
+        yield cluster
 
 
 async def leader_of(cluster: LocalCluster) -> NodeView:
@@ -77,14 +95,26 @@ async def status_seconds(cluster: LocalCluster, build: Build) -> float:
     return statistics.median(times)
 
 
+async def reads_per_second(build: Build, seconds: float) -> float:
+    """Return the rate at which one node answers REST reads of an account."""
+    async with running(build, 1, api=api_server.NO_LIMITS | {"password_cost": PASSWORD_COST_MIN}) as cluster:
+        server = await api_server.with_trader(cluster)
+        request = server.http("GET", f"/api/account/{server.account_id}")
+        done = await apart(api_server.rest_load, server.port, [request], seconds, api_server.CONNECTIONS)
+    return float((done.answers - len(done.refused)) / done.seconds)
+
+
 async def load(cluster: LocalCluster, client: Build, pattern: Pattern, seconds: float, history: bool = False) -> Sample:
     """Run a client process of the build `client` against the cluster."""
     leader = await leader_of(cluster)
     followers = [node for node in cluster.config.nodes if node.name != leader.node]
     urls = [node.api_url for node in (cluster.config.node(leader.node), *followers)]
-    job = Job(pattern, seconds, urls, cluster.pid(leader.node), [cluster.pid(node.name) for node in followers], history)
+    pids = [cluster.pid(node.name) for node in followers]
+    authority = client_tls.authority(cluster.config) if cluster.config.tls.clients == "tls" else ""
+    job = Job(pattern, seconds, urls, cluster.pid(leader.node), pids, history, str(authority))
     command = [sys.executable, "-P", "-m", "benchmarks.headline.load", msgspec.json.encode(job).decode()]
-    done = await trio.run_process(command, env=client.environ, capture_stdout=True)
+    with trio.fail_after(seconds + SETUP_S):
+        done = await trio.run_process(command, env=client.environ, capture_stdout=True)
     sample = msgspec.json.decode(done.stdout, type=Sample)
     if elections := (await leader_of(cluster)).term - leader.term:
         sample.counts["elections"] = elections
@@ -113,6 +143,12 @@ async def measure(
                     keep(pattern, await load(cluster, build, pattern, seconds))
             if "json" in scenarios:
                 keep("json", await load(cluster, old_client, "batches", seconds))
+    if "users" in scenarios:
+        async with running_for_users(build, 3) as cluster:
+            for pattern in USERS:
+                keep(pattern, await load(cluster, build, pattern, seconds))
+    if "reads" in scenarios:
+        into.reads_per_second.append(await reads_per_second(build, seconds))
     if "alone" in scenarios:
         async with running(build, 1) as cluster:
             keep("alone", await load(cluster, build, "batches", seconds))

@@ -7,15 +7,15 @@ from collections.abc import Callable, Iterator, Sequence
 from statistics import mean, median
 from typing import Final
 
-from benchmarks.headline.load import Sample
+from benchmarks.headline.load import USERS, Sample
 from benchmarks.headline.rounds import Measurements
 from benchmarks.report import Figure
 
 WINDOW_S: Final = 10
-# The minimum and the goal for each metric, as ratios to release 0.9.0.
+# The minimum and the goal for each metric, as ratios to release 0.10.0.
 TARGETS: Final = {
-    "sustained": (2.2, 3), "json": (1.5, 2), "alone": (3, 4.5), "singles": (1.4, 1.8), "offered": (0.4, 0.15),
-    "one": (0.7, 0.4), "idle": (0.7, 0.4), "status": (0.7, 0.4), "memory": (1, 0.5),
+    "sustained": (1, 1), "json": (1, 1), "alone": (1.2, 1.6), "singles": (1, 1), "offered": (0.4, 0.15), "one": (1, 1),
+    "idle": (1, 1), "status": (1, 1), "memory": (1, 1), "reads": (1.5, 2.8),
 }  # fmt: skip
 STEADINESS_TARGET: Final = (0.75, 0.9)  # minimum and goal for the slowest window, as fractions of the mean rate
 TITLES: Final = {
@@ -25,6 +25,8 @@ TITLES: Final = {
     "singles": "single orders on 50 sockets",
     "offered": "5,000 per second offered",
     "one": "one order at a time",
+    "users_1000": "200 users with TLS, 1,000 per second offered",
+    "users_5000": "200 users with TLS, 5,000 per second offered",
 }
 
 
@@ -56,7 +58,7 @@ def figures(ours: Measurements, theirs: Measurements | None, release: str) -> It
         name: str, unit: str, read: Callable[[Measurements], Sequence[float]], target: str = "", note: str = ""
     ) -> Figure:
         baseline = median(read(theirs)) if theirs else None
-        gate, aim = (ratio * baseline for ratio in TARGETS[target]) if baseline and target else (None, None)
+        gate, aim = (ratio * baseline for ratio in TARGETS[target]) if baseline and target in TARGETS else (None, None)
         less_is_better = unit not in ("per s", "of the mean")
         return Figure(name, median(read(ours)), unit, gate, aim, less_is_better, note, release, baseline)
 
@@ -71,7 +73,7 @@ def figures(ours: Measurements, theirs: Measurements | None, release: str) -> It
         if theirs and (found := problems(theirs.samples[scenario])):
             notes.append(f"{release}: {found}")
         note = "; ".join(filter(None, notes))
-        if scenario in ("offered", "one"):
+        if scenario in ("offered", "one", *USERS):
             yield figure(f"{title}: median latency", "ms", each(scenario, lambda one: one.p50_ms), scenario, note)
             yield figure(f"{title}: p99 latency", "ms", each(scenario, lambda one: one.p99_ms))
         else:
@@ -91,6 +93,8 @@ def figures(ours: Measurements, theirs: Measurements | None, release: str) -> It
         elif sample.history_s:
             note = f"{release} did not count them all"
             yield Figure(f"{title}: SQL counts every trade after", sample.history_s, "s", note=note)
+    if ours.reads_per_second:
+        yield figure("REST reads of an account", "per s", lambda side: side.reads_per_second, "reads")
     if ours.idle_cores:
         yield figure("three idle nodes", "% of a core", lambda side: [100 * one for one in side.idle_cores], "idle")
     if ours.status_s:

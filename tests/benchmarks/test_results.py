@@ -12,6 +12,7 @@ from xml.etree import ElementTree
 import pytest
 
 from benchmarks import __main__ as runner
+from benchmarks import fast_paths
 from benchmarks.catalogue import BENCHMARKS
 from benchmarks.headline import summary
 from benchmarks.headline.load import Sample
@@ -28,16 +29,19 @@ def made(name: str, report: Report, others: float = 0.0) -> Run:
     )  # fmt: skip
 
 
-def measured(timeline: list[int], p50_ms: float, **errors: int) -> Measurements:
+def measured(timeline: list[int], p50_ms: float, reads: int = 2_500, **errors: int) -> Measurements:
     sample = Sample(
         per_second=sum(timeline) / len(timeline), timeline=timeline, p50_ms=p50_ms, p99_ms=9, cpu_us={"leader": 20},
         megabytes=300, counts={"requests": 100, "cancels": 37, "closes": 23, "fills": 28, **errors}, history_s=1.5,
     )  # fmt: skip
-    return Measurements([0.05], [0.5], {scenario: [sample] for scenario in summary.TITLES})
+    return Measurements([0.05], [0.5], {scenario: [sample] for scenario in summary.TITLES}, [reads])
 
 
 def headline() -> Run:
-    ours, theirs = measured([30_000] * 25 + [18_000] * 10 + [30_000] * 25, 1.0, elections=1), measured([10_000] * 60, 2)
+    ours, theirs = (
+        measured([30_000] * 25 + [18_000] * 10 + [30_000] * 25, 1.0, 5_600, elections=1),
+        measured([10_000] * 60, 2),
+    )
     timelines = {"this checkout": ours.samples["sustained"][0].timeline, "0.9.0": [10_000] * 60}
     return made("headline", Report("", list(summary.figures(ours, theirs, "0.9.0")), timelines))
 
@@ -46,14 +50,28 @@ def test_the_page_sets_the_headline_against_its_targets(tmp_path: Path) -> None:
     results = Results(tmp_path)
     results.save(headline())
     page = (tmp_path / PAGE).read_text("utf-8")
-    assert "| Batches of 100 | 28,000 per s | 10,000 | 2.80 | 2.2 | 3 | minimum met |" in page
-    assert "| Batches of 100 on one node alone | 28,000 per s | 10,000 | 2.80 | 3 | 4.5 | **missed** |" in page
-    assert "| One order at a time: median latency | 1 ms | 2 | 0.50 | 0.7 | 0.4 | minimum met |" in page
+    assert "| Batches of 100 | 28,000 per s | 10,000 | 2.80 | 1 | 1 | goal met |" in page
+    assert "| REST reads of an account | 5,600 per s | 2,500 | 2.24 | 1.5 | 2.8 | minimum met |" in page
+    assert "| 5,000 per second offered: median latency | 1 ms | 2 | 0.50 | 0.4 | 0.15 | **missed** |" in page
     assert "| Batches of 100: slowest 10 s | 0.643 of the mean | 1 | 0.64 | 0.75 | 0.9 | **missed** |" in page
     assert "1 × elections" in page
     assert results.missing("headline") == []
     assert all("28,000" in text for text in results.summaries().values()) and len(results.summaries()) == 2
     assert len(ElementTree.parse(tmp_path / CHART).findall("{*}polyline")) == 2
+
+
+def test_the_page_names_the_build_and_shows_an_hour_by_minute(tmp_path: Path) -> None:
+    report = Report("", [Figure("mean rate", 30_000, "per s")], {"memory": [*range(101, 121)]}, "interpreted")
+    Results(tmp_path).save(made("hour", report))
+    page = (tmp_path / PAGE).read_text("utf-8")
+    assert "with Python 3.11.7, interpreted. Commands" in page
+    assert "| minute | 1 | 2 | 5 | 10 | 20 |" in page and "| memory | 101 | 102 | 105 | 110 | 120 |" in page
+
+
+@pytest.mark.parametrize("name", fast_paths.EDITS)
+def test_the_switch_of_each_fast_path_fits_the_source(name: str) -> None:
+    edited = fast_paths.with_switch(name, (HERE.parent / fast_paths.EDITS[name][0]).read_text("utf-8"))
+    assert "_OFF" in compile(edited, name, "exec").co_names and edited.count("_OFF") > 1
 
 
 def test_a_run_replaces_only_its_own_figures(tmp_path: Path) -> None:
