@@ -264,6 +264,8 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         self._sent_times.sent(self.sequence, self._now())
         if self._sending.occupies(peer):
             message = message | {"entries": []}  # they would be rejected, and would compete with the snapshot
+        elif message["entries"] and message["entries"][0][1] <= self._journal.compressed_to:
+            message = message | {"entries": [self._journal.at(index) for _, index, _ in message["entries"]]}
         heartbeat = None if message["entries"] else f"heartbeat {message['term']} {message['prevLogIdx']}"
         frame = wire.encode(message, self._raft.term, self.sequence)
         if not self._journal.hard_state_durable:

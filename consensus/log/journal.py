@@ -3,6 +3,7 @@ also tracks how much of them is on disk.
 
 PySyncObj's own `FileJournal` writes through mmap, never syncs and has no checksums (hazard P3). This journal keeps the
 entries in memory as `(command, index, term)`, as PySyncObj expects, and writes every change as a WAL record.
+Older commands are compressed (`compression`), so read them with `at`.
 
 Nothing is rewritten in place: truncating, dropping a prefix and resetting after a snapshot are all records (P10, P11).
 PySyncObj needs an entry at the start of its log. Once a prefix is dropped, that entry is the *base*: the index and term
@@ -28,7 +29,8 @@ from typing import Any
 from pysyncobj.journal import Journal as PySyncObjJournal
 
 from consensus.errors import Fatal
-from consensus.log import entry, hard_state
+from consensus.log import compression, entry, hard_state
+from consensus.log.compression import Compressed
 from consensus.log.hard_state import HardState
 from consensus.log.log_records import (
     BASE,
@@ -76,7 +78,11 @@ class Journal(PySyncObjJournal):  # type: ignore[misc]
         self._base = Base(0, 0, 0)
         self._memberships: list[tuple[int, Membership]] = []  # (index, membership); the first may belong to the base
         self.on_membership: Callable[[], None] = _no_listener  # called when the current membership may have changed
-        self._entries: list[LogEntry] = []  # the first is a placeholder for the base entry, unless the base index is 0
+        # The first is a placeholder for the base entry, unless the base index is 0.
+        self._entries: list[tuple[bytes | Compressed, int, int]] = []
+        self._large: deque[int] = deque()  # indexes of the entries to compress later, oldest first
+        self._compressor = compression.new_compressor()
+        self.compressed_to = 0  # no later entry is compressed
         self._hard_state = HardState(0, None)
         self._commit_index = 0
         self.applied_index: Callable[[], int] | None = None  # set by the replica; see `_commit_hint`
@@ -105,9 +111,8 @@ class Journal(PySyncObjJournal):  # type: ignore[misc]
         # Append to the WAL first, here and below: if this record starts a segment, the preamble must describe the state
         # before it.
         position = self._wal.append(ENTRY, encode_entry(idx, term, command))
-        self._entries.append((command, idx, term))
         self._pending.append((idx, position))
-        self._note_membership(command, idx)
+        self._keep(command, idx, term)
 
     def clear(self) -> None:
         # hazard P11
@@ -209,7 +214,7 @@ class Journal(PySyncObjJournal):  # type: ignore[misc]
 
     @property
     def size_bytes(self) -> int:
-        """The total size of the log's segment files, which is also roughly the memory that its entries use."""
+        """The total size of the log's segment files."""
         return self._wal.end_position - self._wal.segments[0].start
 
     @property
@@ -234,7 +239,8 @@ class Journal(PySyncObjJournal):  # type: ignore[misc]
                 f"entry {index} was requested, but the log holds {self.first_index} to {self.last_index}; this is a "
                 "bug, report it to the qaexchange maintainers"
             )
-        return self._entries[index - self._entries[0][1]]
+        command, _, term = self._entries[index - self._entries[0][1]]
+        return bytes(command), index, term
 
     def term_at(self, index: int) -> int | None:
         """Return the term of the log entry at `index`, or None if it is unknown. The term of the last entry that was
@@ -357,10 +363,21 @@ class Journal(PySyncObjJournal):  # type: ignore[misc]
         self._entries += rest
         self._memberships += later
 
-    def _note_membership(self, command: bytes, index: int) -> None:
+    def _keep(self, command: bytes, index: int, term: int) -> None:
+        self._entries.append((command, index, term))
+        if len(command) >= compression.BYTES_MIN:
+            self._large.append(index)
+            if len(self._large) > compression.NEWEST_KEPT:
+                self._compress(self._large.popleft())
         if entry.is_membership(command):
             self._memberships.append((index, entry.decode_membership(command)))
             self.on_membership()
+
+    def _compress(self, index: int) -> None:
+        if self.first_index <= index <= self.last_index:  # otherwise it was dropped or truncated
+            command, _, term = self.at(index)
+            self._entries[index - self._entries[0][1]] = Compressed(command, self._compressor), index, term
+            self.compressed_to = max(self.compressed_to, index)
 
     def _cut(self, index: int) -> None:
         del self._entries[index - self._entries[0][1] :]
@@ -413,8 +430,7 @@ class Journal(PySyncObjJournal):  # type: ignore[misc]
                     f"the log is out of order: entry {found.index} of term {found.term} after {self.last_index} of "
                     f"{self.last_term}"
                 )
-            self._entries.append((found.command, found.index, found.term))
-            self._note_membership(found.command, found.index)
+            self._keep(found.command, found.index, found.term)
         elif kind == TRUNCATE_FROM:
             (index,) = INDEX.unpack(payload)
             if not max(self._commit_index, self._base.index) < index <= self.last_index:
