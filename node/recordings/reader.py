@@ -8,7 +8,8 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from decimal import Decimal
-from itertools import islice
+from itertools import chain, islice
+from math import gcd
 from pathlib import Path
 from typing import Final, Self
 
@@ -16,7 +17,7 @@ import polars as pl
 
 from node.exchange.trading_day.calendar import day_number, day_of
 from node.exchange.types import MONEY_SCALE
-from node.recordings import bar_days, bar_paths, contracts, files
+from node.recordings import bar_days, bar_paths, contracts, files, tick_days
 from node.recordings.bar_days import BarDay, Stamping
 from node.recordings.contracts import Symbol
 from node.recordings.day_rows import FILE, OUTSIDE, DayRows
@@ -27,10 +28,12 @@ from node.recordings.report import FileSummary, Report
 from node.recordings.rows import TRADED_PRICES, VOLUMES, RowReader
 from node.recordings.spool import Piece, Spool
 from node.recordings.tables import LINE, ArrowTable, Table, TextTable
-from node.recordings.tick_days import TickDay
 from node.recordings.tick_sizes import TickSizes
+from node.recordings.tick_snapshots import Ticks
 
 SAMPLE_DAYS: Final = 50  # days of a file that show how its bars are stamped
+BATCH_ROWS: Final = 20_000  # shorter days are summarized together, up to this many rows
+BATCH_DAYS: Final = 500
 DAY_ROWS_MAX: Final = 5_000_000  # of one contract
 OUTSIDE_SHARE_MAX: Final = 0.5  # if more of the rows are outside trading hours, the times are probably in another zone
 OUTSIDE_ROWS_MIN: Final = 100  # a file with fewer rows may well consist of a few stale quotes
@@ -81,6 +84,7 @@ class Recording:
         self._tables: list[Table] = []
         self._stampings: dict[int, Stamping] = {}  # for the files of bars, by their index in `_tables`
         self._pieces: dict[Key, list[tuple[int, Piece, int]]] = defaultdict(list)  # file, place, number of rows
+        self._ticks: dict[Key, tuple[Ticks, Piece]] = {}  # the days of ticks, with their cleaned rows
         self._symbols: dict[str, Symbol] = {}
         self._tick_sizes: dict[str, TickSizes] = {}
         # (file, contract) pairs with an odd volume, which therefore cannot count both sides of a trade
@@ -99,10 +103,12 @@ class Recording:
         """Return the market snapshots of one contract and trading day. If the files contain only bars, the snapshots
         are synthesized from them.
         """
-        source = self._rows((day.trading_day, day.contract.instrument_id), Report())
+        key = day.trading_day, day.contract.instrument_id
         if not day.period:
+            ticks, piece = self._ticks[key]
             with without_gc():
-                return TickDay(source).snapshots()
+                return ticks.snapshots(self._spool.read(piece))
+        source = self._rows(key, Report())
         hours = source.hours
         found, trading = BarDay(source, self._stampings), hours.trading if hours else ()
         return bar_paths.snapshots_of(found.bars, day.period, trading, self._open_interest_before(day), found.ends)
@@ -139,13 +145,39 @@ class Recording:
             except files.READ_ERRORS as error:
                 raise files.unreadable(source.name, error) from None
             done += source.size
-        for number, key in enumerate(sorted(self._pieces), 1):
-            rows = self._rows(key, self.report)
-            day = (BarDay(rows, self._stampings) if rows.day.period else TickDay(rows)).summary()
-            if day is not None:
-                self.days.append(day)
-            progress("Checking", number, len(self._pieces))
+        done = 0
+        for keys in self._batches():
+            self._summarize(keys)
+            done += len(keys)
+            progress("Checking", done, len(self._pieces))
         self._check_result(sources)
+
+    def _batches(self) -> Iterator[list[Key]]:
+        """Yield the days in order: long ones alone, and short ones together."""
+        keys: list[Key] = []
+        total = 0
+        for key in sorted(self._pieces):
+            count = sum(count for _, _, count in self._pieces[key])
+            if keys and (total + count > BATCH_ROWS or len(keys) == BATCH_DAYS):
+                yield keys
+                keys, total = [], 0
+            keys.append(key)
+            total += count
+        yield keys
+
+    def _summarize(self, keys: list[Key]) -> None:
+        """Add the summaries of some days to `days`, and their findings to the report, day by day."""
+        sources = [self._rows(key, Report()) for key in keys]
+        cleaned = iter(tick_days.clean([source for source in sources if not source.day.period]))
+        for key, source in zip(keys, sources, strict=True):
+            if source.day.period:
+                if day := BarDay(source, self._stampings).summary():
+                    self.days.append(day)
+            elif found := next(cleaned):
+                ticks, rows = found
+                self._ticks[key] = ticks, self._spool.add(rows)
+                self.days.append(ticks.day)
+            self.report.add(source.report)
 
     def _read(self, source: files.Source, progress: Callable[[int], None]) -> None:
         index, options = len(self._tables), self._options
@@ -204,11 +236,19 @@ class Recording:
         Also record whether any volume is odd, which proves that the file does not count each trade twice (once for the
         buyer and once for the seller).
         """
-        volumes = [field for field in VOLUMES if field in chunk.columns]
-        for (name,), rows in chunk.partition_by("contract", as_dict=True).items():
+        prices = [pl.col(field).drop_nulls().unique() for field in TRADED_PRICES if field in chunk.columns]
+        odd = [(pl.col(field) % 2 == 1).any() for field in VOLUMES if field in chunk.columns]
+        days = chunk.group_by("contract", "day", maintain_order=True).agg(*prices, *odd)
+        divisors: dict[str, dict[int, int]] = defaultdict(dict)
+        for name, day, *found in days.iter_rows():
+            divisors[name][day] = gcd(*chain.from_iterable(found[: len(prices)]))
+            if any(found[len(prices) :]) and day < day_number(contracts.SINGLE_COUNTING_DAY):
+                self._odd.add((index, name))
+        for name, by_day in divisors.items():
             if name not in self._tick_sizes:
                 self._tick_sizes[name] = TickSizes(self._symbols[name], self._options)
-            if misfit := self._tick_sizes[name].narrow(rows):
+            if not self._tick_sizes[name].narrow(by_day):
+                misfit = self._tick_sizes[name].misfit(chunk.filter(contract=name))
                 table = self._tables[index]
                 price, tick = (Decimal(units) / MONEY_SCALE for units in (misfit.price_units, misfit.tick_units))
                 problem = (
@@ -216,9 +256,6 @@ class Recording:
                     "if the tick size was different then, give --tick; for an index or an adjusted series, give --round"
                 )
                 raise RecordingError(problem, table.name, misfit.line, table.columns.label(misfit.field))
-            early = rows.filter(pl.col("day") < day_number(contracts.SINGLE_COUNTING_DAY))
-            if any((early[field] % 2 == 1).any() for field in volumes):
-                self._odd.add((index, name))
 
     def _describe_bars(self, index: int, keys: dict[Key, list[Piece]], duration: int) -> str:
         """Detect the length of a file's bars and whether its timestamps mark their start or end. Return a description
@@ -262,7 +299,7 @@ class Recording:
         for file, piece, count in self._pieces[key]:
             rows = self._spool.read(piece)
             if periods[file] == period:
-                frames.append(rows.with_columns(pl.lit(file).alias(FILE)))
+                frames.append(rows.hstack([pl.Series(FILE, [file]).new_from_index(0, count)]))
             else:
                 report.leave_out(
                     "another file has the same day at a finer resolution", count, self._tables[file].name, rows[LINE][0]

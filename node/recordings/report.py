@@ -42,6 +42,14 @@ class Report(msgspec.Struct):
         else:
             known.rows += rows
 
+    def add(self, other: Report) -> None:
+        """Add the skipped rows and the notes of another report."""
+        for one in other.left_out:
+            self.leave_out(one.reason, one.rows, one.file, one.line)
+        for text, subjects in other.notes.items():
+            for subject in subjects:
+                self.note(text, subject)
+
     def note(self, text: str, subject: str) -> None:
         subjects = self.notes.setdefault(text, [])
         if subject not in subjects:

@@ -96,7 +96,8 @@ class RowReader:
             )
         chunk = chunk.with_columns(contract=texts.fill_null(self._table.columns.instrument))
         names = {}
-        for row in chunk.unique("contract", keep="first", maintain_order=True).iter_rows(named=True):
+        firsts = chunk.select("contract", LINE, "^exchange$").filter(pl.col("contract").is_first_distinct())
+        for row in firsts.iter_rows(named=True):
             symbol = self._symbol(row["contract"], (row.get("exchange") or "").strip(), row[LINE])
             names[row["contract"]] = "" if symbol is None else symbol.instrument_id
             if symbol is not None:

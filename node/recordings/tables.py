@@ -147,9 +147,10 @@ class TextTable:
             following = self._read()
             if len(following) < LINE_CHARACTERS_MAX:  # end of the file: keep the footer in the last chunk
                 text, following = text + following, self._read()
-            lines = pl.Series("text", [text]).str.split("\n").explode().to_frame().with_row_index(LINE, first)
-            count = lines.height - text.endswith("\n")
-            first += lines.height - 1
+            data = text.encode()
+            lines = pl.read_lines(data, name="text").with_row_index(LINE, first)
+            count = lines.height
+            first += count
             lines = lines.filter(~pl.col("text").str.contains(_NO_CONTENT), pl.col("text") != self._header)
             lines = lines.with_columns(cells=pl.col("text").str.count_matches(self.separator, literal=True) + 1)
             if (lines["cells"] != len(self.columns.titles)).any():  # a quoted cell may contain the separator
@@ -158,7 +159,7 @@ class TextTable:
                 lines = self._without_footer(lines, text.endswith("\n"))
             if lines.height:
                 self._check_widths(lines)
-                yield self._split(lines, text if lines.height == count else "\n".join(lines["text"]))
+                yield self._split(lines, data if lines.height == count else "\n".join(lines["text"]).encode())
             text = following
 
     def _read(self) -> str:
@@ -195,12 +196,11 @@ class TextTable:
             problem = f"expected {len(titles)} cells, found {count} in {quoted(text)}"
             raise RecordingError(problem, self.name, number, str(min(count, len(titles)) + 1))
 
-    def _split(self, lines: pl.DataFrame, text: str) -> pl.DataFrame:
-        """Split lines, which `text` joins, into cells. Numbers stay text unless polars can parse all of them, which is
+    def _split(self, lines: pl.DataFrame, data: bytes) -> pl.DataFrame:
+        """Split lines, which `data` joins, into cells. Numbers stay text unless polars can parse all of them, which is
         much faster.
         """
         places = self.columns.places
-        data = text.encode()
         texts = {str(place): pl.String() for place in range(lines.select(pl.max("cells")).item())}
         numbers = {str(place): pl.Float64() for field, place in places.items() if field not in TEXT_FIELDS}
         problem = "a cell spans several lines"

@@ -40,14 +40,11 @@ class TickSizes:
         change = symbol.product.former if symbol.product is not None else None
         self._until = day_number(state_day(change.until)) if change is not None and change.until is not None else 0
         self._last_day = 0
-        self._daily_tick = (
-            pl.when(pl.col("day") <= self._until).then(self._former.tick_units).otherwise(self._current.tick_units)
-        )
-        # Each candidate comes with the tick size that a row's prices must fit.
-        self._candidates: list[tuple[Contract, pl.Expr]] = [(one, pl.lit(one.tick_units)) for one in known]
+        # Each candidate comes with the tick sizes that prices must fit until the change, and after it.
+        self._daily = self._former.tick_units, self._current.tick_units
+        self._candidates = [(one, (one.tick_units, one.tick_units)) for one in known]
         if self._former.volume_multiple == self._current.volume_multiple and self._former != self._current:
-            common = replace(self._current, tick_units=gcd(self._former.tick_units, self._current.tick_units))
-            self._candidates.append((common, self._daily_tick))
+            self._candidates.append((replace(self._current, tick_units=gcd(*self._daily)), self._daily))
 
     @property
     def contract(self) -> Contract:
@@ -55,14 +52,26 @@ class TickSizes:
         fitting = [contract for contract, _ in self._candidates]
         return self._former if self._last_day <= self._until and self._former in fitting else fitting[0]
 
-    def narrow(self, rows: pl.DataFrame) -> Misfit | None:
-        """Drop the terms that the prices of `rows` do not fit. If none would remain, return a price to report."""
-        fitting = [(contract, tick) for contract, tick in self._candidates if _first_misfit(rows, tick) is None]
-        if not fitting:
-            return _first_misfit(rows, self._daily_tick) or _first_misfit(rows, self._candidates[0][1])
-        self._candidates = fitting
-        self._last_day = max(self._last_day, rows.select(pl.col("day").max()).item())
-        return None
+    def narrow(self, divisors: dict[int, int]) -> bool:
+        """Drop the terms that some prices do not fit, given their greatest common divisor on each day. If no terms
+        would remain, keep them and return False.
+        """
+        fitting = [
+            (contract, ticks)
+            for contract, ticks in self._candidates
+            if not any(divisor % ticks[day > self._until] for day, divisor in divisors.items())
+        ]
+        self._candidates = fitting or self._candidates
+        self._last_day = max(self._last_day, *divisors)
+        return bool(fitting)
+
+    def misfit(self, rows: pl.DataFrame) -> Misfit:
+        """Return a price to report, from rows for which `narrow` has failed."""
+        found = (
+            _first_misfit(rows, pl.when(pl.col("day") <= self._until).then(former).otherwise(current))
+            for former, current in (self._daily, self._candidates[0][1])
+        )
+        return next(filter(None, found))
 
 
 def _first_misfit(rows: pl.DataFrame, tick: pl.Expr) -> Misfit | None:
