@@ -39,7 +39,7 @@ class Snapshot(msgspec.Struct, array_like=True, gc=False):
     """
 
     time_ns: int
-    bids: list[Level]  # best first
+    bids: list[Level]  # best first; snapshots may share a list, so do not change it
     asks: list[Level]
     trades: list[Trade]  # in the order of execution, so the last one is at the last price
     open_interest: int = 0

@@ -44,11 +44,12 @@ class NightDates:
         clock = pl.col("clock")
         price = pl.coalesce(*(name for name in ("last", "close", "bid1", "ask1") if name in rows.columns), 0)
         part = (clock >= DAWN_NS).cast(pl.Int8) + (clock >= EVENING_NS)
-        spans = rows.group_by("contract", "day", part.alias("part")).agg(
+        rows = rows.select("contract", "day", LINE, clock, part=part, price=price).rechunk()
+        spans = rows.group_by("contract", "day", "part").agg(
             first=clock.min(),
-            opening=price.get(clock.arg_min()),
+            opening=pl.col("price").get(clock.arg_min()),
             last=clock.max(),
-            closing=price.get(clock.arg_max()),
+            closing=pl.col("price").get(clock.arg_max()),
             rows=pl.len(),
             lines=pl.col(LINE).cast(pl.Int64).sum(),
             later=(clock.diff() > 0).sum(),

@@ -24,6 +24,7 @@ from node.recordings.options import ReadOptions
 from node.recordings.report import Report
 
 CHUNK_CHARACTERS: Final = 8 * 1024 * 1024
+BLOCK_CHARACTERS: Final = 65_536
 CHUNK_ROWS: Final = 100_000  # of a Parquet or Feather file
 LINE_CHARACTERS_MAX: Final = 65_536
 TITLE_LINES_MAX: Final = 30  # lines before the header
@@ -142,12 +143,11 @@ class TextTable:
     def chunks(self) -> Iterator[pl.DataFrame]:
         """Yield the file's rows in batches, as data frames. Raises RecordingError."""
         first = self._skipped + 1
-        text = "".join(self._head[self._skipped :]) + self._read()
-        while text:
+        data = self._read("".join(self._head[self._skipped :]))
+        while data:
             following = self._read()
             if len(following) < LINE_CHARACTERS_MAX:  # end of the file: keep the footer in the last chunk
-                text, following = text + following, self._read()
-            data = text.encode()
+                data, following = data + following, self._read()
             lines = pl.read_lines(data, name="text").with_row_index(LINE, first)
             count = lines.height
             first += count
@@ -156,14 +156,21 @@ class TextTable:
             if (lines["cells"] != len(self.columns.titles)).any():  # a quoted cell may contain the separator
                 lines = lines.with_columns(cells=self._count(pl.col("text")))
             if not following:
-                lines = self._without_footer(lines, text.endswith("\n"))
+                lines = self._without_footer(lines, data.endswith(b"\n"))
             if lines.height:
                 self._check_widths(lines)
                 yield self._split(lines, data if lines.height == count else "\n".join(lines["text"]).encode())
-            text = following
+            data = following
 
-    def _read(self) -> str:
-        return self._text.read(CHUNK_CHARACTERS) + self._line()
+    def _read(self, head: str = "") -> bytes:
+        """Return `head` and the next chunk's whole lines as UTF-8. Decoding in small blocks saves large copies."""
+        data, left = io.BytesIO(), CHUNK_CHARACTERS
+        data.write(head.encode())
+        while block := self._text.read(min(left, BLOCK_CHARACTERS)):
+            data.write(block.encode())
+            left -= len(block)
+        data.write(self._line().encode())
+        return data.getvalue()
 
     def _count(self, text: pl.Expr) -> pl.Expr:
         """Return the number of cells in each line."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache
 from typing import NamedTuple
 
 import polars as pl
@@ -72,14 +73,12 @@ def _side(rows: pl.DataFrame, side: str, depth: int) -> list[list[Level]]:
     order.
     """
     names = [(f"{side}{n}", f"{side}_volume{n}") for n in range(1, min(depth, LEVELS_MAX) + 1)]
-    columns = [
-        zip(rows[price].to_list(), rows[size].to_list(), strict=True) for price, size in names if size in rows.columns
-    ]
-    if len(columns) == 1:
-        return [[level] if level[0] else [] for level in columns[0]]
+    columns = [(rows[price].to_list(), rows[size].to_list()) for price, size in names if size in rows.columns]
+    if len(columns) == 1:  # equal books share one list, which is much faster
+        return list(map(cache(lambda price, size: [(price, size)] if price else []), *columns[0]))
     sign = 1 if side == "ask" else -1
     books = []
-    for levels in zip(*columns, strict=True):
+    for levels in zip(*(zip(*column, strict=True) for column in columns), strict=True):
         book: list[Level] = []
         for level in levels:
             if not level[0] or (book and sign * level[0] <= sign * book[-1][0]):

@@ -30,6 +30,7 @@ _STAMP: Final = (
     r"(?:[.,: ](?P<fraction>\d{1,9}))? ?(?P<meridiem>[AaPp][Mm])? ?"
     r"(?P<zone>Z|UTC|(?P<sign>[+-])(?P<zone_hours>\d\d):?(?P<zone_minutes>\d\d)?)?$"
 )
+_PLAIN_CLOCK: Final = r"^([01][0-9]|2[0-4]):[0-5][0-9]:[0-5][0-9]$"
 _COMPACT: Final = r"^((?:19|20)\d{6})[ T_]?(\d\d)(\d\d)(\d\d)?\.?(\d*)$"  # 20181010090000500
 _SINCE_EPOCH: Final = r"^1\d{9}(\d{3}){0,3}(\.\d+)?$|^1(\.\d+)?[eE]\+?(0?9|12|15|18)$"
 
@@ -63,23 +64,25 @@ class Times:
         self._guess = ""  # how the night rows so far were read, if the file does not say
         self._dates: Dates | None = None
         self._offset_ns, self._zone = _zone(options.zone)
+        self._shift_ns = int(options.shift * SECOND_NS)
 
     def parse(self, chunk: pl.DataFrame) -> pl.Series:
         """Parse the timestamps in a batch of market data rows as nanoseconds since 1970. The batch must have a
         `contract` column. Raises RecordingError.
         """
-        rows = chunk.with_columns(stamp=cleaned_column(chunk[self._field]))
+        rows = chunk.with_columns(stamp=chunk[self._field])
+        if rows["stamp"].str.contains(_PLAIN_CLOCK).all(ignore_nulls=False):
+            return self._in_zone(self._with_date(_with_plain_clock(rows)))
+        rows = rows.with_columns(cleaned_column(rows["stamp"]))
         self._check(rows, pl.col("stamp").is_null(), self._field, "the time is missing")
         if not self._options.date_format and rows["stamp"].str.contains(_SINCE_EPOCH).all():
-            times = self._since_epoch(rows)
-        else:
-            rows = self._with_clock(rows.with_columns(stamp=self._with_colons(rows["stamp"])))
-            rows = self._with_date(rows)
-            times = self._in_zone(rows)
-        return times + int(self._options.shift * SECOND_NS)
+            return self._since_epoch(rows) + self._shift_ns
+        rows = self._with_clock(rows.with_columns(stamp=self._with_colons(rows["stamp"])))
+        return self._in_zone(self._with_date(rows))
 
     def _check(self, rows: pl.DataFrame, wrong: pl.Expr, field: str, problem: str) -> None:
-        if (found := rows.filter(wrong)).height:
+        if rows.select(wrong.any()).item():
+            found = rows.filter(wrong)
             cell = found[field][0]
             shown = f"{problem}, found {quoted(cell)}" if cell and cell.strip() else problem
             raise RecordingError(shown, self._table.name, found[LINE][0], self._table.columns.label(field))
@@ -139,12 +142,7 @@ class Times:
             .otherwise(number("hour") % 12 + 12 * half.is_in(["pm", "下午"]))
         )
         fraction = text("fraction").str.pad_end(9, "0").cast(pl.Int64).fill_null(0)
-        if "millisecond" in rows.columns:
-            fraction = (
-                pl.when(fraction > 0)
-                .then(fraction)
-                .otherwise(pl.col("millisecond").fill_null(0).cast(pl.Int64) * 10**6)
-            )
+        fraction = pl.when(fraction > 0).then(fraction).otherwise(_milliseconds(rows))
         offset = (number("zone_hours") * 60 + number("zone_minutes")) * 60 * SECOND_NS
         return rows.with_columns(
             clock=(hour * 3_600 + number("minute") * 60 + number("second")) * SECOND_NS + fraction,
@@ -206,7 +204,8 @@ class Times:
 
     def _days(self, rows: pl.DataFrame, texts: pl.Series, field: str) -> pl.Series:
         """Parse a column of dates as days since 1970. Each distinct date is parsed only once."""
-        spellings = texts.unique(maintain_order=True).to_frame("text").with_columns(bare=cleaned(pl.col("text")))
+        runs = texts.rle().struct.field("value")
+        spellings = runs.unique(maintain_order=True).to_frame("text").with_columns(bare=cleaned(pl.col("text")))
         bare = [re.sub(r"^(\d{8}|\d{5})\.0+$", r"\1", text or "") for text in spellings["bare"]]
         self._dates = self._dates or Dates(match["date"] for text in bare if (match := DATE.fullmatch(text)))
         numbers = []
@@ -215,6 +214,8 @@ class Times:
                 numbers.append((self._date(spelled, self._dates) - _EPOCH).days)
             except ValueError as error:
                 self._check(rows, pl.lit(texts.eq_missing(text)), field, str(error))
+        if len(numbers) == 1:
+            return pl.Series(numbers).new_from_index(0, len(texts))
         return texts.replace_strict(spellings["text"], numbers, return_dtype=pl.Int64)
 
     def _date(self, text: str, dates: Dates) -> date:
@@ -249,7 +250,19 @@ class Times:
             zoned = moment.dt.epoch("ns")
         rows = rows.with_columns(time_ns=pl.coalesce(local - pl.col("offset"), zoned))
         self._check(rows, pl.col("time_ns").is_null(), self._field, f"this time does not exist in {self._zone}")
-        return rows["time_ns"]
+        return rows["time_ns"] + self._shift_ns
+
+
+def _milliseconds(rows: pl.DataFrame) -> pl.Expr:
+    """Return the column of milliseconds in nanoseconds, or 0 if there is none."""
+    return pl.col("millisecond").fill_null(0).cast(pl.Int64) * 10**6 if "millisecond" in rows.columns else pl.lit(0)
+
+
+def _with_plain_clock(rows: pl.DataFrame) -> pl.DataFrame:
+    """Add the columns of `Times._with_clock` for CTP's times, such as 09:30:00, without the slow general pattern."""
+    hour, minute, second = (pl.col("stamp").str.slice(start, 2).cast(pl.Int64) for start in (0, 3, 6))
+    clock = (hour * 3_600 + minute * 60 + second) * SECOND_NS + _milliseconds(rows)
+    return rows.with_columns(clock=clock, offset=pl.lit(None, pl.Int64), date_text=pl.lit(""))
 
 
 def _zone(name: str) -> tuple[int, str]:
