@@ -34,6 +34,7 @@ LINE: Final = "line"
 _ENCODINGS: Final = {"gb18030": "GBK", "utf-8-sig": "UTF-8"}
 _TDX_TITLE: Final = re.compile(r"(\w+) .*(日线|分钟线)")  # 通达信 names the contract above the header
 _CTP_ROW: Final = re.compile(r"\d{8}")
+_UNCLOSED: Final = 'a quote (") is opened and not closed in the same line'
 _NO_CONTENT: Final = r"""^[\s,;|"'\x1a\x00-]*$|^\s*#"""
 
 
@@ -200,6 +201,8 @@ class TextTable:
         wrong = pl.concat([lines.filter(pl.col("cells") < needed), longer]).sort(LINE)
         if wrong.height:
             number, text, count = wrong.row(0)
+            if text.count('"') % 2:
+                raise RecordingError(_UNCLOSED, self.name, number)
             problem = f"expected {len(titles)} cells, found {count} in {quoted(text)}"
             raise RecordingError(problem, self.name, number, str(min(count, len(titles)) + 1))
 
@@ -229,7 +232,7 @@ class TextTable:
                 return frame.select(lines[LINE], *(pl.col(str(place)).alias(field) for field, place in places.items()))
         unclosed = lines.filter(pl.col("text").str.count_matches('"', literal=True) % 2 == 1)
         if unclosed.height:
-            raise RecordingError('a quote (") is opened and not closed in the same line', self.name, unclosed[LINE][0])
+            raise RecordingError(_UNCLOSED, self.name, unclosed[LINE][0])
         raise RecordingError(f"the lines from here on cannot be split into cells: {problem}", self.name, lines[LINE][0])
 
 

@@ -251,7 +251,7 @@ class _Batch:
     def _facts(self) -> dict[int, dict[str, Any]]:
         """Return the aggregates from which `_summarize` describes each day."""
         lots, last = pl.col("lots"), pl.col("last")
-        quotes = [pl.when(pl.col(name) > 0).then(name) for name in ("last", "bid1", "ask1")]
+        quotes: list[pl.Expr] = [pl.when(pl.col(name) > 0).then(name) for name in ("last", "bid1", "ask1")]
         quotes += [quote.shift() for quote in quotes]
         price = (pl.col("turnover").diff() / lots).fill_null(0)
         rows = self._rows.with_columns(lots=pl.when(_change(_volume) > 0).then(_volume.diff())).with_columns(

@@ -31,6 +31,7 @@ _STAMP: Final = (
     r"(?P<zone>Z|UTC|(?P<sign>[+-])(?P<zone_hours>\d\d):?(?P<zone_minutes>\d\d)?)?$"
 )
 _PLAIN_CLOCK: Final = r"^([01][0-9]|2[0-4]):[0-5][0-9]:[0-5][0-9]$"
+_GROUPED_DATE: Final = re.compile(r"^(19|20)[,. '’](\d{3})[,. '’](\d{3})(?:[.,]0+)?$")  # 20,181,009 from a spreadsheet
 _COMPACT: Final = r"^((?:19|20)\d{6})[ T_]?(\d\d)(\d\d)(\d\d)?\.?(\d*)$"  # 20181010090000500
 _SINCE_EPOCH: Final = r"^1\d{9}(\d{3}){0,3}(\.\d+)?$|^1(\.\d+)?[eE]\+?(0?9|12|15|18)$"
 
@@ -206,7 +207,8 @@ class Times:
         """Parse a column of dates as days since 1970. Each distinct date is parsed only once."""
         runs = texts.rle().struct.field("value")
         spellings = runs.unique(maintain_order=True).to_frame("text").with_columns(bare=cleaned(pl.col("text")))
-        bare = [re.sub(r"^(\d{8}|\d{5})\.0+$", r"\1", text or "") for text in spellings["bare"]]
+        bare = [_GROUPED_DATE.sub(r"\1\2\3", text or "") for text in spellings["bare"]]
+        bare = [re.sub(r"^(\d{8}|\d{5})\.0+$", r"\1", text) for text in bare]
         self._dates = self._dates or Dates(match["date"] for text in bare if (match := DATE.fullmatch(text)))
         numbers = []
         for text, spelled in zip(spellings["text"], bare, strict=True):

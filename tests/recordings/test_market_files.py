@@ -89,7 +89,6 @@ def test_other_ticks(name, options, trading_day, rows, extremes, volume):
     assert name[:6] != "trades" or day.open_interest == 682_458 // 2
 
 
-@pytest.mark.slow
 def test_all_contracts_of_a_market_are_found():
     with read("five_levels_many_contracts_20231201.csv") as found:
         assert (len(found.days), {day.trading_day for day in found.days}) == (289 - 6, {20231204})

@@ -364,3 +364,17 @@ def test_a_file_named_as_a_main_series_needs_no_instrument(read):
     text = rewritten("datetime,open,high,low,close,volume", "{t},{},{},{},{},{}")
     assert read(text, name="RB0.csv")[0].days[0].contract.instrument_id == "SHFE.rb"
     assert read(text, name="RB0.csv", instrument="rb2405")[0].days[0].contract.instrument_id == "SHFE.rb2405"
+
+
+@pytest.mark.parametrize("day", ["20,240,304", "20.240.304,00", "20\u00a0240\u00a0304"])
+def test_a_date_that_a_spreadsheet_formatted_as_a_number(tmp_path, day):
+    (path := tmp_path / "rb2405.csv").write_text(f"date;time;last;volume\n{day};09:00:01;3000;1\n", "utf-8")
+    with open_recording([path]) as found:
+        assert [one.trading_day for one in found.days] == [20240304]
+
+
+def test_a_line_break_in_a_cell_is_reported_as_an_open_quote(tmp_path):
+    rows = 'symbol,datetime,last\n"rb2405\n",2024-03-04 09:00:01,3000\nrb2405,2024-03-04 09:00:02,3000\n'
+    (path := tmp_path / "ticks.csv").write_text(rows)
+    with pytest.raises(RecordingError, match=r"line 2: a quote .* not closed"):
+        open_recording([path])
