@@ -7,7 +7,7 @@ recomputes the fees, close profits and statements that events report, and raises
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from fractions import Fraction
 
@@ -176,6 +176,7 @@ class InstrumentBook:
     last: int
     volume: int = 0  # of the day
     turnover: int = 0
+    played: list[int] = field(default_factory=list)  # from level 8: the price of each lot that snapshots traded today
     low: int = 0
     high: int = 0
     settlement: int = 0  # set manually for the current day; 0: not set
@@ -213,6 +214,9 @@ class InstrumentBook:
         """Return the default settlement price, or None if the model does not implement the rule."""
         if self.settlement:
             return self.settlement
+        if self.played:
+            is_average = self.terms.settlement_rule == SettlementRule.DAY_AVERAGE
+            return round(Fraction(sum(self.played), len(self.played))) if is_average else None
         if self.volume and self.terms.settlement_rule == SettlementRule.DAY_AVERAGE:
             return round(Fraction(self.turnover, self.volume))
         if self.volume and self.terms.settlement_rule == SettlementRule.LAST_PRICE:
@@ -238,7 +242,9 @@ class Books:
 
     # Applying events
 
-    def apply(self, command: commands.Command, told: Iterable[events.Event]) -> None:
+    def apply(self, command: commands.Command, told: Sequence[events.Event]) -> None:
+        if self.level >= 8 and isinstance(command, commands.PlaySnapshot | commands.PlayMoment):
+            self.play(command.snapshots if isinstance(command, commands.PlayMoment) else [command], told)
         for number, event in enumerate(told):
             if isinstance(event, events.CommandRejected | events.RequestRepeated):
                 return
@@ -247,6 +253,15 @@ class Books:
             handler = getattr(self, type(event).__name__, None)
             if handler is not None:
                 handler(event)
+
+    def play(self, snapshots: list[commands.PlaySnapshot], told: Sequence[events.Event]) -> None:
+        """Count the snapshots' trades that are within the limits, for the instruments that were open."""
+        traded = {event.instrument_id for event in told if isinstance(event, events.TradeExecuted)}
+        for snapshot in snapshots if traded else ():
+            instrument = self.find(snapshot.instrument_id)
+            lower, upper = limits(instrument.terms, instrument.previous, self.level)
+            for price, lots, _ in snapshot.trades if instrument.terms.instrument_id in traded else ():
+                instrument.played += [price] * lots if lower <= price <= upper else []
 
     def follow_command(self, command: commands.Command, answer: events.Event) -> None:
         """Apply the fields of an accepted command that its events do not repeat."""
@@ -501,6 +516,7 @@ class Books:
         demand((event.lower_limit_ticks, event.upper_limit_ticks), by_rule, event)
         instrument.last = instrument.previous = event.settlement_ticks
         instrument.volume = instrument.turnover = instrument.settlement = 0
+        instrument.played = []
 
     def ExpiryClosed(self, event: events.ExpiryClosed) -> None:
         side = self.accounts[event.account_id].sides[event.instrument_id, -event.direction]
