@@ -68,7 +68,7 @@ def main() -> None:
     if options.rounds < 1:
         parser.error(f"--rounds {options.rounds}: expected 1 or more")
     try:
-        show("Reading tick files", figures(paths, options.rounds), options.json)
+        show("Reading tick files", figures(paths, options.rounds), options.json, compiled=False)
     except NoRelease as error:
         parser.error(f"cannot extract release {RELEASE}: {error}")
 
