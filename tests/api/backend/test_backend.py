@@ -193,7 +193,6 @@ class Wire:
         asked = [getattr(message, name, None) for name in ("question", "work", "topic")]
         self.used |= {type(one) for one in (*asked, *getattr(message, "following", ()))}
         self._server._handlers[type(message)](message)
-        self._server._submitter.propose()
 
     def _exchange(self) -> list[Any]:
         said = self._queued[:]
