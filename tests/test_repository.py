@@ -65,7 +65,8 @@ def test_every_dependency_is_pinned_without_a_host() -> None:
     assert all(re.fullmatch(r"[A-Za-z0-9._-]+==[A-Za-z0-9.]+", line) for line in lines)
     pinned = {re.sub(r"[-_.]+", "-", line.partition("==")[0]).lower() for line in lines}
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    wanted = [*project["dependencies"], *project["optional-dependencies"]["dev"]]
+    extras = project["optional-dependencies"] | {"vnpy": []}  # its users have their own version
+    wanted = [*project["dependencies"], *(spec for specs in extras.values() for spec in specs)]
     names = {re.sub(r"[-_.]+", "-", re.split(r"[=<>\[]", spec)[0]).lower() for spec in wanted}
     assert names <= pinned
 
