@@ -100,7 +100,10 @@ def learn(
         files = [path for path in directory.glob("*thosttraderapi*") if path.suffix in (".so", ".dll")]
         found = {version_in(path.read_bytes()) for path in files if path.is_file()} - {None}
         if len(found) != 1:
-            raise OperatorError(f"{directory} has no trader library of one version; give the version with --version")
+            with reported():
+                headers.read(directory, set())  # --version would not help if they are missing
+            problem = "trader libraries of several versions" if found else "no trader library that shows its version"
+            raise OperatorError(f"{directory} has {problem}; give the version with --version")
         version = str(found.pop())
     with reported():
         typer.echo(f"Added CTP {version} as {headers.learn(directory, version)}")

@@ -83,11 +83,12 @@ def test_an_unknown_version_is_refused_until_it_is_learned(tmp_path: Path, capsy
         status = main(["ctp", "learn", str(tmp_path), *options])
         return f"{status} {''.join(capsys.readouterr())}"
 
-    assert "give the version with --version" in learn()
+    assert "ThostFtdcTraderApi.h cannot be read: No such file" in learn()
     assert "ThostFtdcTraderApi.h cannot be read" in learn("--version", "6.7.12")
     write_headers(tmp_path, facts | {"Order": [("Price", "d")], "MdApi": facts["MdApi"][2:]})
     assert "1 qaexchange: the library cannot serve this version" in learn("--version", "6.7.12")
     write_headers(tmp_path, facts)
+    assert "no trader library that shows its version; give the version with --version" in learn()
     assert "use three numbers" in learn("--version", "../x")
     assert "already built in" in learn("--version", "6.7.11")
     assert list(table.versions()) == list(table.built_in())
