@@ -57,9 +57,13 @@ class ConditionalOrders:
         while True:
             await socket.wait_disconnected()
             await socket.wait_connected()
-            created = [one.created_at_ns for one in self._orders.values() if one.status == PENDING]
-            for order in await self._listed(min([self._login.market.began_ns, *created])):
-                self._report(order)
+            await self.catch_up()
+
+    async def catch_up(self) -> None:
+        """Report the changes that the exchange's list has. Raises ClientError."""
+        created = [one.created_at_ns for one in self._orders.values() if one.status == PENDING]
+        for order in await self._listed(min([self._login.market.began_ns, *created])):
+            self._report(order)
 
     async def place(self, request: Request, key: OrderKey, order: NewOrder) -> None:
         """Raises Refusal or OutcomeUnknown."""

@@ -101,8 +101,9 @@ def request(abi: Abi, frame: Frame) -> Request:
     return Request(name, row, frame.number, frame.serial, frame.session)
 
 
-def describe_slots(abi: Abi, *, strict: bool) -> bytes:
-    """Return the table that tells the library how to send each method's argument."""
+def hello(abi: Abi, session: int, *, strict: bool) -> bytes:
+    """Return the call that tells the library how to send each method's argument, and where an order has its name."""
+    order = dict(abi.requests).get("ReqOrderInsert")
     kinds = [
         (layout.size if layout else 0)
         | _NAMES * _takes_names(name)
@@ -110,7 +111,8 @@ def describe_slots(abi: Abi, *, strict: bool) -> bytes:
         | _THROTTLED * (strict and name.startswith("ReqQry"))
         for name, layout in abi.requests
     ]
-    return struct.pack(f"<{SLOTS}H", *kinds, *[0] * (SLOTS - len(kinds)))
+    slots = struct.pack(f"<{SLOTS}H", *kinds, *[0] * (SLOTS - len(kinds)))
+    return call(HELLO, slots, session, order.offset("OrderRef") if order else 0)
 
 
 def call(slot: int, *arguments: bytes | int) -> bytes:

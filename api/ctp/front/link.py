@@ -54,7 +54,7 @@ class Link:
 
     def accept(self, abi: Abi, side: str, *, strict: bool) -> None:
         self.abi, self._unsent_max = abi, UNSENT_BYTES_MAX[side]
-        self.send(frames.call(frames.HELLO, frames.describe_slots(abi, strict=strict), self.session_id))
+        self.send(frames.hello(abi, self.session_id, strict=strict))
         self.send(frames.call(abi.callbacks["OnFrontConnected"][0]))
 
     async def next_request(self) -> Request | None:

@@ -44,7 +44,7 @@ class OrderEntry:
         self._tickets, self._waiting = trio.open_memory_channel[tuple[Ticket, OnFailure]](math.inf)
 
     async def collect(self) -> None:
-        """Report rejections. Raises OutcomeUnknown, after which the program reconnects and learns the outcome."""
+        """Report rejections. Raises ClientError, after which the program reconnects and learns the outcome."""
         async for ticket, failed in self._waiting:
             (result,) = await ticket.wait()
             if isinstance(result, OutcomeUnknown):
@@ -90,7 +90,8 @@ class OrderEntry:
         """Settle the orders that an earlier connection left unanswered. `orders` are those that the exchange has.
 
         An absent order may still be on its way. It is therefore sent again with the same key and a deadline in the
-        past: whichever copy arrives first counts, and this one is cancelled without trading.
+        past: whichever copy arrives first counts, and this one is cancelled without trading. A conditional
+        order is sent as a plain one, since both kinds share their keys.
         """
         placed = {records.key_of(order)[:2] for order in orders} | self._conditionals.placed()
         for request in lost:
@@ -101,18 +102,11 @@ class OrderEntry:
                 key, order = await self._read(request)
             except Refusal as refusal:
                 self._refuse(request, refusal)
-                continue
-            if key.terms[-1] == new_orders.IMMEDIATELY:
-                await self._submit(request, key, replace(order, deadline_ns=PAST_NS))
             else:
-                self._reject(request, key, records.LOST_TEXT)
+                await self._submit(request, key, replace(order, deadline_ns=PAST_NS))
 
     async def _read(self, request: Request) -> tuple[OrderKey, NewOrder]:
         row = request.row
-        if not row["OrderRef"].strip():
-            row["OrderRef"] = f"{max(self._last_reference, 1) + 1:>12}"
-            if request.session != self._link.session_id:  # the reference that it had is unknown
-                row["OrderRef"] = f"{10**11 + request.serial}"
         key = new_orders.key_of(row, request.session, request.serial)
         terms = await self._login.market.find(row["ExchangeID"], row["InstrumentID"])
         row["ExchangeID"] = terms.exchange_id
@@ -134,13 +128,18 @@ class OrderEntry:
 
     async def _insert_failed(self, request: Request, key: OrderKey, order: NewOrder, error: ClientError) -> None:
         is_second_copy = order.deadline_ns == PAST_NS
-        if is_second_copy and isinstance(error, Conflict) and key.name in self._unreported:
-            # The first copy has arrived. Repeating it returns its result, since no event reports a rejection.
-            await self._submit(request, key, replace(order, deadline_ns=UNSET))
-            return
+        refusal = refusal_of(error)
+        if request.session != self._link.session_id and refusal.number == errors.TRY_AGAIN:
+            raise error  # the first copy can still trade, so the next login tries again
+        if is_second_copy and isinstance(error, Conflict) and key.name in self._unreported:  # the first has arrived
+            if key.terms[-1] == new_orders.IMMEDIATELY:  # repeating it returns its result; no event reports a rejection
+                await self._submit(request, key, replace(order, deadline_ns=UNSET))
+                return
+            await self._conditionals.catch_up()
+            if key[:2] in self._conditionals.placed():
+                self.acknowledge(key)
         if not self.acknowledge(key):
             return
-        refusal = refusal_of(error)
         # Only an order's record can name an earlier session.
         if request.session != self._link.session_id or error.code in errors.BY_EXCHANGE:
             self._reject(request, key, records.LOST_TEXT if is_second_copy else error.message_zh)

@@ -29,6 +29,10 @@ class Layout:
         }
         self.size = self._struct.size
 
+    def offset(self, name: str) -> int:
+        """Return the offset of a text field."""
+        return self.pack({name: "x"}).index(b"x")
+
     def pack(self, row: Mapping[str, Any]) -> bytes:
         values, places = list(self._blank), self._places
         for name, value in row.items():

@@ -1,4 +1,4 @@
-/* Replaces both CTP libraries, of any version. It knows no record and no business rule.
+/* Replaces both CTP libraries, of any version. It knows no record, apart from where an order has its OrderRef.
  *
  * A C++ object with virtual methods is a pointer to an array of functions, so plain C can be one. A request goes to
  * the front as a slot number and the record's bytes. The front replies with the slots of the program's Spi object to
@@ -45,6 +45,7 @@ static uint64_t now_ms(void) {
 #endif
 
 enum { SLOTS = 256, FRONTS_MAX = 16, RECORD_MAX = 4096, NAME_MAX_BYTES = 128, FRAME_MAX = 1 << 26, KEPT_MAX = 4096 };
+enum { REFERENCE_BYTES = 13 }; /* of an OrderRef, with its final zero */
 enum { SILENCE_S = 10, RETRY_MS = 200, REFUSED_RETRY_MS = 5000, QUERY_INTERVAL_MS = 1000 };
 enum { HELLO = 0xFFFF, LOGGED_IN = 0xFFFE, CURSOR = 0xFFFD, ANSWERED = 0xFFFC, REFUSED = 0xFFFB }; /* not callbacks */
 enum { BYTES = 0x1FFF, NAMES = 0x2000, THROTTLED = 0x4000, KEPT = 0x8000 };    /* the bits of a slot's description */
@@ -85,6 +86,8 @@ typedef struct {
     Word socket;
     int online, logged_in, fronts, kept_count;
     int32_t session, serial, open_query;
+    uint32_t reference_at;    /* the offset of OrderRef in an order */
+    long long last_reference; /* the highest of this session */
     uint64_t next_query_ms;
     Request *kept, **kept_end; /* orders without an answer, oldest first; they are sent again after a reconnection */
     uint16_t slots[SLOTS];
@@ -112,6 +115,17 @@ static int transmit(Api *api, Request *request) {
     return transfer(api->socket, (char *)&request->length, sizeof(int32_t) + request->length, 1);
 }
 
+/* Fills in a blank OrderRef. A front cannot, because the next front would not know the name of an unanswered order. */
+static void name_order(Api *api, char *reference) {
+    char text[32] = "";
+    memcpy(text, reference, REFERENCE_BYTES - 1);
+    if (!text[strspn(text, " ")]) {
+        snprintf(text, sizeof text, "%12lld", api->last_reference + 1);
+        memcpy(reference, text, REFERENCE_BYTES);
+    }
+    if (atoll(text) > api->last_reference) api->last_reference = atoll(text);
+}
+
 static int send_request(Api *api, int slot, int32_t number, const void *data, size_t size, int keep) {
     Request *request = calloc(1, sizeof *request + size);
     if (!request) return NOT_CONNECTED;
@@ -119,6 +133,7 @@ static int send_request(Api *api, int slot, int32_t number, const void *data, si
     request->length = REQUEST_HEAD - sizeof(int32_t) + size;
     request->slot = slot, request->number = number, request->serial = api->serial, request->session = api->session;
     if (data) memcpy(request->data, data, size);
+    if (keep && (size_t)api->reference_at + REFERENCE_BYTES <= size) name_order(api, request->data + api->reference_at);
     int result = transmit(api, request);
     if (result || !keep) {
         free(request);
@@ -165,10 +180,11 @@ static void call_back(Api *api, int slot, const Word *arguments) {
     else if (spi) (*spi)[slot](spi, arguments[0], arguments[1], arguments[2], arguments[3]);
 }
 
-static void go_online(Api *api, const char *slots, int32_t session) {
+static void go_online(Api *api, const char *slots, int32_t session, uint32_t reference_at) {
     lock(&api->lock);
     memcpy(api->slots, slots, sizeof api->slots);
     api->online = 1, api->session = session, api->open_query = 0;
+    api->reference_at = reference_at, api->last_reference = 1; /* the login's MaxOrderRef */
     for (Request *request = api->kept; request; request = request->next) transmit(api, request);
     unlock(&api->lock);
 }
@@ -202,7 +218,7 @@ static int handle(Api *api, int slot, const Word *arguments, int size) {
     }
     if (!api->online) {
         if (slot != HELLO || size != sizeof api->slots) return -1;
-        go_online(api, first, (int32_t)arguments[1]);
+        go_online(api, first, (int32_t)arguments[1], (uint32_t)arguments[2]);
     } else if (slot == LOGGED_IN) {
         lock(&api->lock);
         snprintf(api->day, sizeof api->day, "%.8s", first);

@@ -39,10 +39,12 @@ _BY_CODE: Final = {
     3001: NO_ORDER,
     3002: ORDER_FINISHED,
     3004: REFERENCE_REUSED,
+    3005: TRY_AGAIN,
     3006: NO_ORDER,
     3007: ORDER_FINISHED,
     3008: 53,  # too many conditional orders
     3009: BAD_FIELD,
+    3010: TRY_AGAIN,
     4012: 17,  # the contract does not trade
 }
 _BY_CLASS: Final[dict[type[ClientError], int]] = {

@@ -36,8 +36,8 @@ def key_of(request: Row, session: int, serial: int) -> OrderKey:
     condition, reference = request["ContingentCondition"] or IMMEDIATELY, request["OrderRef"]
     if condition not in IMMEDIATELY + CONDITIONS:
         raise Refusal(UNSUPPORTED, f"ContingentCondition 不能是 {condition!r}，可用 1 5 6 7 8")
-    if not (reference.isascii() and reference.isprintable() and len(reference) <= 12):
-        raise Refusal(BAD_FIELD, "OrderRef 最多 12 个 ASCII 字符")
+    if not (reference.isascii() and reference.isprintable() and 0 < len(reference) <= 12):
+        raise Refusal(BAD_FIELD, "OrderRef 须为 1 至 12 个 ASCII 字符")
     terms = "".join([request[name][0] for name in _CHOICES if name != "Direction"]) + condition
     return OrderKey(session, serial, terms, request["RequestID"], reference)
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
+from unittest import mock
 
 import pytest
 import trio
 
+from api.client import Conflict, TradingSocket, TrioClient
 from api.ctp.front.frames import QUICK, RESTART, RESUME
 from api.ctp.records.orders import LOST_TEXT
 from node.exchange.commands import PlaceOrder
@@ -90,7 +93,8 @@ async def test_no_order_stays_submitting_after_the_front_dies(desk: Desk) -> Non
     with desk.node.holding() as held:
         executed = ada.insert(LimitPrice=70_000.0)
         await ada.until(lambda: len(held) == 1)
-        late = ada.insert(LimitPrice=70_000.0)
+        late = f"{int(executed) + 1:>12}"
+        ada.insert(LimitPrice=70_000.0, OrderRef="")
         await ada.until(lambda: len(held) == 2)
         never_read = ada.insert(LimitPrice=70_000.0)
         invalid = ada.insert(InstrumentID="none")
@@ -116,6 +120,36 @@ async def test_no_order_stays_submitting_after_the_front_dies(desk: Desk) -> Non
     assert (await desk.rest.positions(desk.account))[0].volume_long == 2
 
     await desk.stop_front(), await desk.start_front(), await ada.log_in()
+    await ada.has_no_more()
+
+
+@pytest.mark.parametrize("arrives", ["during the login", "after the rejection"])
+async def test_a_conditional_order_that_outlives_the_front_ends_once(desk: Desk, arrives: str) -> None:
+    ada, delayed, begin = await desk.logged_in(), [], TradingSocket.begin
+    place = desk.rest.place_conditional
+
+    async def delay(_: TrioClient, *arguments: object, **options: object) -> None:
+        delayed.append(partial(place, *arguments, **options))
+        await trio.sleep_forever()
+
+    async def overtake(socket: TradingSocket, orders: list) -> object:
+        if arrives == "during the login":
+            await delayed[0]()
+        return await begin(socket, orders)
+
+    with mock.patch.object(TrioClient, "place_conditional", delay):
+        reference = ada.insert(ContingentCondition="6", StopPrice=70_100.0)
+        await ada.until(lambda: delayed)
+    await desk.stop_front(), await desk.start_front()
+    with mock.patch.object(TradingSocket, "begin", overtake):
+        await ada.log_in()
+        await ada.until(lambda: ada.all("OnRtnOrder"))
+    if arrives == "after the rejection":
+        assert [(row["OrderRef"], row["OrderStatus"]) for row in await ada.rows("OnRtnOrder", 2)][1] == (reference, "5")
+        with pytest.raises(Conflict):
+            await delayed[0]()
+    else:
+        assert await ada.states(1) == "b"
     await ada.has_no_more()
 
 

@@ -121,7 +121,7 @@ async def test_the_library_is_clean_under_the_sanitizers(tmp_path: Path) -> None
     async def serve(ending: bytes) -> None:
         async with await listener.accept() as stream, trio.open_nursery() as nursery:
             nursery.start_soon(discard, stream)
-            await stream.send_all(frames.frame_of(frames.call(frames.HELLO, slots, 7)))
+            await stream.send_all(frames.frame_of(frames.call(frames.HELLO, slots, 7, rng.choice((0, 487, 488, -1)))))
             for _ in range(20):
                 await stream.send_all(frames.frame_of(random_calls(rng)))
                 await trio.sleep(0.002)
