@@ -41,10 +41,19 @@ class ConditionalOrders:
         """Return the session and serial number of each order."""
         return {key[:2] for key in self._orders}
 
-    def rows(self, since_ns: int = 0) -> list[Row]:
+    def rows(self, since_ns: int) -> list[Row]:
         """Return the records of the orders that have changed since a time."""
         changed = [key for key, one in self._orders.items() if (one.ended_at_ns or one.created_at_ns) >= since_ns]
         return [self._row(key) for key in changed]
+
+    def todays_rows(self) -> list[Row]:
+        """Return the records of the orders that are pending or were placed today."""
+        began_ns = self._login.market.began_ns
+        return [
+            self._row(key)
+            for key, one in self._orders.items()
+            if one.status == PENDING or one.created_at_ns >= began_ns
+        ]
 
     async def follow(self, feed: Feed) -> None:
         async for event in feed:

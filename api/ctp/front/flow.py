@@ -45,9 +45,10 @@ class PrivateFlow:
         began_ns = self._login.market.began_ns
         activity = await self._login.activity(self._since_ns if whole_gap else began_ns)
         self.totals = DayTotals()
-        for fill in activity.fills:
-            if fill.trade_time_ns >= began_ns and not fill.busted:
-                self.totals.add(fill)
+        today = [fill for fill in activity.fills if fill.trade_time_ns >= began_ns]
+        for fill in today:
+            self.totals.add(fill)
+        self.totals.subtract_busted(today)
         self._counted_index = activity.fills[-1].log_index if activity.fills else 0
         for order in activity.orders.values():
             self._entry.remember(records.key_of(order), order)
@@ -115,13 +116,18 @@ class PrivateFlow:
                 (orders if isinstance(event, OrderEvent) else fills).append(event)  # type: ignore[arg-type]
 
     async def follow_notices(self) -> None:
-        delivered = self._cursor.notice_index
+        delivered, began_ns = self._cursor.notice_index, self._login.market.began_ns
         async for notice in await self._login.socket.subscribe("notices"):
             assert isinstance(notice, NoticeEvent)
             if notice.account_id != self._login.account_id or notice.time_ns < self._since_ns:
                 continue
             row = {"SendTime": moment(notice.time_ns)[1], "FieldContent": notice.message_zh, "InvestorRange": "3"}
-            self.notices = [*self.notices[1 - NOTICES_MAX :], row]
+            if notice.time_ns >= began_ns:
+                self.notices = [*self.notices[1 - NOTICES_MAX :], row]
+                if notice.kind == "trade_busted":
+                    fills = (await self._login.activity(began_ns)).fills
+                    await self.positions()
+                    self.totals.subtract_busted(fills)
             if notice.log_index > delivered:
                 self._link.push("OnRtnTradingNotice", row)
                 self._cursor.notice_index = notice.log_index

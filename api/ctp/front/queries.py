@@ -128,7 +128,7 @@ class Queries:
     async def _orders(self, query: Row) -> Iterable[Row]:
         placed = (await self._login.activity(self._market.began_ns)).orders.values()
         rows = (orders.current(orders.identity(order, orders.key_of(order)), order) for order in placed)
-        return _between(query, "InsertTime", chain(rows, self._conditionals.rows()))
+        return _between(query, "InsertTime", chain(rows, self._conditionals.todays_rows()))
 
     async def _trades(self, query: Row) -> Iterable[Row]:
         placed, fills = await self._login.activity(self._market.began_ns)

@@ -35,18 +35,27 @@ class DayTotals:
     def __init__(self) -> None:
         self._totals: defaultdict[tuple[str, str, str], Counter[str]] = defaultdict(Counter)  # by contract, side, date
         self._at_start: dict[str, list[int]] = {}  # by contract, then side
+        self._busted: set[tuple[str, str]] = set()
         self.traded: dict[str, None] = {}  # the contracts
 
-    def add(self, fill: Trade) -> None:
+    def add(self, fill: Trade, sign: int = 1) -> None:
         opens = fill.offset == "OPEN"
         side = SIDES[(fill.direction == "BUY") != opens]
         is_older = fill.offset not in ("OPEN", "CLOSETODAY") and fill.instrument_id.partition(".")[0] in DATED_LOTS
         totals: Any = self._totals[fill.instrument_id, side, OLDER if is_older else TODAY]
-        totals["OpenVolume" if opens else "CloseVolume"] += fill.volume
-        totals["OpenAmount" if opens else "CloseAmount"] += fill.volume * fill.price
-        totals["Commission"] += fill.commission
-        totals["CloseProfit"] += fill.close_profit
+        totals["OpenVolume" if opens else "CloseVolume"] += sign * fill.volume
+        totals["OpenAmount" if opens else "CloseAmount"] += sign * fill.volume * fill.price
+        totals["Commission"] += sign * fill.commission
+        totals["CloseProfit"] += sign * fill.close_profit
         self.traded[fill.instrument_id] = None
+
+    def subtract_busted(self, fills: Iterable[Trade]) -> None:
+        """Subtract each busted trade once. Its position stays listed, like one that was closed."""
+        for fill in fills:
+            if fill.busted and (fill.order_id, fill.trade_id) not in self._busted:
+                self._busted.add((fill.order_id, fill.trade_id))
+                self.add(fill, -1)
+                self._at_start.pop(fill.instrument_id, None)  # it may have been derived after the bust
 
     def observe(self, positions: Iterable[Position]) -> None:
         """Derive the start of the day from positions that reflect exactly the trades added so far."""

@@ -19,7 +19,7 @@ from api.ctp.interface.layout import Row
 from api.ctp.library import launch
 from benchmarks.ctp_program import Callback, Program
 from node.exchange.commands import PlaceOrder, SettleDay
-from node.exchange.types import TimeCondition
+from node.exchange.types import Role, TimeCondition
 from tests.api.diff.market import newest_exchange
 from tests.api.exchange import COPPER, PASSWORD, Exchange, Node
 from tests.node.exchange.driver import BUY, OPEN, SELL
@@ -159,6 +159,12 @@ class Desk:
         other = (await self.node.add_trader(f"other{len(self.node.machine.users)}"))[1]
         await self.quote(SELL, ticks, 1, instrument_id)
         await self.node.apply(PlaceOrder(other, instrument_id, BUY, OPEN, 1, 0, ticks, int(TimeCondition.IOC)))
+
+    async def bust(self, trade: Row) -> None:
+        admin, _ = await self.node.add_trader(f"admin{len(self.node.machine.users)}", 0, Role.ADMIN)
+        async with TrioClient([self.node.url], timeout_s=60) as client:
+            client.use_token(self.node.token(admin))
+            await client.bust_trade(COPPER, f"T{int(trade['TradeID']):010}", "wrong price")
 
     async def settle(self) -> None:
         leader = await self.cluster.leader()

@@ -160,3 +160,37 @@ async def test_a_strict_front(desk: Desk) -> None:
     assert (await ada.ask("ReqSettlementInfoConfirm"))[0].row["ConfirmDate"] == ada.login["TradingDay"]
     ada.insert()
     assert await ada.states(2) == "a3"
+
+
+async def test_a_bust_leaves_the_totals_of_a_new_login(desk: Desk) -> None:
+    ada = await desk.logged_in()
+    await desk.quote(SELL, 7_000, 3)
+    ada.insert(LimitPrice=70_000.0, VolumeTotalOriginal=3)
+    (opening,) = await ada.rows("OnRtnTrade")
+    await desk.quote(BUY, 7_003, 3)
+    ada.insert(LimitPrice=70_030.0, VolumeTotalOriginal=3, Direction="1", CombOffsetFlag="3")
+    (closing,) = await ada.rows("OnRtnTrade")
+    flat = await desk.logged_in()  # it has never seen the position
+    names = ("Position", "YdPosition", "OpenVolume", "CloseVolume", "Commission", "CloseProfit")
+    for trade, expected in ((closing, (3, 0, 3, 0, 52.5, 0)), (opening, (0, 0, 0, 0, 0, 0))):
+        await desk.bust(trade)
+        await ada.take("OnRtnTradingNotice"), await flat.take("OnRtnTradingNotice")
+        for program in (ada, flat, await desk.logged_in()):
+            assert pick(await program.query("InvestorPosition"), *names) == [expected]
+
+
+async def test_queries_leave_out_yesterdays_conditional_orders_and_notices(desk: Desk) -> None:
+    ada = await desk.logged_in()
+    pending = ada.insert(ContingentCondition="6", StopPrice=71_000.0)
+    ada.insert(ContingentCondition="6", StopPrice=70_100.0, CombOffsetFlag="3")  # there is nothing to close
+    assert await ada.states(2) == "bb"
+    await desk.print_trade(7_010)
+    await ada.take("OnRtnTradingNotice")
+    await desk.settle()
+    await ada.log_in()
+    today = ada.insert(ContingentCondition="6", StopPrice=70_200.0, CombOffsetFlag="3")
+    await ada.until(lambda: any(one.row["OrderRef"] == today for one in ada.all("OnRtnOrder")))
+    await desk.print_trade(7_020)
+    await ada.take("OnRtnTradingNotice")
+    listed = [row["OrderRef"] for row in await ada.query("Order")]
+    assert (listed, len(await ada.query("TradingNotice"))) == ([pending, today], 1)
