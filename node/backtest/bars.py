@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from array import array
 from collections import deque
-from collections.abc import Sequence
 from itertools import islice, takewhile
+from operator import mul
 from typing import Final
 
 from api.client.strategy.records import HISTORY_MAX, SECOND_NS, Bar
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.trading_day.calendar import day_number, moment
 from node.exchange.types import MONEY_SCALE
-from node.recordings.model import DAILY, Trade
+from node.recordings.model import DAILY
 
 COLUMNS: Final = ("period", "day", "start_ns", "open", "high", "low", "close", "volume", "turnover", "open_interest")
 
@@ -34,9 +34,8 @@ class Bars:
         self.rows = array("q")  # `COLUMNS` of each bar, with prices in ticks
         self._series: dict[int, _Series] = {}
 
-    def add_minute(self, day: int, start_ns: int, trades: Sequence[Trade], open_interest: int) -> None:
-        prices = [trade[0] for trade in trades]
-        volume, turnover = sum([trade[1] for trade in trades]), sum([trade[0] * trade[1] for trade in trades])
+    def add_minute(self, day: int, start_ns: int, prices: list[int], lots: list[int], open_interest: int) -> None:
+        volume, turnover = sum(lots), sum(map(mul, prices, lots))
         self.rows.extend(
             (60, day, start_ns, prices[0], max(prices), min(prices), prices[-1], volume, turnover, open_interest)
         )

@@ -11,6 +11,7 @@ from bisect import bisect_left, bisect_right
 from collections import Counter, deque
 from collections.abc import Callable, Sequence
 from decimal import Decimal
+from operator import itemgetter
 from typing import Final
 
 import msgspec
@@ -27,9 +28,10 @@ from api.schemas.trading import OrderTerms, Units, read_decimal, read_number
 from node.backtest.exchange import LocalExchange
 from node.backtest.feed import Feed
 from node.backtest.markets import Market
+from node.backtest.tape import Tape
 from node.exchange import events as happened
 from node.exchange.codes import AUCTION_MATCH, AUCTION_ORDER, CONTINUOUS
-from node.exchange.commands import AdvanceClock, CancelOrder, Command, ModifyOrder, PlayMoment, PlaySnapshot, SettleDay
+from node.exchange.commands import AdvanceClock, CancelOrder, Command, ModifyOrder, PlayMoment, SettleDay
 from node.exchange.events import Event, TradeExecuted
 from node.exchange.funds import liquidation, risk_monitor
 from node.exchange.markets import snapshot_orders
@@ -73,7 +75,7 @@ class Engine:
         self.days = {day.trading_day: day for day in manifest.days}
         self._requests: deque[tuple[int, Request]] = deque()  # with the time at which each arrives
         self._until_ns = 0  # `_glide` stops before this time
-        self._unskimmed: list[Moment] = []  # the strategy has had their ticks, but the machine lags behind
+        self._lag: tuple[Tape, int] | None = None  # the first moment of `_coast` that the machine has not seen
         self._minute_end_ns = (machine.time_ns // MINUTE_NS + 1) * MINUTE_NS
         self.fills: list[Fill] = []
         self.equity = array("q", (machine.time_ns, cash_units, 0))  # time, balance and margin of each minute
@@ -84,7 +86,8 @@ class Engine:
 
     def run(self, progress: Callable[[int, int], object] = lambda *_: None) -> None:
         machine, playback, parts = self.machine, self.machine.playback, self._market.manifest.parts
-        loaded, part = -1, list[Moment]()
+        loaded = -1
+        part: Sequence[Moment] = []
         with self.trader.running():
             self.trader.start()
             while playback.active:
@@ -97,7 +100,8 @@ class Engine:
                     if place != loaded:
                         self._catch_up()
                         with without_gc():
-                            loaded, part = place, self._market.part(place)
+                            tape = self._market.tape(place) if self._shortcuts else None
+                            loaded, part = place, tape or self._market.part(place)
                         progress(place, len(parts))
                     self._play(part)
             self.trader.strategy.on_stop()
@@ -143,11 +147,12 @@ class Engine:
             feed.review()
         self._until_ns = min(sessions.due_ns(machine) or NEVER, arrival_ns + 1)
         began_ns, events = playback.position_ns, list[Event]()
-        index = bisect_right(part, began_ns, key=lambda moment: moment[0])
-        alone = next(iter(feeds.values())) if calm and len(feeds) == 1 else None
-        while index < len(part):
-            if alone is not None and alone.quiet and not alone.bounds:
-                index = self._coast(alone, part, index)
+        tape = part if isinstance(part, Tape) else None
+        index = bisect_right(tape.columns.times, began_ns) if tape else bisect_right(part, began_ns, key=itemgetter(0))
+        alone, length = next(iter(feeds.values())), len(part)
+        while index < length:
+            if calm and alone.quiet and not alone.bounds and tape:
+                index = self._coast(alone, tape, index)
             time_ns, snapshots = part[index]
             index += 1
             if time_ns >= self._until_ns:
@@ -180,51 +185,49 @@ class Engine:
                     trader.tick(feed.watch, feed.tick(now_ns))
         return playback.position_ns != began_ns
 
-    def _coast(self, feed: Feed, part: Sequence[Moment], first: int) -> int:
-        """Play all but the last snapshot of a minute, or those until the strategy sends a request, and then skim them
-        at once. The feed must be the only one, and have no order. Return the index of the next moment.
+    def _coast(self, feed: Feed, tape: Tape, first: int) -> int:
+        """Play the rest of a minute from the columns, or the moments until the strategy sends a request, and then skim
+        them at once. The feed must have no order. Return the index of the next moment.
         """
-        machine, trader, watch, moments = self.machine, self.trader, feed.watch, self._unskimmed
-        if watch is None or part[first][0] <= machine.time_ns or not feed.instrument.day_volume:
+        machine, trader, watch, times = self.machine, self.trader, feed.watch, tape.columns.times
+        if watch is None or times[first] <= machine.time_ns or not feed.instrument.day_volume:
             return first
         blind = type(trader.strategy).on_tick is Strategy.on_tick and watch.target in (None, watch.position)
-        until_ns = self._until_ns
+        until_ns, playback = self._until_ns, machine.playback
         end_ns = min(watch.bar_due_ns if blind else NEVER, until_ns, self._minute_end_ns)
-        last = bisect_left(part, end_ns, first, key=lambda moment: moment[0]) - 1
+        last = min(bisect_left(times, end_ns, first) - blind, len(times) - 1)
         if last <= first:
             return first
-        playback, stretch = machine.playback, part[first:last]
-        if blind:
-            moments += stretch
-            machine.time_ns = playback.position_ns = stretch[-1][0]
+        self._lag = tape, first
+        if blind:  # the last moment stays for `_glide`, so that a target starts from its tick
+            machine.time_ns = playback.position_ns = times[last - 1]
         else:
-            for moment, tick in feed.ticks(stretch):
-                moments.append(moment)
-                machine.time_ns = playback.position_ns = moment[0]
+            for tick in feed.ticks(tape.columns, first, last):
+                machine.time_ns = playback.position_ns = tick.time_ns
                 trader.tick(watch, tick)
                 if self._until_ns != until_ns:
-                    last = first + stretch.index(moment) + 1
                     break
         self._skim()
+        (_, last), self._lag = self._lag, None
         return last
 
     def _skim(self) -> None:
-        """Bring the day's statistics and the risk monitor up to the last tick of `_coast`."""
-        if not self._unskimmed:
+        """Bring the feed and the risk monitor up to the last moment of `_coast`."""
+        if self._lag is None:
             return
-        monitor, (feed,) = self.machine.monitor, self.feeds.values()
-        snapshots: list[PlaySnapshot] = []
-        trades, seen = feed.instrument.venue.trade_count, monitor.trades
-        due_ns = monitor.round_ns + risk_monitor.ROUND_NS
-        for time_ns, played in self._unskimmed:
-            if time_ns >= due_ns and trades != seen:
-                seen, due_ns = trades, time_ns + risk_monitor.ROUND_NS
-            for snapshot in played:
-                snapshots.append(snapshot)
-                trades += len(snapshot.trades)
-        monitor.round_ns, monitor.trades = due_ns - risk_monitor.ROUND_NS, seen
-        feed.skim_all(snapshots)
-        self._unskimmed.clear()
+        (tape, first), monitor, (feed,) = self._lag, self.machine.monitor, self.feeds.values()
+        times, counts = tape.columns.times, tape.columns.counts
+        last = bisect_right(times, self.machine.time_ns, first)
+        if last == first:
+            return
+        others = feed.instrument.venue.trade_count - counts[first]
+        seen, due_ns = monitor.trades - others, monitor.round_ns + risk_monitor.ROUND_NS
+        for time_ns, count in zip(times[first:last], counts[first:last], strict=True):
+            if time_ns >= due_ns and count != seen:
+                seen, due_ns = count, time_ns + risk_monitor.ROUND_NS
+        monitor.round_ns, monitor.trades = due_ns - risk_monitor.ROUND_NS, seen + others
+        feed.skim_all(tape, first, last)
+        self._lag = tape, last
 
     def _worst_level(self) -> int:
         """Return the highest risk level that the day's prices can give the account as it is. Return LIQUIDATION if the
@@ -255,10 +258,10 @@ class Engine:
     def _close_bars(self) -> None:
         """Finish the current minute's bars. An auction's trades wait for the first minute of trading."""
         for feed in self.feeds.values():
-            if feed.trades and not AUCTION_ORDER <= feed.instrument.phase <= AUCTION_MATCH:
+            if feed.prices and not AUCTION_ORDER <= feed.instrument.phase <= AUCTION_MATCH:
                 start_ns = self._minute_end_ns - MINUTE_NS
-                feed.bars.add_minute(self.machine.trading_day, start_ns, feed.trades, feed.open_interest)
-                feed.trades = []
+                feed.bars.add_minute(self.machine.trading_day, start_ns, feed.prices, feed.lots, feed.open_interest)
+                feed.prices, feed.lots = [], []
 
     def _sample(self, time_ns: int) -> None:
         self.equity.extend((time_ns, self.account.balance(), self.account.margin))
@@ -311,7 +314,8 @@ class Engine:
         for event in events:
             if type(event) is TradeExecuted:
                 feed = self.feeds[event.instrument_id]
-                feed.trades.append((event.price_ticks, event.volume, event.taker_direction))
+                feed.prices.append(event.price_ticks)
+                feed.lots.append(event.volume)
                 feed.open_interest = feed.instrument.open_interest
                 if event.buy_order_id or event.sell_order_id:
                     direction = 1 if event.buy_account_id == account_id else -1

@@ -7,35 +7,36 @@ book before anything reads it. tests/node/backtest/test_shortcuts.py shows that 
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
+from itertools import repeat
 from typing import Final
-
-from msgspec.structs import replace
 
 from api.client.strategy.records import Tick
 from api.client.strategy.trader import Watch
 from node.backtest.bars import Bars
+from node.backtest.tape import Columns, Tape
 from node.exchange.codes import CONTINUOUS
 from node.exchange.commands import PlaySnapshot
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.markets.snapshot_orders import FILLED_LEVELS, KEPT_TICKS
 from node.exchange.types import MONEY_SCALE, PRICE_TICKS_MAX
-from node.playback.files import Moment
-from node.recordings.model import Level, Trade
+from node.recordings.model import Level
 
-STRIDE: Final = 16  # `_relevant` looks at one of this many snapshots
+STRIDE: Final = 4  # `_relevant` looks at one of this many snapshots
 
 
 class Feed:
     """A contract of the recording. `watch` is set if the strategy trades it."""
 
-    __slots__ = ("bars", "bounds", "instrument", "open_interest", "quiet", "skimmed", "trades", "watch")
+    __slots__ = ("bars", "bounds", "instrument", "lots", "open_interest", "prices", "quiet", "skimmed", "watch")
 
     def __init__(self, instrument: Instrument) -> None:
         self.instrument = instrument
         self.watch: Watch | None = None
         self.bars = Bars(instrument)
-        self.trades: list[Trade] = []  # of the current minute
+        self.prices: list[int] = []  # of the current minute's trades
+        self.lots: list[int] = []
         self.open_interest = 0  # after the last of them
         self.quiet = False  # snapshots may be skimmed
         self.bounds: list[tuple[int, int, int]] = []  # direction, and the range of keys for a side's last shown level
@@ -82,20 +83,36 @@ class Feed:
             for price, lots, _ in trades:
                 instrument.record_trade(price, lots)
                 instrument.market_volume += lots
+                self.prices.append(price)
+                self.lots.append(lots)
             instrument.venue.trade_count += len(trades)
             played.price_ticks = price
-            self.trades += trades
             self.open_interest = instrument.open_interest
         return True
 
-    def skim_all(self, snapshots: Sequence[PlaySnapshot]) -> None:
-        """Skim several snapshots as one that has all their trades. There must be no `bounds`."""
-        traded = [snapshot for snapshot in snapshots if snapshot.trades]
-        if traded:
-            self.skim(replace(traded[-1], trades=[trade for snapshot in traded for trade in snapshot.trades]))
-            self.skimmed.pop()
-        self.skim(replace(snapshots[-1], trades=[]))
-        self.skimmed[-1:] = snapshots
+    def skim_all(self, tape: Tape, first: int, last: int) -> None:
+        """Skim the moments from `first` to before `last` at once. There must be no `bounds`."""
+        instrument, played, columns = self.instrument, self.instrument.played, tape.columns
+        assert played is not None
+        counts, turns = columns.counts, columns.turns
+        own_interest = instrument.open_interest - played.open_interest
+        played.open_interest = columns.interests[last - 1]
+        instrument.open_interest = own_interest + played.open_interest
+        if prices := columns.prices[counts[first] : counts[last]]:
+            volume = columns.volumes[last] - columns.volumes[first]
+            for price in (min(prices), max(prices), prices[-1]):
+                instrument.record_trade(price, 0)
+            instrument.day_volume += volume
+            instrument.market_volume += volume
+            instrument.day_turnover_ticks += columns.turnovers[last] - columns.turnovers[first]
+            instrument.venue.trade_count += len(prices)
+            played.price_ticks = price
+            self.prices += prices
+            self.lots += columns.lots[counts[first] : counts[last]]
+            self.open_interest = own_interest + columns.interests[bisect_left(counts, counts[last]) - 1]
+        places = sorted({first, *turns[bisect_left(turns, first) : bisect_left(turns, last)], last - 1})
+        self.skimmed += [snapshot for place in places for snapshot in tape[place][1]]
+        played.number += last - first - len(places)  # `catch_up` counts the others
 
     def catch_up(self, now_ns: int) -> None:
         """Make the book what the skimmed snapshots would have left."""
@@ -142,31 +159,30 @@ class Feed:
             instrument.open_interest,
         )
 
-    def ticks(self, moments: Sequence[Moment]) -> Iterator[tuple[Moment, Tick]]:
-        """Yield the tick that would follow each moment if it were skimmed. The contract must have traded today."""
-        instrument, played = self.instrument, self.instrument.played
+    def ticks(self, columns: Columns, first: int, last: int) -> Iterator[Tick]:
+        """Return the ticks that the moments from `first` to before `last` would give if they were skimmed. They end
+        before a new high or low, and there are none while the last price is that of the strategy's own trade.
+        """
+        instrument, played, now, counts = self.instrument, self.instrument.played, self.tick(0), columns.counts
         assert played is not None
-        name, unit, value = instrument.instrument_id, instrument.tick_units, instrument.tick_value
-        volume, turnover = instrument.day_volume, instrument.day_turnover_ticks
-        own_interest, now = instrument.open_interest - played.open_interest, self.tick(0)
-        last, high, low, money = now.last_price, now.high or 0.0, now.low or 0.0, now.turnover
-        for moment in moments:
-            for snapshot in moment[1]:
-                for price, lots, _ in snapshot.trades:
-                    last = price * unit / MONEY_SCALE
-                    volume += lots
-                    turnover += price * lots
-                    money = turnover * value / MONEY_SCALE
-                    if last > high:
-                        high = last
-                    elif last < low:
-                        low = last
-            bid, bid_lots = snapshot.bids[0] if snapshot.bids else (0, 0)
-            ask, ask_lots = snapshot.asks[0] if snapshot.asks else (0, 0)
-            yield moment, Tick(
-                name, moment[0], last, bid * unit / MONEY_SCALE or None, bid_lots, ask * unit / MONEY_SCALE or None,
-                ask_lots, high, low, volume, money, own_interest + snapshot.open_interest,
-            )  # fmt: skip
+        if counts[first] == counts[first + 1] and columns.lasts[first] != now.last_price:
+            return iter(())
+        prices = columns.prices[counts[first] : counts[last]]
+        low, high = instrument.day_low_ticks, instrument.day_high_ticks
+        if prices and not low <= min(prices) <= max(prices) <= high:
+            outside = next(place for place, price in enumerate(prices, counts[first]) if not low <= price <= high)
+            last = bisect_right(counts, outside) - 1
+        rows, totals, value = slice(first, last), slice(first + 1, last + 1), instrument.tick_value
+        volume = instrument.day_volume - columns.volumes[first]
+        turnover = instrument.day_turnover_ticks - columns.turnovers[first]
+        interest = instrument.open_interest - played.open_interest
+        return map(
+            Tick, repeat(now.instrument_id), columns.times[rows], columns.lasts[rows], columns.bids[rows],
+            columns.bid_lots[rows], columns.asks[rows], columns.ask_lots[rows], repeat(now.high), repeat(now.low),
+            [volume + one for one in columns.volumes[totals]],
+            [(turnover + one) * value / MONEY_SCALE for one in columns.turnovers[totals]],
+            [interest + one for one in columns.interests[rows]],
+        )  # fmt: skip
 
 
 def _relevant(snapshots: Sequence[PlaySnapshot], direction: int) -> Sequence[PlaySnapshot]:

@@ -9,10 +9,12 @@ from pathlib import Path
 from typing import Any, Final
 
 import msgspec
+import zstandard
 
 from api.client.strategy.records import PERIODS, StrategyError
 from node.backtest import cache
 from node.backtest.generated import Generated
+from node.backtest.tape import Columns, Tape, columns_of
 from node.config import default
 from node.config.loader import find_config, load_config
 from node.errors import OperatorError
@@ -25,7 +27,7 @@ from node.recordings import files as source_files
 from node.recordings.bar_days import TRADING_TIME
 from node.recordings.model import Bar, Day, Level, Snapshot, Trade, play_warnings
 from node.recordings.options import ReadOptions
-from node.recordings.reader import Recording, open_recording
+from node.recordings.reader import Recording, open_recording, without_gc
 from node.recordings.report import Report
 
 INDEX: Final = "index"
@@ -61,6 +63,7 @@ class Index(msgspec.Struct):
     manifest: str = ""
     history: list[tuple[str, str]] = []  # instrument id, and the file with one day's `bars.COLUMNS`
     periods: dict[str, int] = {}  # of each contract's longest recorded bars, in seconds; 0: it has only ticks
+    tapes: list[str] = []  # the file with each part's `tape.Columns`, if there is only one contract
     snapshots: int = 0
     generated: bool = False
     report: Report = msgspec.field(default_factory=Report)
@@ -76,6 +79,7 @@ class _Snapshot(PlaySnapshot, frozen=True, gc=False, tag=PlaySnapshot.__struct_c
 
 
 _PART: Final[Any] = list[tuple[int, tuple[_Snapshot, ...]]]
+_MOMENT: Final[Any] = msgspec.msgpack.Decoder(tuple[int, tuple[_Snapshot, ...]])
 
 
 class Market:
@@ -98,6 +102,13 @@ class Market:
     def part(self, place: int) -> list[Moment]:
         parts = self.manifest.parts
         return files.decode(self._read(parts[place].digest), _PART) if place < len(parts) else []
+
+    def tape(self, place: int) -> Tape | None:
+        if place >= len(self.index.tapes):
+            return None
+        columns = msgspec.msgpack.decode(zstandard.decompress(self._read(self.index.tapes[place])), type=Columns)
+        encoded = files.decode(self._read(self.manifest.parts[place].digest), list[msgspec.Raw])
+        return Tape(columns, encoded, _MOMENT.decode)
 
     def history(self) -> Iterator[tuple[str, list[int]]]:
         return ((name, files.decode(self._read(digest), list[int])) for name, digest in self.index.history)
@@ -183,7 +194,15 @@ class Writer:
         self.index.periods = {
             day.contract.instrument_id: day.period for day in sorted(days, key=lambda day: day.period)
         }
+        if len(self.index.periods) == 1:
+            for part in files.decode((self._folder / self.index.manifest).read_bytes(), Manifest).parts:
+                self._add_tape(part.digest, days[0].contract.tick_units)
         (self._folder / INDEX).write_bytes(msgspec.msgpack.encode(self.index))
+
+    def _add_tape(self, digest: str, tick_units: int) -> None:
+        with without_gc():
+            columns = columns_of(files.decode((self._folder / digest).read_bytes(), _PART), tick_units)
+        self.index.tapes.append(self._save(zstandard.compress(msgspec.msgpack.encode(columns), 1)))
 
 
 def _generate(data: Data, configured: Configured, progress: Progress, writer: Writer) -> None:

@@ -41,6 +41,9 @@ def outcome(market: Market, seed: int, *, shortcuts: bool) -> tuple[dict[str, An
     invariants.check(engine.machine)
     names = ("fills", "equity", "statements", "first_rejections", "liquidations")
     found = {"diary": strategy.diary, "queues": queues, **{name: getattr(engine, name) for name in names}}
+    played = [one.played for one in engine.machine.instruments.values()]
+    found["totals"] = [(one.number, one.price_ticks, one.position.instrument.market_volume) for one in played]
+    found["bars"] = [feed.bars.rows for feed in engine.feeds.values()]
     return found | {"alerts": list(engine.machine.monitor.alerts), "rounds": rounds}, engine
 
 
