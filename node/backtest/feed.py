@@ -111,8 +111,9 @@ class Feed:
             self.lots += columns.lots[counts[first] : counts[last]]
             self.open_interest = own_interest + columns.interests[bisect_left(counts, counts[last]) - 1]
         places = sorted({first, *turns[bisect_left(turns, first) : bisect_left(turns, last)], last - 1})
-        self.skimmed += [snapshot for place in places for snapshot in tape[place][1]]
-        played.number += last - first - len(places)  # `catch_up` counts the others
+        kept = [snapshot for place in places for snapshot in tape[place][1]]
+        self.skimmed += kept
+        played.number += columns.numbers[last] - columns.numbers[first] - len(kept)  # `catch_up` counts those
 
     def catch_up(self, now_ns: int) -> None:
         """Make the book what the skimmed snapshots would have left."""

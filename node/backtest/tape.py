@@ -25,6 +25,7 @@ class Columns(msgspec.Struct, gc=False):
     ask_lots: list[int] = []
     interests: list[int] = []
     # Running totals, from the 0 before the first moment
+    numbers: list[int] = []  # of the snapshots
     counts: list[int] = []  # of the trades
     volumes: list[int] = []
     turnovers: list[int] = []  # in ticks
@@ -35,7 +36,7 @@ class Columns(msgspec.Struct, gc=False):
 
 
 def columns_of(moments: Sequence[Moment], tick_units: int) -> Columns:
-    made = Columns(counts=[0], volumes=[0], turnovers=[0])
+    made = Columns(numbers=[0], counts=[0], volumes=[0], turnovers=[0])
     last, volume, turnover, edges = 0.0, 0, 0, (0, 0)
     turns: set[int] = set()
     for place, (time_ns, snapshots) in enumerate(moments):
@@ -58,6 +59,7 @@ def columns_of(moments: Sequence[Moment], tick_units: int) -> Columns:
         made.times.append(time_ns)
         made.lasts.append(last)
         made.interests.append(snapshot.open_interest)
+        made.numbers.append(made.numbers[-1] + len(snapshots))
         made.counts.append(len(made.prices))
         made.volumes.append(volume)
         made.turnovers.append(turnover)

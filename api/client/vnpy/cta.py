@@ -19,6 +19,9 @@ from api.client.vnpy.bars import PERIODS
 from api.client.vnpy.translation import CHINA, DIRECTIONS, OFFSETS, STATUSES, moment, symbol_of
 
 GATEWAY: Final = "QAEXCHANGE"
+_BASE: Final = datetime(2000, 1, 1, tzinfo=CHINA)  # adding is faster than converting; no summer time since 1991
+_BASE_NS: Final = int(_BASE.timestamp()) * 10**9
+_MICROSECOND: Final = timedelta(microseconds=1)
 _FROM_EXCHANGE: Final[dict[str, Any]] = {name: own for own, name in (*DIRECTIONS.items(), *OFFSETS.items())}
 _INTERVALS: Final[dict[str, Interval]] = {period: interval for interval, period in PERIODS.items()}
 
@@ -59,7 +62,7 @@ class CtaAdapter(Strategy):
         if not self._only_bars:
             data = object.__new__(TickData)  # its constructor would take longer than most strategies
             data.__dict__ = fields = self._blank_tick.copy()
-            fields["datetime"] = datetime.fromtimestamp(tick.time_ns // 1_000 / 1e6, CHINA)
+            fields["datetime"] = _BASE + _MICROSECOND * ((tick.time_ns - _BASE_NS) // 1_000)
             fields["last_price"], fields["open_interest"] = tick.last_price, tick.open_interest
             fields["volume"], fields["turnover"] = tick.volume, tick.turnover
             fields["high_price"], fields["low_price"] = tick.high or 0, tick.low or 0
