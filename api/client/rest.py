@@ -73,6 +73,7 @@ class _Client(Calls, Iterators, Generic[Http]):
 
     _clock: ClassVar[Callable[[], float]]
     _http_class: type[Http]
+    _transport_class: Any
 
     def __init__(
         self,
@@ -83,6 +84,7 @@ class _Client(Calls, Iterators, Generic[Http]):
         new_id: Callable[[], str] = random_id,
         rng: random.Random | None = None,
         ssl_context: ssl.SSLContext | None = None,
+        local_address: str | None = None,
     ) -> None:
         self.route = Route(urls, rng=rng or random.Random())  # noqa: S311 (jitter, not a secret)
         self.session = Session(
@@ -90,7 +92,9 @@ class _Client(Calls, Iterators, Generic[Http]):
         )
         self.ssl_context = ssl_context or _tls(self.route.urls)
         limits = httpx.Limits(max_connections=CONNECTIONS_MAX, max_keepalive_connections=CONNECTIONS_MAX)
-        self._http: Http = self._http_class(verify=self.ssl_context, limits=limits, trust_env=False)
+        self.local_address = local_address
+        transport = self._transport_class(self.ssl_context, limits=limits, trust_env=False, local_address=local_address)
+        self._http: Http = self._http_class(transport=transport, trust_env=False)
         self._timeout_s: float | None = None
         self._level: Level = "leader"
 
@@ -176,12 +180,14 @@ class TrioClient(_Client[httpx.AsyncClient]):
     * `new_id`: generates idempotency keys; the default is 128 random bits, or a numbered sequence on a socket.
     * `rng`: the source of retry jitter.
     * `ssl_context`: the TLS context for https URLs, for example with a private CA.
+    * `local_address`: the IP address to connect from; by default the system chooses it.
 
     Proxy environment variables are ignored.
     """
 
     _clock = trio.current_time
     _http_class = httpx.AsyncClient
+    _transport_class = httpx.AsyncHTTPTransport
 
     async def __aenter__(self) -> TrioClient:
         await self._http.__aenter__()
@@ -248,6 +254,7 @@ class SyncClient(_Client[httpx.Client]):
 
     _clock = time.monotonic
     _http_class = httpx.Client
+    _transport_class = httpx.HTTPTransport
 
     def __enter__(self) -> SyncClient:
         return self

@@ -14,6 +14,7 @@ from api.ctp.front.settings import FrontSettings
 from node import open_files
 from node.config.loader import ClusterConfig
 from node.local import ctp_port
+from node.local.classroom import loopback_alias
 from node.local.demo import demo_secret, password_of
 from node.security import client_tls
 
@@ -30,7 +31,7 @@ async def run(config: ClusterConfig, host: str, *, task_status: trio.TaskStatus[
     async with TrioClient([node.api_url for node in config.nodes], ssl_context=client_tls.trust(config)) as client:
         with ctp_port.announce(config.data_dir, port := listeners[0].socket.getsockname()[1]):
             task_status.started(port)
-            await Front(client, FrontSettings(), partial(_log_in, config)).serve(listeners)
+            await Front(client, FrontSettings(alias=loopback_alias), partial(_log_in, config)).serve(listeners)
 
 
 async def _log_in(config: ClusterConfig, client: TrioClient) -> None:

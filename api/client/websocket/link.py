@@ -260,14 +260,16 @@ class Link:
         return messages
 
 
-async def open_link(url: str, path: str, ssl_context: ssl.SSLContext, subprotocol: str | None = None) -> Link:
+async def open_link(
+    url: str, path: str, ssl_context: ssl.SSLContext, subprotocol: str | None = None, local_address: str | None = None
+) -> Link:
     """Open a WebSocket connection to an http or https `url`. Raises LinkLost; the caller sets the timeout."""
     parts = urlsplit(url)
     secure = parts.scheme == "https"
     host = parts.hostname or ""
     port = parts.port or (443 if secure else 80)
     try:
-        tcp = await trio.open_tcp_stream(host, port)
+        tcp = await trio.open_tcp_stream(host, port, local_address=local_address)
     except OSError as error:
         raise LinkLost(f"cannot connect: {error}") from None
     stream: trio.abc.Stream | TlsStream = tcp

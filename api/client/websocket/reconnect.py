@@ -41,6 +41,7 @@ class _Client(Protocol):
     """The part of `TrioClient` that a socket uses."""
 
     session: Session
+    local_address: str | None
 
     @property
     def relogin(self) -> Callable[[], Awaitable[object]]: ...
@@ -153,7 +154,9 @@ class ReconnectingSocket:
         try:
             timeout_s = self._liveness.connect_timeout_s(url, self.settings.connect_timeout_s)
             with trio.move_on_after(timeout_s):
-                link = await open_link(url, "/ws", self._ssl_context, self._form.subprotocol)
+                link = await open_link(
+                    url, "/ws", self._ssl_context, self._form.subprotocol, self._client.local_address
+                )
             if link is None:
                 return LinkLost(f"the WebSocket handshake did not finish within {timeout_s:g} s")
             async with trio.open_nursery() as nursery:

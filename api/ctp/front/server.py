@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hmac
 import logging
+import sys
 from collections.abc import Awaitable, Callable
 from typing import Final
 
@@ -61,14 +62,15 @@ class Front:
     # Connections
 
     async def _serve_connection(self, stream: trio.SocketStream) -> None:
+        try:
+            peer = stream.socket.getpeername()[0]
+        except OSError:  # it has disconnected already
+            return
         if self._connections >= CONNECTIONS_MAX:
             return
         self._connections += 1
         try:
-            async with (
-                TrioClient(self._client.route.urls, ssl_context=self._client.ssl_context) as client,
-                trio.open_nursery() as nursery,
-            ):
+            async with self._client_for(peer) as client, trio.open_nursery() as nursery:
                 link = Link(stream, nursery.cancel_scope)
                 nursery.start_soon(link.keep_sending)
                 await self._converse(link, self._client if self._settings.secret else client, nursery)
@@ -84,6 +86,13 @@ class Front:
             log.exception("a CTP session failed")
         finally:
             self._connections -= 1
+
+    def _client_for(self, peer: str) -> TrioClient:
+        """Return a client for one program. Nodes on this machine can tell the programs' computers apart."""
+        own, alias = self._client, self._settings.alias
+        is_local = all("//127.0.0.1:" in url for url in (*own.route.urls, own.leader_url))
+        source = alias(peer) if alias and is_local and ":" not in peer and sys.platform == "linux" else None
+        return TrioClient(own.route.urls, ssl_context=own.ssl_context, local_address=source)
 
     async def _converse(self, link: Link, client: TrioClient, nursery: trio.Nursery) -> None:
         with trio.fail_after(GREETING_S):

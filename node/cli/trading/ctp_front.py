@@ -23,6 +23,7 @@ from api.ctp.library import launch
 from node import open_files
 from node.cli import credentials
 from node.errors import OperatorError
+from node.local.classroom import loopback_alias
 from node.runtime import logs
 
 LOOPBACK: Final = "127.0.0.1"
@@ -66,7 +67,7 @@ def serve(path: Path | None, user: str | None, host: str, port: int, *, strict: 
         open_client = _with_same_login(client)
     open_files.raise_to(FILES_NEEDED)
     try:
-        trio.run(_serve, open_client, FrontSettings(strict), host, port)
+        trio.run(_serve, open_client, FrontSettings(strict, alias=loopback_alias), host, port)
     except* KeyboardInterrupt:
         typer.echo("Stopped.", err=True)
 

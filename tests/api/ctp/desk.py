@@ -20,6 +20,7 @@ from api.ctp.library import launch
 from benchmarks.ctp_program import Callback, Program
 from node.exchange.commands import PlaceOrder, SettleDay
 from node.exchange.types import Role, TimeCondition
+from node.local import leader_proxy
 from tests.api.diff.market import newest_exchange
 from tests.api.exchange import COPPER, PASSWORD, Exchange, Node
 from tests.node.exchange.driver import BUY, OPEN, SELL
@@ -133,6 +134,17 @@ class Desk:
             self._stopped.set()
 
         self._nursery.start_soon(serve)
+
+    async def connect_from(self, source: str) -> None:
+        """Let later programs reach the front from another loopback address, through a relay."""
+        port, listeners = self.port, await trio.open_tcp_listeners(0, host="127.0.0.1")
+
+        async def relay(stream: trio.SocketStream) -> None:
+            async with await trio.open_tcp_stream("127.0.0.1", port, local_address=source) as front:
+                await leader_proxy.tunnel(stream, front, b"")
+
+        self.port = listeners[0].socket.getsockname()[1]
+        self._nursery.start_soon(trio.serve_listeners, relay, listeners)
 
     async def stop_front(self) -> None:
         self._front.cancel()

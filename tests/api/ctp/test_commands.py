@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import signal
 import subprocess
 from functools import partial
@@ -52,3 +53,19 @@ async def test_run_chooses_the_account_and_lets_the_program_end_itself(
         assert await process.stdout.receive_some() == b"ready\n"
         process.send_signal(signal.SIGTERM)
         assert await process.wait() == 9
+
+
+@pytest.mark.integration
+async def test_serve_shows_the_nodes_each_programs_address(
+    desk: Desk, qaexchange: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("QAEXCHANGE_URL", desk.node.url)
+    monkeypatch.setenv("QAEXCHANGE_TOKEN", desk.rest.token)
+    async with trio.open_nursery() as nursery:
+        command = (qaexchange, "ctp", "serve", "--config", CONFIG, "--port", "0")
+        process = await nursery.start(partial(trio.run_process, command, stdout=subprocess.PIPE))
+        desk.port = int(re.search(rb":(\d+);", await process.stdout.receive_some())[1])
+        await desk.connect_from("127.1.2.3")
+        (await desk.logged_in()).call("Release")
+        assert (await desk.rest.sessions())[0].address == "127.1.2.3"
+        nursery.cancel_scope.cancel()

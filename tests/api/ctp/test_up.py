@@ -5,6 +5,7 @@ from __future__ import annotations
 import resource
 from pathlib import Path
 from types import SimpleNamespace
+from unittest import mock
 from urllib.parse import urlsplit
 
 import pytest
@@ -29,11 +30,15 @@ async def test_it_finds_a_port_a_user_and_enough_files(
         nodes=[node], data_dir=tmp_path, secrets_dir=tmp_path, tls=SimpleNamespace(clients="plain")
     )
     users = len(desk.node.machine.users)
-    for _ in range(2):  # the second run finds the user of the first
+    for source in ("127.1.2.3", "127.1.2.4"):  # the second run finds the user of the first
         async with trio.open_nursery() as nursery:
             desk.port = await nursery.start(ctp_front.run, config, "127.0.0.1")
             assert port != desk.port == ctp_port.announced(tmp_path)
-            ada = await desk.logged_in()
+            await desk.connect_from(source)
+            with mock.patch.object(trio, "open_tcp_stream", wraps=trio.open_tcp_stream) as connect:
+                ada = await desk.logged_in()
+            assert (await desk.rest.sessions())[0].address == source
+            assert connect.call_args == mock.call("127.0.0.1", port, local_address=source)  # the WebSocket
             assert (await ada.query("TradingAccount"))[0]["Balance"] == 10**9
             ada.call("Release")
             nursery.cancel_scope.cancel()
