@@ -19,6 +19,7 @@ EXCHANGES: Final = {
 }
 DATED_LOTS: Final = ("SHFE", "INE")  # these tell today's lots from older ones
 SHANGHAI_S: Final = 8 * 3600
+LONG_AGO, FAR_AHEAD = "20000101", "20991231"  # in place of dates that the exchange lacks; programs fail on a blank one
 
 
 def moment(time_ns: int) -> tuple[str, str]:

@@ -10,7 +10,7 @@ from api.bodies.accounts import Fees
 from api.client import Instrument, Level
 from api.client.models import Tick
 from api.ctp.interface.layout import Row
-from api.ctp.records.common import DATED_LOTS, compact, moment, names
+from api.ctp.records.common import DATED_LOTS, FAR_AHEAD, LONG_AGO, compact, moment, names
 
 NO_PRICE: Final = sys.float_info.max
 DEPTH: Final = 5
@@ -25,11 +25,11 @@ _STATUSES: Final = {
 
 def instrument(terms: Instrument) -> Row:
     """Return one row that fills the records of a contract, its product and its margin rates."""
-    listed, expiry = compact(terms.listing_day), compact(terms.expiry_day)
+    listed, expiry = compact(terms.listing_day) or LONG_AGO, compact(terms.expiry_day) or FAR_AHEAD
     return names(terms.instrument_id) | {
         "InstrumentName": terms.name, "ProductID": terms.product, "ProductName": terms.product, "ProductClass": "1",
         "PriceTick": terms.price_tick, "VolumeMultiple": terms.volume_multiple, "UnderlyingMultiple": 1,
-        "DeliveryYear": int(expiry[:4] or 0), "DeliveryMonth": int(expiry[4:6] or 0),
+        "DeliveryYear": int(expiry[:4]), "DeliveryMonth": int(expiry[4:6]),
         "MinLimitOrderVolume": terms.volume_min, "MaxLimitOrderVolume": terms.volume_max,
         "MinMarketOrderVolume": terms.volume_min, "MaxMarketOrderVolume": terms.market_volume_max or terms.volume_max,
         "CreateDate": listed, "OpenDate": listed, "ExpireDate": expiry,

@@ -10,7 +10,7 @@ from typing import Any, Final
 from api.client import Account, Instrument, Position, Trade
 from api.client.models import Lot
 from api.ctp.interface.layout import Row
-from api.ctp.records.common import DATED_LOTS, compact, names, padded
+from api.ctp.records.common import DATED_LOTS, LONG_AGO, compact, names, padded
 
 SIDES: Final = ("long", "short")
 TODAY, OLDER = "1", "2"  # PositionDate
@@ -119,7 +119,7 @@ def detail(lot: Lot, held: Position, terms: Instrument) -> Row:
     margin = margin * lot.volume / max(lots, lot.volume)
     return names(lot.instrument_id) | {
         "Direction": "0" if is_long else "1", "HedgeFlag": "1", "TradeType": "0", "Volume": lot.volume,
-        "OpenDate": compact(lot.open_day), "OpenPrice": lot.open_price,
+        "OpenDate": compact(lot.open_day) or LONG_AGO, "OpenPrice": lot.open_price,
         "TradeID": lot.trade_id and padded(lot.trade_id),
         "PositionProfitByDate": gain if is_long else -gain, "PositionProfitByTrade": lot.float_profit,
         "Margin": margin, "ExchMargin": margin, "LastSettlementPrice": terms.pre_settlement,

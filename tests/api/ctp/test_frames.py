@@ -8,15 +8,17 @@ from collections import Counter
 from decimal import Decimal
 
 import pytest
+from msgspec.structs import replace
 
-from api.client import Instrument
+from api.client import Instrument, Position
+from api.client.models import Lot
 from api.ctp.front import frames
 from api.ctp.front.frames import Frame, FrameParser, Malformed
 from api.ctp.front.queries import pieces
 from api.ctp.interface import table
 from api.ctp.interface.abi import RECORD_BYTES_MAX, SIDES, abi_of
 from api.ctp.interface.layout import Layout
-from api.ctp.records import conditionals, market, new_orders
+from api.ctp.records import conditionals, market, new_orders, positions
 from api.ctp.records.errors import Refusal
 from api.ctp.records.order_key import OrderKey
 from tests.api.ctp.desk import LIMIT_ORDER
@@ -127,3 +129,17 @@ def test_a_trigger_is_the_first_price_that_meets_the_condition(condition: str, o
 def test_only_a_strict_front_has_the_real_night_dates(exchange: str, time: str, strict: bool, days: tuple) -> None:
     row = market.dated({"ExchangeID": exchange, "UpdateTime": time, "ActionDay": "friday"}, "monday", strict=strict)
     assert (row["TradingDay"], row["ActionDay"]) == days
+
+
+def test_no_date_is_blank() -> None:
+    names = ("CreateDate", "OpenDate", "ExpireDate", "StartDelivDate", "EndDelivDate")
+    dated = replace(COPPER, listing_day="2026-01-16", expiry_day="2027-01-15")
+    assert [market.instrument(dated)[name] for name in names] == ["20260116"] * 2 + ["20270115"] * 3
+    assert [market.instrument(COPPER)[name] for name in names] == ["20000101"] * 2 + ["20991231"] * 3
+    given_back = Lot(
+        instrument_id=COPPER.instrument_id, side="LONG", volume=1, open_price=Decimal(70_000), is_today=False,
+        open_day=None, trade_id=None, float_profit=Decimal(0),
+    )  # fmt: skip
+    assert (
+        positions.detail(given_back, Position("ACC_00000001", COPPER.instrument_id), COPPER)["OpenDate"] == "20000101"
+    )
