@@ -7,13 +7,13 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from itertools import chain
 from typing import Final
 
-from api.client import NotFound, Position
+from api.client import ClientError, NotFound, Position
 from api.ctp.front.conditionals import ConditionalOrders
 from api.ctp.front.flow import PrivateFlow
 from api.ctp.front.frames import Request
-from api.ctp.front.login import Login
+from api.ctp.front.login import Login, all_pages
 from api.ctp.interface.layout import ENCODING, Row
-from api.ctp.records import market, orders, positions
+from api.ctp.records import market, new_orders, orders, positions
 from api.ctp.records.common import EXCHANGES, compact, is_visible, moment
 from api.ctp.records.errors import BAD_FIELD, Refusal
 
@@ -45,9 +45,12 @@ class Queries:
             "Instrument": self._instruments,
             "InstrumentCommissionRate": self._commissions,
             "InstrumentMarginRate": self._instruments,
+            "InstrumentOrderCommRate": self._instruments,
             "Investor": self._investor,
             "InvestorPosition": self._positions,
             "InvestorPositionDetail": self._lots,
+            "MaxOrderVolume": self._max_volume,
+            "Notice": self._announcements,
             "Order": self._orders,
             "Product": self._products,
             "SettlementInfo": self._statement,
@@ -59,6 +62,7 @@ class Queries:
             **dict.fromkeys(_EMPTY, self._nothing),
         }
         self.by_name = {f"ReqQry{name}": query for name, query in queries.items()}
+        self.by_name["ReqQueryMaxOrderVolume"] = self._max_volume  # its name before 6.5.1
 
     async def answer(self, request: Request) -> None:
         """Raises Refusal or ClientError."""
@@ -102,6 +106,10 @@ class Queries:
                 rows.append(market.dated(row, self._market.day, strict=self._strict))
         return rows
 
+    async def _announcements(self, _: Row) -> list[Row]:
+        listed = await all_pages(self._login.client.announcements)
+        return [{"Content": piece} for one in listed for piece in pieces(f"{one.title}\n{one.content}\n")]
+
     # The account
 
     async def _investor(self, _: Row) -> list[Row]:
@@ -124,6 +132,16 @@ class Queries:
         lots, terms = await self._login.client.lots(self._login.account_id), self._market.terms
         held = {one.instrument_id: one for one in await self._flow.positions() if one.instrument_id in terms}
         return [positions.detail(lot, held[name], terms[name]) for lot in lots if (name := lot.instrument_id) in held]
+
+    async def _max_volume(self, query: Row) -> list[Row]:
+        terms = await self._market.find(query["ExchangeID"], query["InstrumentID"])
+        try:
+            trial = await self._login.client.dry_run(new_orders.trial_order(self._login.account_id, terms, query))
+        except ClientError as error:
+            if "max_volume" not in error.details:
+                raise
+            return [query | {"MaxVolume": error.details["max_volume"]}]
+        return [query | {"MaxVolume": trial.max_volume}]
 
     async def _orders(self, query: Row) -> Iterable[Row]:
         placed = (await self._login.activity(self._market.began_ns)).orders.values()
@@ -163,7 +181,7 @@ class Queries:
 
 
 def pieces(text: str) -> Iterator[str]:
-    """Cut a statement into pieces that fit a record. Unlike CTP, never cut inside a character."""
+    """Cut a text into pieces that fit a record. Unlike CTP, never cut inside a character."""
     data, start = text.encode(ENCODING, "replace"), 0
     while start < len(data):
         piece = data[start : start + STATEMENT_PIECE_BYTES].decode(ENCODING, "ignore")

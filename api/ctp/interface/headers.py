@@ -21,7 +21,7 @@ def learn(directory: Path, version: str) -> Path:
         raise SetupError(f"version {version!r}: use three numbers, such as 6.7.11")
     if version in table.built_in():
         raise SetupError(f"CTP {version} is already built in")
-    facts = read(directory, {*[*table.built_in().values()][-1]})
+    facts = read(directory, {name for known in table.built_in().values() for name in known})
     for side in SIDES:
         Abi(facts, side)
     path = table.learned_dir() / f"{version}.txt"

@@ -24,8 +24,9 @@ _STATUSES: Final = {
 
 
 def instrument(terms: Instrument) -> Row:
-    """Return one row that fills the records of a contract, its product and its margin rates."""
+    """Return one row that fills the records of a contract, its product, its margin rates and its order fees."""
     listed, expiry = compact(terms.listing_day) or LONG_AGO, compact(terms.expiry_day) or FAR_AHEAD
+    order_fee = sum(tier.amount for tier in terms.order_fees if not tier.above)  # CTP has no field for later tiers
     return names(terms.instrument_id) | {
         "InstrumentName": terms.name, "ProductID": terms.product, "ProductName": terms.product, "ProductClass": "1",
         "PriceTick": terms.price_tick, "VolumeMultiple": terms.volume_multiple, "UnderlyingMultiple": 1,
@@ -41,6 +42,7 @@ def instrument(terms: Instrument) -> Row:
         "LongMarginRatio": terms.margin_long_rate, "ShortMarginRatio": terms.margin_short_rate,
         "LongMarginRatioByMoney": terms.margin_long_rate, "LongMarginRatioByVolume": terms.margin_long_amount,
         "ShortMarginRatioByMoney": terms.margin_short_rate, "ShortMarginRatioByVolume": terms.margin_short_amount,
+        "OrderCommByVolume": order_fee, "OrderActionCommByVolume": order_fee,
     }  # fmt: skip
 
 

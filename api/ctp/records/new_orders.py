@@ -31,8 +31,7 @@ def key_of(request: Row, session: int, serial: int) -> OrderKey:
     """Return the key of a new order. Raises Refusal if the exchange does not have its terms."""
     request["CombHedgeFlag"] = request["CombHedgeFlag"] or "1"
     for name, choices in _CHOICES.items():
-        if request[name][:1] not in choices:
-            raise Refusal(BAD_FIELD, f"{name} 不能是 {request[name]!r}，可用 {' '.join(choices)}")
+        _choice(request, name, choices)
     condition, reference = request["ContingentCondition"] or IMMEDIATELY, request["OrderRef"]
     if condition not in IMMEDIATELY + CONDITIONS:
         raise Refusal(UNSUPPORTED, f"ContingentCondition 不能是 {condition!r}，可用 1 5 6 7 8")
@@ -61,7 +60,7 @@ def new_order(account_id: str, terms: Instrument, request: Row, key: OrderKey) -
         account_id,
         terms.instrument_id,
         direction,
-        offset if offset == "OPEN" or terms.exchange_id in DATED_LOTS else "CLOSE",
+        _offset_at(terms, offset),
         request["VolumeTotalOriginal"],
         price_type=price_type,
         time_condition="IOC" if price_type == "MARKET" else time,  # vn.py sends market orders as GFD
@@ -71,9 +70,26 @@ def new_order(account_id: str, terms: Instrument, request: Row, key: OrderKey) -
     )
 
 
+def trial_order(account_id: str, terms: Instrument, query: Row) -> NewOrder:
+    """Return the smallest order at the last price, for a query about the largest. Raises Refusal."""
+    direction, offset = _choice(query, "Direction", _CHOICES["Direction"]), _choice(query, "OffsetFlag", OFFSETS)
+    price = terms.last_price or terms.pre_settlement or terms.price_tick
+    return NewOrder(account_id, terms.instrument_id, direction, _offset_at(terms, offset), terms.volume_min, price)
+
+
 def amount_of(request: Row, name: str) -> Decimal:
     """Return a price or an amount to four decimals, since programs send 520.3000000000001. Raises Refusal."""
     value = request[name]
     if not (math.isfinite(value) and abs(value) < PRICE_MAX):
         raise Refusal(BAD_FIELD, f"{name} 不能是 {value}，绝对值须小于 {PRICE_MAX:g}")
     return Decimal(f"{value:.4f}")
+
+
+def _choice(request: Row, name: str, choices: Mapping[str, Any]) -> Any:
+    if request[name][:1] not in choices:
+        raise Refusal(BAD_FIELD, f"{name} 不能是 {request[name]!r}，可用 {' '.join(choices)}")
+    return choices[request[name][0]]
+
+
+def _offset_at(terms: Instrument, offset: Any) -> Any:
+    return offset if offset == "OPEN" or terms.exchange_id in DATED_LOTS else "CLOSE"

@@ -10,6 +10,8 @@ import trio
 from api.ctp.front.settings import FrontSettings
 from api.ctp.interface.abi import abi_of
 from api.settings import Bank
+from node.exchange.commands import PublishAnnouncement, SetSchedule
+from node.exchange.types import MONEY_SCALE
 from tests.api.ctp.desk import Desk, open_desk
 from tests.api.exchange import COPPER, PASSWORD
 from tests.node.exchange.driver import BUY, SELL
@@ -194,3 +196,26 @@ async def test_queries_leave_out_yesterdays_conditional_orders_and_notices(desk:
     await ada.take("OnRtnTradingNotice")
     listed = [row["OrderRef"] for row in await ada.query("Order")]
     assert (listed, len(await ada.query("TradingNotice"))) == ([pending, today], 1)
+
+
+@pytest.mark.parametrize(("version", "verb"), [("6.3.15", "Query"), ("6.7.13", "Qry")])
+async def test_queries_that_programs_send_at_their_start(desk: Desk, version: str, verb: str) -> None:
+    fees = [(0, MONEY_SCALE, MONEY_SCALE), (4_000, 2 * MONEY_SCALE, 2 * MONEY_SCALE)]
+    await desk.node.apply(SetSchedule(COPPER, order_fees=fees), PublishAnnouncement("休市", "元旦" * 200, 1, 1))
+    await desk.rest.withdraw(desk.account, 10**9 - 110_000)
+    ada = await desk.logged_in(version=version)
+    assert "".join(row["Content"] for row in await ada.query("Notice")) == f"休市\n{'元旦' * 200}\n"
+    for code, fee in (("cu2701", 1), ("IF2701", 0)):
+        rows = await ada.query("InstrumentOrderCommRate", InstrumentID=code)
+        assert pick(rows, "InstrumentID", "OrderCommByVolume", "OrderActionCommByVolume") == [(code, fee, fee)]
+
+    async def most(direction: str, offset: str, code: str = "cu2701") -> tuple[int, int | None]:
+        (reply,) = await ada.ask(f"Req{verb}MaxOrderVolume", InstrumentID=code, Direction=direction, OffsetFlag=offset)
+        return reply.error, None if reply.error else reply.row["MaxVolume"]
+
+    assert [await most("0", "0"), await most("1", "3")] == [(0, 3), (0, 0)]  # a lot needs 35,017.50
+    await desk.quote(SELL, 7_000)
+    ada.insert(LimitPrice=70_000.0)
+    await ada.take("OnRtnTrade")
+    assert [await most("0", "0"), await most("1", "3"), await most("1", "1")] == [(0, 2), (0, 1), (0, 0)]
+    assert [await most("0", "9"), await most("0", "0", "none")] == [(15, None), (16, None)]
