@@ -18,6 +18,7 @@ from api.backend.interface import Backend
 from api.backend.queries import DayBegan, LastPrices, PortfolioOf, SizeOf
 from api.backend.values import AccountChange, Holding, LoginResult, OrderChange, OwnFill, OwnOrder, PrivateEvent
 from api.backend.values import Portfolio as Now
+from api.bodies.cancel_reasons import REASONS_ZH
 from api.diff.day_records import DayRecords
 from api.diff.day_records import order_key as order_key
 from api.diff.market_data.quotes import NONE
@@ -32,26 +33,7 @@ from node.exchange.types import CancelReason, OrderSource, PriceType, half_even
 EARLIER: Final = "earlier"
 Filled = dict[int, tuple[int, int]]  # by order: lots, and ticks times lots, of the trades in one patch
 
-REASONS: Final = {
-    int(CancelReason.IOC_REMAINDER): "未成交部分自动撤销",
-    int(CancelReason.FOK_UNFILLABLE): "无法全部成交",
-    int(CancelReason.MIN_VOLUME_UNFILLABLE): "无法成交最小数量",
-    int(CancelReason.POST_ONLY_WOULD_MATCH): "只做挂单, 会立即成交",
-    int(CancelReason.DEADLINE_PASSED): "已过期限",
-    int(CancelReason.SELF_TRADE): "防止自成交",
-    int(CancelReason.MARKET_REMAINDER): "市价单剩余部分自动撤销",
-    int(CancelReason.NO_OPPOSITE): "对手方无报价",
-    int(CancelReason.BY_ADMINISTRATOR): "管理员撤单",
-    int(CancelReason.LIQUIDATION): "强行平仓",
-    int(CancelReason.INSTRUMENT_ENDED): "合约已下市",
-    int(CancelReason.DISCONNECTED): "连接断开自动撤单",
-    int(CancelReason.DEBT): "用户有欠款",
-    int(CancelReason.TOO_MANY_MATCHES): "一笔委托撮合的挂单过多",
-    int(CancelReason.BRACKET_TRIGGERED): "止损止盈已触发",
-    int(CancelReason.CONTEST_MARKET_ONLY): "参赛者只与模拟行情成交",
-    int(CancelReason.NO_LONGER_RESERVED): "资金或持仓不足",
-    int(CancelReason.OUTSIDE_LIMITS): "超出涨跌停板",
-}  # reasons for cancellations that the trader did not request
+REASONS: Final = {int(CancelReason[name.upper()]): text for name, text in REASONS_ZH.items()}
 
 
 class SentOrder(NamedTuple):

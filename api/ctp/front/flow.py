@@ -16,6 +16,7 @@ from api.ctp.interface.layout import Row
 from api.ctp.records import orders as records
 from api.ctp.records.common import is_visible, moment
 from api.ctp.records.positions import DayTotals
+from api.ctp.records.texts import translated
 
 NOTICES_MAX: Final = 100
 
@@ -121,7 +122,8 @@ class PrivateFlow:
             assert isinstance(notice, NoticeEvent)
             if notice.account_id != self._login.account_id or notice.time_ns < self._since_ns:
                 continue
-            row = {"SendTime": moment(notice.time_ns)[1], "FieldContent": notice.message_zh, "InvestorRange": "3"}
+            text = translated(notice.message_zh)
+            row = {"SendTime": moment(notice.time_ns)[1], "FieldContent": text, "InvestorRange": "3"}
             if notice.time_ns >= began_ns:
                 self.notices = [*self.notices[1 - NOTICES_MAX :], row]
                 if notice.kind == "trade_busted":

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from itertools import chain
 from typing import Final
@@ -15,7 +14,6 @@ from api.ctp.front.login import Login, all_pages
 from api.ctp.interface.layout import ENCODING, Row
 from api.ctp.records import market, new_orders, orders, positions
 from api.ctp.records.common import EXCHANGES, compact, is_visible, moment
-from api.ctp.records.errors import BAD_FIELD, Refusal
 
 Query = Callable[[Row], Awaitable[Iterable[Row]]]
 
@@ -164,10 +162,8 @@ class Queries:
             if not settled:
                 return []
             day = compact(settled[-1].date)
-        if not re.fullmatch(r"\d{8}", day, re.ASCII):
-            raise Refusal(BAD_FIELD, f"TradingDay 不能是 {day!r}，须为 YYYYMMDD 或留空")
         try:
-            text = (await client.statement_text(account_id, f"{day[:4]}-{day[4:6]}-{day[6:]}")).text
+            text = (await client.statement_text(account_id, new_orders.day_of({"TradingDay": day}, "TradingDay"))).text
         except NotFound:
             return []
         return [{"TradingDay": day, "SequenceNo": n, "Content": piece} for n, piece in enumerate(pieces(text), 1)]

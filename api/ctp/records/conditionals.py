@@ -8,6 +8,7 @@ from typing import Final
 
 from api.bodies.conditionals import ConditionalRow
 from api.ctp.interface.layout import Row
+from api.ctp.records import texts
 from api.ctp.records.common import moment, names
 from api.ctp.records.order_key import OrderKey
 
@@ -28,7 +29,7 @@ def trigger_price(key: OrderKey, stop_price: Decimal, tick: Decimal) -> Decimal:
 
 
 def conditional(order: ConditionalRow, key: OrderKey, tick: Decimal) -> Row:
-    status, text = _STATES.get(order.status, ("5", order.error_detail_zh or "已撤单"))
+    status, text = _STATES.get(order.status, ("5", texts.message("", order.error_detail_zh or "已撤单")))
     date, time = moment(order.created_at_ns)
     return names(order.instrument_id) | key.row() | {
         "OrderSysID": system_id(key), "OrderStatus": status, "StatusMsg": text,

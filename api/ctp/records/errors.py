@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from api.client import BadRequest, ClientError, Forbidden, RateLimited, Unauthenticated, Unavailable
+from api.ctp.records import texts
 
 BAD_LOGIN: Final = 3
 ALREADY_LOGGED_IN: Final = 5
@@ -64,7 +65,7 @@ class Refusal(Exception):
     def __init__(self, number: int, text: str) -> None:
         super().__init__(text)
         self.number = number
-        self.text = f"CTP:{text}"
+        self.text = texts.message("CTP:", text)
 
 
 def refusal_of(error: ClientError) -> Refusal:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
+from contextlib import suppress
+from datetime import date
 from decimal import Decimal
 from typing import Any, Final
 
@@ -52,8 +54,7 @@ def new_order(account_id: str, terms: Instrument, request: Row, key: OrderKey) -
     if volume_condition == "MIN":
         more["min_volume"] = request["MinVolume"]
     if time == "GTD":
-        day = request["GTDDate"]
-        more["gtd_day"] = f"{day[:4]}-{day[4:6]}-{day[6:]}"
+        more["gtd_day"] = day_of(request, "GTDDate")
     if request["VolumeTotalOriginal"] < 1:
         raise Refusal(BAD_FIELD, f"VolumeTotalOriginal 不能是 {request['VolumeTotalOriginal']}，至少为 1")
     return NewOrder(
@@ -83,6 +84,14 @@ def amount_of(request: Row, name: str) -> Decimal:
     if not (math.isfinite(value) and abs(value) < PRICE_MAX):
         raise Refusal(BAD_FIELD, f"{name} 不能是 {value}，绝对值须小于 {PRICE_MAX:g}")
     return Decimal(f"{value:.4f}")
+
+
+def day_of(request: Row, name: str) -> str:
+    """Return a date such as 20270115 as 2027-01-15. Raises Refusal."""
+    with suppress(ValueError):
+        if len(request[name]) == 8 and request[name].isdigit():
+            return date.fromisoformat(request[name]).isoformat()
+    raise Refusal(BAD_FIELD, f"{name} 不能是 {request[name]!r}，须为 YYYYMMDD 格式的日期")
 
 
 def _choice(request: Row, name: str, choices: Mapping[str, Any]) -> Any:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from api.bodies.cancel_reasons import REASONS_ZH
 from api.client import Order, Trade
 from api.ctp.interface.layout import Row
-from api.ctp.records import conditionals
+from api.ctp.records import conditionals, texts
 from api.ctp.records.common import moment, names, padded
 from api.ctp.records.new_orders import IMMEDIATELY, OFFSETS
 from api.ctp.records.order_key import OrderKey
@@ -15,7 +16,8 @@ LOST_TEXT: Final = "连接中断，委托未送达交易所"
 _OFFSET_CODES: Final = {name: code for code, name in OFFSETS.items()}
 _STATUS_TEXTS: Final = {"0": "全部成交", "1": "部分成交", "3": "未成交", "5": "已撤单"}
 # vn.py logs every cancellation with another text, so only the surprising reasons are named.
-_USUAL_REASONS: Final = (None, "by_client", "ioc_remainder", "fok_unfillable", "market_remainder", "day_end")
+_USUAL_REASONS: Final = ("ioc_remainder", "fok_unfillable", "market_remainder")
+_REASONS: Final = {name: f":{text}" for name, text in REASONS_ZH.items() if name not in _USUAL_REASONS}
 _SUBMITTED: Final = {"OrderStatus": "a", "OrderSubmitStatus": "0", "OrderSysID": "", "StatusMsg": "报单已提交"}
 _CONSTANT: Final = {"ForceCloseReason": "0", "OrderSource": "0", "OrderType": "0"}
 
@@ -50,7 +52,11 @@ def submitted(row: Row) -> Row:
 
 def rejected(row: Row, reason: str) -> Row:
     """Return the state of an order that the exchange has not accepted."""
-    return submitted(row) | {"OrderStatus": "5", "OrderSubmitStatus": "4", "StatusMsg": f"报单被拒绝:{reason}"}
+    return submitted(row) | {
+        "OrderStatus": "5",
+        "OrderSubmitStatus": "4",
+        "StatusMsg": texts.message("报单被拒绝:", reason),
+    }
 
 
 def unplaced(request: Row, key: OrderKey, time_ns: int) -> Row:
@@ -78,7 +84,7 @@ def current(row: Row, order: Order) -> Row:
         return state
     if order.cancel_reason == "deadline_passed" and row["FrontID"]:
         return rejected(row, LOST_TEXT)
-    reason = "" if order.cancel_reason in _USUAL_REASONS else f":{order.cancel_reason}"
+    reason = _REASONS.get(order.cancel_reason or "", "")
     text, time = _STATUS_TEXTS["5"] + reason, moment(order.update_time_ns)[1]
     return state | {"OrderStatus": "5", "StatusMsg": text, "CancelTime": time}
 

@@ -18,7 +18,7 @@ from api.ctp.front.queries import pieces
 from api.ctp.interface import table
 from api.ctp.interface.abi import RECORD_BYTES_MAX, SIDES, abi_of
 from api.ctp.interface.layout import Layout
-from api.ctp.records import conditionals, market, new_orders, positions
+from api.ctp.records import conditionals, market, new_orders, positions, texts
 from api.ctp.records.errors import Refusal
 from api.ctp.records.order_key import OrderKey
 from tests.api.ctp.desk import LIMIT_ORDER
@@ -143,3 +143,8 @@ def test_no_date_is_blank() -> None:
     assert (
         positions.detail(given_back, Position("ACC_00000001", COPPER.instrument_id), COPPER)["OpenDate"] == "20000101"
     )
+
+
+def test_a_message_keeps_a_users_text_and_whole_clauses() -> None:
+    assert texts.translated("类型 FULL，'ALL price'，原因：OPEN") == "类型 全部冻结，'ALL price'，原因：OPEN"
+    assert texts.message("CTP:", f"标题：{'一' * 30}，{'二' * 30}") == f"CTP:{'一' * 30}"

@@ -130,3 +130,29 @@ async def test_conditional_orders_trigger_and_can_be_cancelled(desk: Desk) -> No
     ada.cancel(OrderRef=below)
     assert (await ada.take("OnRspOrderAction"))[0].error == 26
     assert await refused(ada, ContingentCondition="6", StopPrice=71_000.0, VolumeCondition="3") == 15
+
+
+async def test_messages_use_the_words_of_ctp_and_are_not_cut(desk: Desk) -> None:
+    ada = await desk.logged_in()
+    await desk.quote(SELL, 7_000)
+    ada.insert(LimitPrice=70_000.0)
+    assert await ada.states(2) == "a0"
+    for fields, ending in (
+        ({"Direction": "1", "CombOffsetFlag": "1"}, "可平昨仓0手、今仓1手，请改用平今"),
+        ({"TimeCondition": "4", "GTDDate": "x"}, "GTDDate 不能是 'x'，须为 YYYYMMDD 格式的日期"),
+        ({"ContingentCondition": "6", "StopPrice": 0.0}, "StopPrice 须在 10 至 10000000000 之间，实际为 0"),
+    ):
+        ada.insert(**fields)
+        assert (await ada.take("OnRspOrderInsert"))[0].text.endswith(ending)
+    for fields, text in (
+        ({"VolumeTotalOriginal": 9_999}, "报单被拒绝:合约SHFE.cu2701的限价委托数量须在1至500手之间，实际为9999"),
+        ({"OrderPriceType": "3"}, "已撤单:对手方无报价"),
+    ):
+        ada.insert(**fields)
+        assert (await ada.rows("OnRtnOrder", 2))[1]["StatusMsg"] == text
+    ada.insert(ContingentCondition="6", StopPrice=70_100.0, Direction="1", CombOffsetFlag="1")
+    assert await ada.states(1) == "b"
+    await desk.print_trade(7_010)
+    (failed,), (notice,) = await ada.rows("OnRtnOrder"), await ada.rows("OnRtnTradingNotice")
+    assert failed["StatusMsg"].endswith("平今") and notice["FieldContent"].endswith("平今")
+    assert "TradingDay 不能是" in (await ada.ask("ReqQrySettlementInfo", TradingDay="20261399"))[0].text
