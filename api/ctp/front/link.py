@@ -25,7 +25,8 @@ UNSENT_BYTES_MAX: Final = {"Trader": 1 << 25, "Md": 1 << 21}  # one log entry ca
 class Link:
     """All calls made between two `await`s leave in one frame, which the library delivers whole or not at all.
 
-    `scope` covers the connection's tasks. `identity` holds the fields that are added to every record.
+    `scope` covers the connection's tasks, and has a deadline until the login. `identity` holds the fields that are
+    added to every record.
     """
 
     abi: Abi  # set by `accept`

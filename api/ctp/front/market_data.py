@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 from api.client import ClientError
 from api.ctp.front.frames import Request
 from api.ctp.front.link import Link
@@ -25,6 +27,7 @@ class MarketDataSession(Session):
                 self._ticks.unsubscribe(self.link, instrument_id)
 
     async def log_in(self, request: Request) -> None:
+        self.link.scope.deadline = math.inf
         self.welcome(request)
 
     async def handle(self, request: Request) -> None:

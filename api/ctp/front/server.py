@@ -6,6 +6,8 @@ import hmac
 import logging
 import sys
 from collections.abc import Awaitable, Callable
+from functools import partial
+from operator import countOf
 from typing import Final
 
 import trio
@@ -22,12 +24,15 @@ from api.ctp.front.settings import FrontSettings
 from api.ctp.front.ticks import Ticks
 from api.ctp.front.trader import TraderSession
 from api.ctp.interface.abi import abi_of
+from api.identity.client_address import address_key
 
 log = logging.getLogger(__name__)
 
 CONNECTIONS_MAX: Final = 900  # a program has two
+ANONYMOUS_MAX: Final = 400  # connections from one address that have given no password, as those for market data
 FILES_NEEDED: Final = 4 * CONNECTIONS_MAX + 1_024  # a trading session also has connections to the nodes
 GREETING_S: Final = 5.0
+LOGIN_S: Final = 60.0
 RETRY_S: Final = 1.0
 REFRESH_S: Final = 1_200.0  # of the front's own access token
 
@@ -48,6 +53,7 @@ class Front:
         self._settings = settings
         self._log_in = log_in
         self._connections = 0
+        self._anonymous: dict[trio.SocketStream, str] = {}  # with the keys of their addresses
         self._today: tuple[Market, Ticks] | None = None
         self._problem = ""  # why there is no market
         self._wanted = trio.Event()
@@ -66,14 +72,18 @@ class Front:
             peer = stream.socket.getpeername()[0]
         except OSError:  # it has disconnected already
             return
-        if self._connections >= CONNECTIONS_MAX:
+        key = address_key(peer)
+        if self._connections >= CONNECTIONS_MAX or countOf(self._anonymous.values(), key) >= ANONYMOUS_MAX:
             return
         self._connections += 1
+        self._anonymous[stream] = key
+        forget = partial(self._anonymous.pop, stream, None)
         try:
             async with self._client_for(peer) as client, trio.open_nursery() as nursery:
                 link = Link(stream, nursery.cancel_scope)
+                link.scope.deadline = trio.current_time() + LOGIN_S
                 nursery.start_soon(link.keep_sending)
-                await self._converse(link, self._client if self._settings.secret else client, nursery)
+                await self._converse(link, self._client if self._settings.secret else client, nursery, forget)
                 nursery.cancel_scope.cancel()
         except* (trio.BrokenResourceError, trio.TooSlowError):
             pass
@@ -86,6 +96,7 @@ class Front:
             log.exception("a CTP session failed")
         finally:
             self._connections -= 1
+            forget()
 
     def _client_for(self, peer: str) -> TrioClient:
         """Return a client for one program. Nodes on this machine can tell the programs' computers apart."""
@@ -94,7 +105,9 @@ class Front:
         source = alias(peer) if alias and is_local and ":" not in peer and sys.platform == "linux" else None
         return TrioClient(own.route.urls, ssl_context=own.ssl_context, local_address=source)
 
-    async def _converse(self, link: Link, client: TrioClient, nursery: trio.Nursery) -> None:
+    async def _converse(
+        self, link: Link, client: TrioClient, nursery: trio.Nursery, authenticated: Callable[[], object]
+    ) -> None:
         with trio.fail_after(GREETING_S):
             greeting = await link.greeting()
         try:
@@ -107,7 +120,7 @@ class Front:
             session = MarketDataSession(link, market, ticks)
         else:
             client.route.follow(self._client.leader_url)
-            session = TraderSession(link, market, client, nursery, greeting, self._settings)
+            session = TraderSession(link, market, client, nursery, greeting, self._settings, authenticated)
         nursery.start_soon(_close_after, market, session)
         await session.serve()
 

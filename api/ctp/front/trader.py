@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
@@ -39,7 +41,10 @@ QUERIES_MAX: Final = 256  # waiting; the front then stops reading the connection
 
 
 class TraderSession(Session):
-    """`client` is the front's own if the settings have a secret, and otherwise one that has not logged in."""
+    """`client` is the front's own if the settings have a secret, and otherwise one that has not logged in.
+
+    `authenticated` is called once the exchange has accepted the program's credentials.
+    """
 
     def __init__(
         self,
@@ -49,12 +54,14 @@ class TraderSession(Session):
         nursery: trio.Nursery,
         greeting: Greeting,
         settings: FrontSettings,
+        authenticated: Callable[[], object],
     ) -> None:
         super().__init__(link, market)
         self._client = client
         self._nursery = nursery
         self._greeting = greeting
         self._settings = settings
+        self._authenticated = authenticated
         self._app_id = ""
         self._lost: list[Request] = []  # orders that an earlier connection did not answer
         self._flow: PrivateFlow | None = None
@@ -94,6 +101,8 @@ class TraderSession(Session):
                 raise
             self.link.refuse(request, Refusal(BAD_LOGIN, str(refusal_of(error))))
         else:
+            self._authenticated()
+            self.link.scope.deadline = math.inf
             await self._start(request, account)
 
     async def catch_up(self) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import struct
 import sys
 import threading
@@ -188,3 +189,31 @@ async def test_bad_input_closes_only_its_own_connection(desk: Desk, monkeypatch:
     assert await answer_to(hello) == b""
     ada.insert()
     assert await ada.states(2) == "a3"
+
+
+async def is_served(desk: Desk, source: str = "127.0.0.1") -> bool:
+    async with await trio.open_tcp_stream("127.0.0.1", desk.port, local_address=source) as stream:
+        with suppress(trio.BrokenResourceError):
+            await stream.send_all(request(frames.HELLO, b"qaexchange-ctp 1\nMd\nv6.7.11_x\n\n"))
+            return bool(await stream.receive_some())
+    return False
+
+
+async def test_one_address_has_few_connections_without_a_password(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(server, "ANONYMOUS_MAX", 2)
+    await desk.logged_in(), await desk.logged_in(), await desk.logged_in("Md")
+    waiting = desk.connect()
+    await waiting.until(lambda: waiting.all("OnFrontConnected"))
+    assert (await waiting.ask("ReqUserLogin", UserID="ada", Password="wrong"))[0].error == 3
+    assert (await is_served(desk), await is_served(desk, "127.1.2.3")) == (False, True)
+    waiting.call("Release")
+    await desk.logged_in("Md")
+
+
+async def test_a_connection_without_a_login_is_closed(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    scopes, init = [], link.Link.__init__
+    monkeypatch.setattr(link.Link, "__init__", lambda *arguments: scopes.append(arguments[2]) or init(*arguments))
+    await desk.logged_in(), await desk.logged_in("Md")
+    assert [scope.deadline for scope in scopes] == [math.inf] * 2
+    monkeypatch.setattr(server, "LOGIN_S", 0.2)
+    await desk.connect().take("OnFrontDisconnected")
