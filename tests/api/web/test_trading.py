@@ -11,6 +11,14 @@ from tests.api.web.conftest import COPPER, Market, OpenPage, order
 
 pytestmark = pytest.mark.integration
 
+# Waits for the page to fetch the other pages' bundle by itself, and then for everything that the bundle imports.
+OTHER_PAGES_LOADED = """() => new Promise((resolve) => {
+    new PerformanceObserver((list) => {
+        const bundle = list.getEntries().find((one) => one.name.includes('/assets/all-'))
+        if (bundle) resolve(import(bundle.name).then(() => true))
+    }).observe({ type: 'resource', buffered: true })
+})"""
+
 
 def go(page: Page, path: str) -> None:
     page.evaluate(f"location.hash = '#/{path}'")
@@ -59,7 +67,7 @@ def test_the_terminal_survives_a_leader_kill(open_page: OpenPage, market: Market
     name, url = market.leader()
     page = open_page(f"trade/{COPPER}", trader)
     expect(page.locator("#link")).to_have_text("connected")
-    page.wait_for_timeout(2_500)  # let the other pages load in the background
+    page.evaluate(OTHER_PAGES_LOADED)
     market.cluster.kill(name)
     killed = time.monotonic()
     page.locator(f'#link.live:not([title="{url.removeprefix("http://")}"])').wait_for()  # connected to another node
