@@ -17,6 +17,7 @@ EXCHANGES: Final = {
     "CFFEX": "中国金融期货交易所",
     "GFEX": "广州期货交易所",
 }
+_DIGITS: Final = {exchange: str(place) for place, exchange in enumerate(EXCHANGES)}
 DATED_LOTS: Final = ("SHFE", "INE")  # these tell today's lots from older ones
 SHANGHAI_S: Final = 8 * 3600
 LONG_AGO, FAR_AHEAD = "20000101", "20991231"  # in place of dates that the exchange lacks; programs fail on a blank one
@@ -52,9 +53,20 @@ def names(instrument_id: str) -> Row:
 
 
 def padded(text_id: str) -> str:
-    """Return the number of an order or a trade as CTP shows it.
+    """Return the number of an order as CTP shows it.
 
     >>> padded("O0000000042")
     '          42'
     """
     return f"{int(text_id[1:]):>12}"
+
+
+def trade_number(exchange: str, trade_id: str) -> str:
+    """Return a TradeID, whose last digit stands for the exchange.
+
+    Each exchange counts its trades from 1, and vn.py drops a trade whose TradeID it has seen on any of them.
+
+    >>> trade_number("DCE", "T0000000042")
+    '         422'
+    """
+    return (trade_id.lstrip("T0") + _DIGITS[exchange]).rjust(12)

@@ -8,7 +8,7 @@ from api.bodies.cancel_reasons import REASONS_ZH
 from api.client import Order, Trade
 from api.ctp.interface.layout import Row
 from api.ctp.records import conditionals, texts
-from api.ctp.records.common import moment, names, padded
+from api.ctp.records.common import moment, names, padded, trade_number
 from api.ctp.records.new_orders import IMMEDIATELY, OFFSETS
 from api.ctp.records.order_key import OrderKey
 
@@ -93,7 +93,7 @@ def trade(row: Row, fill: Trade) -> Row:
     """Return a trade's record. `row` is the `identity` of its order."""
     date, time = moment(fill.trade_time_ns)
     return row | {
-        "TradeID": padded(fill.trade_id),
+        "TradeID": trade_number(row["ExchangeID"], fill.trade_id),
         "OffsetFlag": _OFFSET_CODES.get(fill.offset, "1"),
         "HedgeFlag": row["CombHedgeFlag"],
         "Price": fill.price,

@@ -10,7 +10,7 @@ from typing import Any, Final
 from api.client import Account, Instrument, Position, Trade
 from api.client.models import Lot
 from api.ctp.interface.layout import Row
-from api.ctp.records.common import DATED_LOTS, LONG_AGO, compact, names, padded
+from api.ctp.records.common import DATED_LOTS, LONG_AGO, compact, names, trade_number
 
 SIDES: Final = ("long", "short")
 TODAY, OLDER = "1", "2"  # PositionDate
@@ -120,7 +120,7 @@ def detail(lot: Lot, held: Position, terms: Instrument) -> Row:
     return names(lot.instrument_id) | {
         "Direction": "0" if is_long else "1", "HedgeFlag": "1", "TradeType": "0", "Volume": lot.volume,
         "OpenDate": compact(lot.open_day) or LONG_AGO, "OpenPrice": lot.open_price,
-        "TradeID": lot.trade_id and padded(lot.trade_id),
+        "TradeID": lot.trade_id and trade_number(terms.exchange_id, lot.trade_id),
         "PositionProfitByDate": gain if is_long else -gain, "PositionProfitByTrade": lot.float_profit,
         "Margin": margin, "ExchMargin": margin, "LastSettlementPrice": terms.pre_settlement,
         "SettlementPrice": held.last_price,

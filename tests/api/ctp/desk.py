@@ -176,7 +176,7 @@ class Desk:
         admin, _ = await self.node.add_trader(f"admin{len(self.node.machine.users)}", 0, Role.ADMIN)
         async with TrioClient([self.node.url], timeout_s=60) as client:
             client.use_token(self.node.token(admin))
-            await client.bust_trade(COPPER, f"T{int(trade['TradeID']):010}", "wrong price")
+            await client.bust_trade(COPPER, f"T{int(trade['TradeID'][:-1]):010}", "wrong price")
 
     async def settle(self) -> None:
         leader = await self.cluster.leader()

@@ -37,7 +37,7 @@ async def trade_ids(client: Client) -> list[int]:
             known.add(one.row["OrderSysID"])
         elif one.name == "OnRtnTrade":
             assert one.row["OrderSysID"] in known
-            found.append(int(one.row["TradeID"]))
+            found.append(int(one.row["TradeID"].removesuffix("0")))
     client.received[:] = [one for one in client.received if one.name not in ("OnRtnOrder", "OnRtnTrade")]
     return found
 

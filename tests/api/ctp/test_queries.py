@@ -219,3 +219,14 @@ async def test_queries_that_programs_send_at_their_start(desk: Desk, version: st
     await ada.take("OnRtnTrade")
     assert [await most("0", "0"), await most("1", "3"), await most("1", "1")] == [(0, 2), (0, 1), (0, 0)]
     assert [await most("0", "9"), await most("0", "0", "none")] == [(15, None), (16, None)]
+
+
+async def test_trades_on_two_exchanges_have_different_ids(desk: Desk) -> None:
+    ada = await desk.logged_in()
+    await desk.quote(SELL, 7_000), await desk.quote(SELL, 19_000, 1, "CFFEX.IF2701")
+    ada.insert(LimitPrice=70_000.0)
+    ada.insert(LimitPrice=3_800.0, ExchangeID="CFFEX", InstrumentID="IF2701")
+    ids = pick(await ada.rows("OnRtnTrade", 2), "TradeID")
+    assert ids == [("          10",), ("          14",)]
+    assert sorted(pick(await ada.query("InvestorPositionDetail"), "TradeID")) == ids
+    assert pick(await ada.query("Trade", TradeID="14"), "InstrumentID") == [("IF2701",)]
