@@ -37,6 +37,7 @@ class Market:
         self._by_code: dict[str, Instrument] = {}
         self._statuses: dict[tuple[str, str], str] = {}
         self._loaded_at = 0.0
+        self._poll_now, self._same_day = trio.Event(), trio.Event()
         self._time_ns = self._offset_ns = 0
 
     async def load(self) -> None:
@@ -49,14 +50,22 @@ class Market:
     async def follow(self) -> None:
         """Raises ClientError."""
         while True:
-            await trio.sleep(POLL_S)
+            with trio.move_on_after(POLL_S):
+                await self._poll_now.wait()
+            same_day, self._same_day, self._poll_now = self._same_day, trio.Event(), trio.Event()
             before, self._session = self._session, await self._client.market_session()
             if self._session.trading_day != before.trading_day:
                 return
+            same_day.set()
             if self._session.calendars != before.calendars or trio.current_time() >= self._loaded_at + CONTRACTS_S:
                 await self._load_contracts()
             else:
                 await self._set_clock()
+
+    async def confirm_day(self) -> None:
+        """Make `follow` check the trading day now, and return only if it has not ended."""
+        self._poll_now.set()
+        await self._same_day.wait()
 
     def now_ns(self) -> int:
         return self._time_ns if self.is_recorded else time.time_ns() + self._offset_ns

@@ -78,8 +78,11 @@ class Ticks:
             task_status.started()
         while True:
             tick = await _next_tick(feed)
-            if contract.is_new and tick.time_ns // SNAPSHOT_NS != contract.tick.time_ns // SNAPSHOT_NS:
+            volume_fell = tick.volume < contract.tick.volume  # after a settlement or a bust
+            if contract.is_new and (volume_fell or tick.time_ns // SNAPSHOT_NS != contract.tick.time_ns // SNAPSHOT_NS):
                 self._publish(contract, contract.tick.time_ns)
+            if volume_fell:
+                await self._market.confirm_day()
             contract.tick, contract.is_new = tick, True
             self._market.saw(tick.time_ns)
 

@@ -217,3 +217,18 @@ async def test_a_connection_without_a_login_is_closed(desk: Desk, monkeypatch: p
     assert [scope.deadline for scope in scopes] == [math.inf] * 2
     monkeypatch.setattr(server, "LOGIN_S", 0.2)
     await desk.connect().take("OnFrontDisconnected")
+
+
+async def test_the_next_days_first_tick_waits_for_the_next_login(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("api.ctp.front.market.POLL_S", 3.0)  # longer than a tick waits
+    await fill(desk, 2)
+    quotes = await desk.logged_in("Md")
+    quotes.call("SubscribeMarketData", ["cu2701"])
+    await quotes.take("OnRtnDepthMarketData")
+    await desk.bust({"TradeID": "20"})  # this lowers the volume too
+    await desk.quote(BUY, 6_990)
+    await quotes.until(lambda: any(one.row.get("Volume") == 1 for one in quotes.received))
+    await fill(desk, 2)
+    await desk.settle()
+    await quotes.take("OnFrontDisconnected")
+    assert quotes.all("OnRtnDepthMarketData")[-1].row["Volume"] == 3
