@@ -130,6 +130,8 @@ class PrivateFlow:
                     fills = (await self._login.activity(began_ns)).fills
                     await self.positions()
                     self.totals.subtract_busted(fills)
+                elif notice.kind == "settlement_corrected":  # older lots are carried at that price
+                    await self._login.market.load_contracts()
             if notice.log_index > delivered:
                 self._link.push("OnRtnTradingNotice", row)
                 self._cursor.notice_index = notice.log_index

@@ -43,7 +43,7 @@ class Market:
     async def load(self) -> None:
         """Raises ClientError."""
         self._session = await self._client.market_session()
-        await self._load_contracts()
+        await self.load_contracts()
         self.day = compact(self._session.trading_day) or moment(self.now_ns())[0]
         self.began_ns = self._session.began_ns or 0
 
@@ -58,7 +58,7 @@ class Market:
                 return
             same_day.set()
             if self._session.calendars != before.calendars or trio.current_time() >= self._loaded_at + CONTRACTS_S:
-                await self._load_contracts()
+                await self.load_contracts()
             else:
                 await self._set_clock()
 
@@ -85,13 +85,14 @@ class Market:
     async def find(self, exchange: str, code: str) -> Instrument:
         """Return a contract, whose exchange may be blank. Raises Refusal or ClientError."""
         if code not in self._by_code and trio.current_time() >= self._loaded_at + POLL_S:
-            await self._load_contracts()  # it may be new
+            await self.load_contracts()  # it may be new
         terms = self.terms.get(f"{exchange}.{code}") if exchange else self._by_code.get(code)
         if terms is None:
             raise Refusal(NO_INSTRUMENT, f"没有合约 {exchange}{'.' * bool(exchange)}{code}")
         return terms
 
-    async def _load_contracts(self) -> None:
+    async def load_contracts(self) -> None:
+        """Fetch the contracts, and report each change of status. Raises ClientError."""
         self._loaded_at = trio.current_time()
         self.is_recorded = (await self._client.playback()).recorded_time
         await self._set_clock()

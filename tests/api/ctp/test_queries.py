@@ -10,9 +10,10 @@ import trio
 from api.ctp.front.settings import FrontSettings
 from api.ctp.interface.abi import abi_of
 from api.settings import Bank
-from node.exchange.commands import PublishAnnouncement, SetSchedule
-from node.exchange.types import MONEY_SCALE
+from node.exchange.commands import CorrectSettlement, PublishAnnouncement, SetSchedule
+from node.exchange.types import MONEY_SCALE, Role
 from tests.api.ctp.desk import Desk, open_desk
+from tests.api.ctp.test_flow import fill
 from tests.api.exchange import COPPER, PASSWORD
 from tests.node.exchange.driver import BUY, SELL
 
@@ -230,3 +231,16 @@ async def test_trades_on_two_exchanges_have_different_ids(desk: Desk) -> None:
     assert ids == [("          10",), ("          14",)]
     assert sorted(pick(await ada.query("InvestorPositionDetail"), "TradeID")) == ids
     assert pick(await ada.query("Trade", TradeID="14"), "InstrumentID") == [("IF2701",)]
+
+
+async def test_positions_follow_a_corrected_settlement_price(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("api.ctp.front.market.CONTRACTS_S", 3_600)
+    admin, _ = await desk.node.add_trader("root", 0, Role.ADMIN)
+    day = desk.node.machine.trading_day
+    await fill(desk), await desk.settle()
+    ada = await desk.logged_in()
+    await desk.node.apply(CorrectSettlement(day, [(COPPER, 7_030)], "a typo", by=admin))
+    await ada.take("OnRtnTradingNotice")
+    await fill(desk)
+    rows = await ada.query("InvestorPosition")
+    assert pick(rows, "PreSettlementPrice", "PositionCost") == [(70_300, 351_500), (70_300, 350_000)]
