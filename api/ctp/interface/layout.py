@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import struct
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -10,6 +11,8 @@ Row = dict[str, Any]  # a record's fields by name
 
 ENCODING: Final = "gbk"
 _INT_MAX: Final = 2**31 - 1
+# Python wrappers read GBK, but send UTF-8. Its two-byte characters are left out, since GBK often looks like them.
+_CHINESE_UTF8: Final = re.compile(rb"(?:[\x00-\x7f]|[\xe3-\xe9\xef][\x80-\xbf]{2})+")
 
 
 class Layout:
@@ -54,6 +57,7 @@ class Layout:
             if value != blank:
                 if type(value) is bytes:
                     value = value.partition(b"\0")[0]
-                    value = value.decode() if value.isascii() else value.decode(ENCODING, "replace")
+                    is_utf8 = value.isascii() or _CHINESE_UTF8.fullmatch(value)
+                    value = value.decode() if is_utf8 else value.decode(ENCODING, "replace")
                 row[name] = value
         return row

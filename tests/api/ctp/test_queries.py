@@ -244,3 +244,11 @@ async def test_positions_follow_a_corrected_settlement_price(desk: Desk, monkeyp
     await fill(desk)
     rows = await ada.query("InvestorPosition")
     assert pick(rows, "PreSettlementPrice", "PositionCost") == [(70_300, 351_500), (70_300, 350_000)]
+
+
+@pytest.mark.parametrize("encoding", ["gbk", "utf-8"])
+async def test_a_chinese_user_name_in_either_encoding(desk: Desk, encoding: str) -> None:
+    await desk.node.add_trader("郑伟")  # its bytes in GBK are valid UTF-8 as well
+    program = desk.connect()
+    await program.log_in("郑伟".encode(encoding).decode("gbk"))
+    assert program.login["UserID"] == "郑伟"
