@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
@@ -25,24 +26,30 @@ Fetch = Callable[..., Awaitable[Any]]  # returns a page of a list
 TRADES_IN_MEMORY: Final = 1_000  # a node keeps so many of each account (docs/limits.md)
 ORDERS_IN_MEMORY: Final = 5_000  # half of what it keeps, since older orders count too
 HISTORY_S: Final = 60.0  # for one page
+_ACCOUNT_NUMBER: Final = re.compile(r"[0-9]{8,}")
 _EXPIRY: Final = "E"  # begins the id of a position's closing at expiry, which has no order
 
 
 async def authenticate(client: TrioClient, request: Row, app_id: str) -> Account:
     """Log in with a program's credentials, and return its account. Raises ClientError or Refusal.
 
-    An API key is too long for Password, so its beginning goes into AppID. BrokerID may be the name of an account.
+    An API key is too long for Password, so its beginning goes into AppID. BrokerID may be an account's number, or
+    the beginning of its name.
     """
     if KEY_FORM.fullmatch(key := app_id + request["Password"]):
         client.use_token(key)
     else:
         await client.login(request["UserID"], request["Password"])
-    accounts = sorted(
-        await client.accounts(), key=lambda one: (one.account_name != request["BrokerID"], one.account_id)
-    )
+    accounts, wanted = await client.accounts(), request["BrokerID"]
     if not accounts:
         raise Refusal(NO_ACCOUNT, "此用户还没有资金账户")
-    return accounts[0]
+    if _ACCOUNT_NUMBER.fullmatch(wanted):
+        accounts = [one for one in accounts if one.account_id == f"ACC_{wanted}" or one.account_name == wanted]
+        if not accounts:
+            raise Refusal(NO_ACCOUNT, f"此用户没有资金账户 ACC_{wanted}")
+    return min(
+        accounts, key=lambda one: (one.account_name != wanted, not one.account_name.startswith(wanted), one.account_id)
+    )
 
 
 class Activity(NamedTuple):

@@ -252,3 +252,16 @@ async def test_a_chinese_user_name_in_either_encoding(desk: Desk, encoding: str)
     program = desk.connect()
     await program.log_in("郑伟".encode(encoding).decode("gbk"))
     assert program.login["UserID"] == "郑伟"
+
+
+async def test_a_broker_id_can_choose_an_account_with_a_long_name(desk: Desk) -> None:
+    names = ("Finance 101", "Finance 102", "Cup #2", "Fin")
+    numbers = [(await desk.rest.open_account(name, init_cash=5)).account_id[-8:] for name in names]
+    oldest = (await desk.rest.account(desk.account)).account_name
+    for broker, name in zip(("Finance 10", numbers[1], "Cup", "Fin", ""), (*names, oldest), strict=True):
+        ada = desk.connect()
+        await ada.log_in(broker=broker)
+        assert pick(await ada.query("Investor"), "InvestorName") == [(name,)]
+    ada = desk.connect()
+    await ada.take("OnFrontConnected")
+    assert (await ada.ask("ReqUserLogin", UserID="ada", Password=PASSWORD, BrokerID=desk.maker[-8:]))[0].error == 13

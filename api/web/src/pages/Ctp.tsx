@@ -4,7 +4,7 @@ import type { CtpSettings } from '../core/api'
 import '../core/ctpWords'
 import { useQuery } from '../core/queries'
 import { ApiError, download } from '../core/session'
-import { account, me } from '../core/state'
+import { account, accounts, me } from '../core/state'
 import { t, type Word } from '../core/words'
 import { Loading, Page, Pairs, Panel } from '../parts/Layout'
 
@@ -134,15 +134,13 @@ function Libraries(props: { offer: CtpSettings; system: System; setSystem: (syst
 function Connection({ offer }: { offer: CtpSettings }) {
   const local = offer.local_port ? [`tcp://${location.hostname}:${offer.local_port}`] : []
   const fronts = offer.fronts.length ? offer.fronts : local
-  const name = account.value?.account_name ?? ''
-  const fits = name && name.replace(/[^ -~]/g, '..').length <= BROKER_BYTES // GBK has two bytes for a character
   return (
     <Panel title="ctpSettings">
       {!fronts.length && <p class="notice high">{t('ctpNoFront')}</p>}
       <Pairs
         of={[
           ['ctpFront', fronts.length ? fronts.map((one) => <code key={one}>{one}</code>) : undefined],
-          ['ctpBroker', <code>{fits ? name : '9999'}</code>],
+          ['ctpBroker', <code>{brokerId()}</code>],
           ['ctpUser', <code>{me.value?.username}</code>],
           ['ctpPassword', t('ctpOwnPassword')],
           ['ctpApp', t('ctpAny')],
@@ -152,6 +150,16 @@ function Connection({ offer }: { offer: CtpSettings }) {
       <p class="dim">{t('ctpKey')}</p>
     </Panel>
   )
+}
+
+/** Return a BrokerID for the chosen account. Its name is preferred, since that also fits a contest's next round. */
+function brokerId(): string {
+  if (!account.value) return '9999'
+  const name = account.value.account_name.replace(/ #\d+$/, '')
+  const start = name.slice(0, new TextEncoder().encodeInto(name, new Uint8Array(BROKER_BYTES)).read).trim()
+  const isUnique = accounts.value.filter((one) => one.account_name.startsWith(start)).length === 1
+  const isText = /^(?!\d{8,}$)[ -~\u4e00-\u9fa5]+$/.test(start) // that GBK has, and not an account's number
+  return isUnique && isText ? start : account.value.account_id.replace('ACC_', '')
 }
 
 /** Read a library's system and version, as api/ctp/library/binaries.py does. The futures API has versions from 6. */
