@@ -100,14 +100,23 @@ def _parts(held: Position, terms: Instrument, side: str, at_start: int) -> Itera
         ]
     for date, lots, new_lots, start_lots, frozen, part_cost, part_open_cost in parts:
         gain = held.last_price * lots * terms.volume_multiple - part_cost
-        margin = value("margin_{}") * Decimal(lots) / (total or 1)
-        yield date, names(held.instrument_id) | {
+        margin = _margin(held, terms, side, lots, part_cost)
+        yield date, names(held.instrument_id) | margin | {
             "PosiDirection": "2" if side == "long" else "3", "HedgeFlag": "1", "PositionDate": date, "Position": lots,
             "TodayPosition": new_lots, "YdPosition": start_lots, "PositionCost": part_cost, "OpenCost": part_open_cost,
             "ShortFrozen" if side == "long" else "LongFrozen": frozen,  # named after the closing orders' direction
-            "PositionProfit": gain if side == "long" else -gain, "UseMargin": margin, "ExchangeMargin": margin,
+            "PositionProfit": gain if side == "long" else -gain,
             "PreSettlementPrice": terms.pre_settlement, "SettlementPrice": held.last_price,
         }  # fmt: skip
+
+
+def _margin(held: Position, terms: Instrument, side: str, lots: int, cost: Decimal) -> Row:
+    """Return the margin fields of a position or a detail, with the share of a side's margin that some lots need."""
+    rate, amount = getattr(terms, f"margin_{side}_rate"), getattr(terms, f"margin_{side}_amount")
+    whole = getattr(held, f"position_cost_{side}") * rate + getattr(held, f"volume_{side}") * amount
+    margin = getattr(held, f"margin_{side}") * (cost * rate + lots * amount) / (whole or 1)
+    rates = {"MarginRateByMoney": rate, "MarginRateByVolume": amount}
+    return rates | dict.fromkeys(("UseMargin", "ExchangeMargin", "Margin", "ExchMargin"), margin)
 
 
 def detail(lot: Lot, held: Position, terms: Instrument) -> Row:
@@ -115,13 +124,11 @@ def detail(lot: Lot, held: Position, terms: Instrument) -> Row:
     is_long = lot.side == "LONG"
     carried_at = lot.open_price if lot.is_today else terms.pre_settlement or lot.open_price
     gain = (held.last_price - carried_at) * lot.volume * terms.volume_multiple
-    margin, lots = (held.margin_long, held.volume_long) if is_long else (held.margin_short, held.volume_short)
-    margin = margin * lot.volume / max(lots, lot.volume)
-    return names(lot.instrument_id) | {
+    margin = _margin(held, terms, lot.side.lower(), lot.volume, carried_at * lot.volume * terms.volume_multiple)
+    return names(lot.instrument_id) | margin | {
         "Direction": "0" if is_long else "1", "HedgeFlag": "1", "TradeType": "0", "Volume": lot.volume,
         "OpenDate": compact(lot.open_day) or LONG_AGO, "OpenPrice": lot.open_price,
         "TradeID": lot.trade_id and trade_number(terms.exchange_id, lot.trade_id),
         "PositionProfitByDate": gain if is_long else -gain, "PositionProfitByTrade": lot.float_profit,
-        "Margin": margin, "ExchMargin": margin, "LastSettlementPrice": terms.pre_settlement,
-        "SettlementPrice": held.last_price,
+        "LastSettlementPrice": terms.pre_settlement, "SettlementPrice": held.last_price,
     }  # fmt: skip

@@ -148,3 +148,18 @@ def test_no_date_is_blank() -> None:
 def test_a_message_keeps_a_users_text_and_whole_clauses() -> None:
     assert texts.translated("类型 FULL，'ALL price'，原因：OPEN") == "类型 全部冻结，'ALL price'，原因：OPEN"
     assert texts.message("CTP:", f"标题：{'一' * 30}，{'二' * 30}") == f"CTP:{'一' * 30}"
+
+
+def test_each_lots_margin_follows_its_own_cost() -> None:
+    terms = replace(
+        COPPER, pre_settlement=Decimal(70_000), margin_long_rate=Decimal("0.1"), margin_long_amount=Decimal(5)
+    )
+    held = Position(
+        "ACC_00000001", COPPER.instrument_id, volume_long=3, volume_long_his=2, volume_long_today=1,
+        position_cost_long=Decimal(1_075_000), margin_long=Decimal(107_515),
+    )  # fmt: skip
+    assert [row["UseMargin"] for row in positions.DayTotals().rows(held, terms)] == [70_010, 37_505]
+    row = positions.detail(
+        Lot(COPPER.instrument_id, "LONG", 1, Decimal(75_000), True, None, None, Decimal(0)), held, terms
+    )
+    assert (row["Margin"], row["MarginRateByMoney"], row["MarginRateByVolume"]) == (37_505, Decimal("0.1"), 5)
