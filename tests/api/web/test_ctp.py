@@ -13,7 +13,7 @@ from playwright.sync_api import expect
 from api.ctp.library.binaries import examine
 from node.local import ctp_port
 from tests.api.ctp.stand_ins import elf, pe
-from tests.api.web.conftest import Market, OpenPage
+from tests.api.web.conftest import Market, OpenPage, call
 
 pytestmark = pytest.mark.integration
 
@@ -54,3 +54,16 @@ def test_a_student_gets_the_libraries_and_the_settings(open_page: OpenPage, mark
     library = examine(Path(zipfile.ZipFile(download.value.path()).extract("libthosttraderapi_se.so", tmp_path)))
     assert library is not None
     assert (library.is_ours, library.version, library.fault) == (True, "6.6.9", "")
+
+
+@pytest.mark.parametrize(
+    ("names", "shown"),
+    [(["期货实训"], "期货实"), (["Cup #2"], "Cup"), (["Finance 101", "Finance 102"], re.compile(r"^\d{8}$"))],
+    ids=["long", "a later round", "ambiguous"],
+)
+def test_the_broker_id_chooses_the_account(open_page: OpenPage, market: Market, names: list[str], shown: Any) -> None:
+    trader = market.trader()[1]
+    opened = [call(trader, "POST", "/api/account/open", account_name=name, init_cash=5) for name in names]
+    page, account_id = open_page("ctp", trader), opened[-1]["account_id"]
+    page.locator(f"select:has(option[value={account_id}])").select_option(account_id)
+    expect(page.locator("dd code").first).to_have_text(shown)
