@@ -10,7 +10,6 @@ from array import array
 from bisect import bisect_left, bisect_right
 from collections import Counter, deque
 from collections.abc import Callable, Sequence
-from decimal import Decimal
 from operator import itemgetter
 from typing import Final
 
@@ -299,7 +298,7 @@ class Engine:
                 return order_command(account, terms, instrument)
             if price is None and volume is None:
                 return CancelOrder(account.account_id, order_number(order.order_id))
-            if min(Decimal(1) if price is None else price, 1 if volume is None else volume) <= 0:
+            if any(value is not None and value <= 0 for value in (price, volume)):
                 raise ValueError("the new price and volume must be positive")
             ticks = 0 if price is None else price_ticks(instrument, read_number(Units, price))
             return ModifyOrder(account.account_id, order_number(order.order_id), ticks, volume or 0)

@@ -146,7 +146,7 @@ def open_market(data: Data, progress: Progress = lambda *_: None) -> Market:
     """Return the market from the cache, converting it first if an input has changed. Raises OperatorError."""
     path = find_config(data.config)
     config = load_config(path if data.config or path.exists() else default.path())
-    configured = [*config.instruments, *config.contracts]
+    configured: Configured = [*config.instruments, *config.contracts]
     if data.play:
         stamps = [
             [
@@ -249,5 +249,5 @@ def _read(data: Data, configured: Configured, progress: Progress, writer: Writer
                 "The files' bars are counted in trading time, so the strategy's bars, which follow the clock, differ "
                 "from them. Export bars of 15 minutes or less."
             )
-        first, *others = (Path(path).resolve().name for path in data.play)
-        writer.finish(f"{first} and {len(others)} more" if others else first, days, recording.snapshots, progress)
+        title, *others = (Path(path).resolve().name for path in data.play)
+        writer.finish(f"{title} and {len(others)} more" if others else title, days, recording.snapshots, progress)
