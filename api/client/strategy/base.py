@@ -52,7 +52,7 @@ class Strategy:
         """Trade until the net position is `lots`; a short position is negative. None stops trying.
 
         Each tick sends one immediate-or-cancel order at the opposite best price, which closes before it opens.
-        After a rejection, the next attempt waits a minute.
+        After a rejection, the next attempt for the same target waits a minute.
         """
         self._trader.target(instrument_id, lots)
 

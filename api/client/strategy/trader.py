@@ -77,7 +77,7 @@ class Host(Protocol):
 class Watch:
     """The trader's state for one contract."""
 
-    __slots__ = ("bar_due_ns", "bar_start_ns", "contract", "order", "position", "retry_ns", "target", "tick")
+    __slots__ = ("bar_due_ns", "bar_start_ns", "contract", "order", "position", "retry_ns", "target", "tick", "tried")
 
     def __init__(self, contract: Contract) -> None:
         self.contract = contract
@@ -87,7 +87,8 @@ class Watch:
         self.bar_start_ns = 0  # bars that start earlier were delivered, or belong to the history
         self.target: int | None = None
         self.order: Order | None = None  # the live order for the target
-        self.retry_ns = 0
+        self.tried: int | None = None  # the target of the last such order
+        self.retry_ns = 0  # after its rejection, only another target is tried before this time
 
 
 class Trader:
@@ -263,8 +264,11 @@ class Trader:
     def _pursue(self, watch: Watch) -> None:
         missing = 0 if watch.target is None else watch.target - watch.position
         price = watch.tick.ask_price if missing > 0 else watch.tick.bid_price
-        if not missing or watch.order is not None or price is None or self.host.now_ns() < watch.retry_ns:
+        if not missing or watch.order is not None or price is None:
             return
+        if watch.target == watch.tried and self.host.now_ns() < watch.retry_ns:
+            return
+        watch.tried, watch.retry_ns = watch.target, 0
         name, volume = watch.contract.instrument_id, min(abs(missing), watch.contract.volume_max)
         direction: Direction = "BUY" if missing > 0 else "SELL"
         offset: Offset = "OPEN"

@@ -306,3 +306,11 @@ def test_the_annual_figures_are_those_that_empyrical_gave() -> None:
     assert statistics.daily_figures([100, 101, 99.5, 100.2, 102, 101.1]) == pytest.approx(
         {"annual_return": 0.73563437, "annual_volatility": 0.21664127, "sharpe": 2.63449971, "sortino": 4.65381565}
     )
+
+
+@pytest.mark.parametrize(("latency", "time"), [(0, "09:01:40"), (31, "09:02:41")])
+def test_a_new_target_does_not_wait_for_a_rejected_one(tmp_path: Path, latency: int, time: str) -> None:
+    targets = {0: 1, 2: 400, 3: 0}
+    data = write(tmp_path / "a.csv", [14_000] * 10)
+    result, _ = play(data, lambda s, n: n in targets and s.target("ru", targets[n]), latency=latency)
+    assert (result.rejections, f"{result.fills['time'][1]:%X}") == (1, time)
