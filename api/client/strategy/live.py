@@ -136,7 +136,7 @@ class Live:
             self._tick(name)  # sets the clock
         while self._new_trades(complete=False):  # they precede this run
             pass
-        self._trader.start()
+        self._trader.start(self._orders())
         self._refresh()
         self._execute()
 
@@ -218,11 +218,16 @@ class Live:
 
     def _refresh(self) -> None:
         """Read the orders, and then the fills, so that no order is reported as filled before its fills."""
+        trader, changes = self._trader, self._orders()
+        trades = self._new_trades(complete=True)
+        fills = [_as(Fill, one) for one in trades if one.instrument_id in trader.watches and not one.busted]
+        trader.report(fills, changes)
+
+    def _orders(self) -> list[Change]:
+        """Return the state of the orders that are live, or were at the last call."""
         trader, client = self._trader, self._client
         rows = {one.order_id: one for one in self._pages(partial(client.orders, alive=True))}
         rows |= {name: self._ask(client.order, name) for name in trader.placed.keys() - rows.keys()}
-        trades = self._new_trades(complete=True)
-        fills = [_as(Fill, one) for one in trades if one.instrument_id in trader.watches and not one.busted]
         changes = []
         for name, row in sorted(rows.items()):
             if row.instrument_id in trader.watches:
@@ -231,7 +236,7 @@ class Live:
                 changes.append(Change(order, row.status, row.volume, row.filled_volume, price, row.cancel_reason or ""))
                 if not row.alive:
                     self._own.discard(order)
-        trader.report(fills, changes)
+        return changes
 
     def _new_trades(self, *, complete: bool) -> list[models.Trade]:
         """Return the trades since the last call, oldest first; with `complete`, also those that are only in the

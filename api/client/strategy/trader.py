@@ -121,7 +121,10 @@ class Trader:
             error.add_note(f"Market time: {self._clock()}")
             raise
 
-    def start(self) -> None:
+    def start(self, orders: Sequence[Change] = ()) -> None:
+        """Adopt the account's live orders, and call `on_start`."""
+        for change in orders:
+            self._update(*change)
         for name, watch in self.watches.items():
             if type(self.strategy).on_bar is not Strategy.on_bar:
                 watch.bar_due_ns = 0

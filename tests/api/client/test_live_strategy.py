@@ -141,3 +141,16 @@ def test_an_order_that_cannot_be_cancelled_at_the_end_is_named(capsys: pytest.Ca
     run(Bidder, client)
     (left,) = client.resting
     assert f"order {left} is still live: the auction takes no cancels" in capsys.readouterr().out
+
+
+def test_on_start_can_cancel_the_orders_of_an_earlier_run() -> None:
+    class Tidy(Strategy):
+        def on_start(self) -> None:
+            self.cancel_all()
+
+    client: Any = Client()
+    old = client.submit(Body(volume=1, price=5))
+    old.direction, old.offset = "BUY", "OPEN"
+    client.order = lambda _: Body(**vars(old) | {"status": "Cancelled", "alive": False})
+    run(Tidy, client)
+    assert client.resting == {}
