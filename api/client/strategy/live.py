@@ -118,13 +118,15 @@ class Live:
     def _stopped_by_signals(self) -> Iterator[None]:
         """Let the first Ctrl-C wait for the requests in flight, whose orders would otherwise be unknown."""
 
-        def stop(*_: object) -> None:
-            if self._stopping:
+        def stop(number: int, _: object) -> None:
+            if self._stopping and number in numbers:  # a closed terminal can send SIGHUP twice
                 raise KeyboardInterrupt
             self._stopping = True
 
         numbers = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
         before = {number: signal.signal(number, stop) for number in numbers}
+        if numbers and hasattr(signal, "SIGHUP") and signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:
+            before[signal.SIGHUP] = signal.signal(signal.SIGHUP, stop)
         try:
             yield
         finally:

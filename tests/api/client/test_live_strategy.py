@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 from collections.abc import Callable
 from types import SimpleNamespace as Body
 from typing import Any
@@ -154,3 +155,14 @@ def test_on_start_can_cancel_the_orders_of_an_earlier_run() -> None:
     client.order = lambda _: Body(**vars(old) | {"status": "Cancelled", "alive": False})
     run(Tidy, client)
     assert client.resting == {}
+
+
+@pytest.mark.parametrize(("handler", "steps_left"), [(lambda *_: None, 1), (signal.SIG_IGN, 0)], ids=["plain", "nohup"])
+def test_closing_the_terminal_ends_the_run_unless_it_is_under_nohup(handler: Any, steps_left: int) -> None:
+    client = Client(lambda _: [signal.raise_signal(signal.SIGHUP) for _ in range(2)], lambda _: None)
+    before = signal.signal(signal.SIGHUP, handler)
+    try:
+        run(Bidder, client)
+    finally:
+        signal.signal(signal.SIGHUP, before)
+    assert (len(client.script), client.resting) == (steps_left, {})
