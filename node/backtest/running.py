@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Mapping, Sequence
+from copy import deepcopy
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -40,6 +42,15 @@ class Setup:
         return Result(kind.__name__, values, engine, market)
 
 
+def fresh(source: loading.Source) -> type:
+    """Return the strategy's class without what earlier runs have put in its lists, such as the prices of later days."""
+    if (kind := loading.load(source)) is not source:
+        return kind
+    own = {name: getattr(kind, name) for name in dir(kind) if not name.startswith("__")}
+    copies = {name: deepcopy(value) for name, value in own.items() if isinstance(value, list | dict | set | deque)}
+    return type(kind.__name__, (kind,), copies | {"__module__": kind.__module__})
+
+
 def market_of(data: Data | Path | str | None, progress: Progress | None) -> Market:
     chosen = Data(play=[data]) if isinstance(data, Path | str) else data or Data()
     return open_market(chosen, progress or (lambda *_: None))
@@ -60,6 +71,6 @@ def backtest(
 
     Raises StrategyError, OperatorError if the files cannot be used, or whatever the strategy raises.
     """
-    setup, kind = Setup(instruments, cash, latency), loading.load(strategy)
+    setup, kind = Setup(instruments, cash, latency), fresh(strategy)
     values = loading.parameters(kind, parameters or {})
     return setup.run(kind, values, market_of(data, progress), progress)

@@ -10,12 +10,10 @@ import queue
 import sys
 import traceback
 import warnings
-from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Future, ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import redirect_stdout, suppress
-from copy import deepcopy
 from numbers import Real
 from pathlib import Path
 from typing import Any, Final
@@ -26,7 +24,7 @@ import polars as pl
 from api.client.strategy import StrategyError, loading
 from node.backtest import worker
 from node.backtest.markets import Data, Market, Progress
-from node.backtest.running import CASH, Setup, market_of
+from node.backtest.running import CASH, Setup, fresh, market_of
 from node.backtest.statistics import Statistics
 from node.errors import OperatorError
 
@@ -137,7 +135,7 @@ def run_one(source: loading.Source, values: Mapping[str, Any], setup: Setup, fol
     """Run one combination without its output."""
     try:
         with open(os.devnull, "w", encoding="utf-8") as nowhere, redirect_stdout(nowhere):  # noqa: PTH123
-            result = setup.run(_fresh(source), values, Market(folder))
+            result = setup.run(fresh(source), values, Market(folder))
     except (OperatorError, StrategyError):
         raise
     except Exception as error:
@@ -145,12 +143,3 @@ def run_one(source: loading.Source, values: Mapping[str, Any], setup: Setup, fol
         return dict.fromkeys((*Statistics.__struct_fields__, *FLAGS)) | {"error": message}
     flags = {"rejections": result.rejections, "liquidations": result.liquidations, "error": None}
     return msgspec.structs.asdict(result.statistics) | flags
-
-
-def _fresh(source: loading.Source) -> type:
-    """Return the strategy's class without what earlier runs have put in its lists, such as the prices of later days."""
-    if not isinstance(source, type):
-        return loading.load(source)
-    own = {name: getattr(source, name) for name in dir(source) if not name.startswith("__")}
-    copies = {name: deepcopy(value) for name, value in own.items() if isinstance(value, list | dict | set | deque)}
-    return type(source.__name__, (source,), copies | {"__module__": source.__module__})

@@ -314,3 +314,15 @@ def test_a_new_target_does_not_wait_for_a_rejected_one(tmp_path: Path, latency: 
     data = write(tmp_path / "a.csv", [14_000] * 10)
     result, _ = play(data, lambda s, n: n in targets and s.target("ru", targets[n]), latency=latency)
     assert (result.rejections, f"{result.fills['time'][1]:%X}") == (1, time)
+
+
+def test_a_second_backtest_of_a_class_does_not_see_the_prices_of_the_first(tmp_path: Path) -> None:
+    class Collector(Strategy):
+        prices: ClassVar[list[float]] = []
+
+        def on_tick(self, tick: Tick) -> None:
+            self.prices.append(tick.last_price)
+            self.target("ru", len(self.prices))
+
+    path = write(tmp_path / "a.csv", RISING)
+    assert [backtest(Collector, path).statistics.volume for _ in range(2)] == [10, 10]
