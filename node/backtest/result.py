@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from functools import cached_property
@@ -56,10 +57,11 @@ class Result:
         for name in {name for name, _ in own}:
             rows = engine.feeds[name].bars.rows
             columns = (rows[COLUMNS.index(column) :: len(COLUMNS)] for column in ("day", "start_ns", "volume"))
-            for day, start_ns, volume in zip(*columns, strict=True):
-                minute = start_ns // MINUTE_NS
-                total += volume if day in engine.days else 0
-                meanwhile += volume if (name, minute) in own else 0
+            bars = [(start_ns, volume) for day, start_ns, volume in zip(*columns, strict=True) if day in engine.days]
+            # An auction's trades are in the next bar.
+            places = {bisect_left(bars, (minute * MINUTE_NS, 0)) for traded, minute in own if traded == name}
+            total += sum(volume for _, volume in bars)
+            meanwhile += sum(bars[place][1] for place in places if place < len(bars))
         return statistics.Statistics(
             days=len(self._statements),
             profit=round(balances[-1] - balances[0], 4),

@@ -15,6 +15,7 @@ from api.client._qaexchange.backtest import Data, ReadOptions, Result, backtest,
 from api.client.strategy import Bar, Fill, Order, Strategy, StrategyError, Tick
 from node.backtest import cache, markets, statistics
 from node.errors import OperatorError
+from tests.node.playback import ticks
 from tests.node.playback.ticks import HEADER, RUBBER
 
 
@@ -326,3 +327,13 @@ def test_a_second_backtest_of_a_class_does_not_see_the_prices_of_the_first(tmp_p
 
     path = write(tmp_path / "a.csv", RISING)
     assert [backtest(Collector, path).statistics.volume for _ in range(2)] == [10, 10]
+
+
+def test_a_fill_in_the_auction_is_a_share_of_the_first_minute(tmp_path: Path) -> None:
+    class Early(Strategy):
+        def on_start(self) -> None:
+            self.submit("ru", "BUY", "OPEN", 1, 14_100)
+
+    result = backtest(Early, ticks.write(tmp_path / "a.csv", ticks.day_rows("20210310", "20210309", 14_000, 14_015)))
+    assert result.fills["time"][0].hour == 20
+    assert 0 < result.statistics.minute_share < 0.1
