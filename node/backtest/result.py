@@ -104,6 +104,11 @@ class Result:
             if (longer := self._market.period_for(period, [name])) != period:
                 which = f" of {name}" if len(self.instruments) > 1 else ""
                 yield f"The files have no {period} bars{which}, so the strategy got {longer} bars."
+        if held := [f"{name} {watch.position:+}" for name, watch in engine.trader.watches.items() if watch.position]:
+            yield (
+                f"Still open at the end: {', '.join(held)}. The profit counts these lots at the settlement price, "
+                "and the round trips leave them out."
+            )
         if figures.days < DAYS_MIN:
             yield f"The annual figures and the Sharpe ratio mean little for fewer than {DAYS_MIN} days."
 

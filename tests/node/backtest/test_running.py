@@ -337,3 +337,10 @@ def test_a_fill_in_the_auction_is_a_share_of_the_first_minute(tmp_path: Path) ->
     result = backtest(Early, ticks.write(tmp_path / "a.csv", ticks.day_rows("20210310", "20210309", 14_000, 14_015)))
     assert result.fills["time"][0].hour == 20
     assert 0 < result.statistics.minute_share < 0.1
+
+
+def test_the_report_names_the_positions_that_are_open_at_the_end(tmp_path: Path) -> None:
+    path = write(tmp_path / "a.csv", RISING)
+    held, closed = (play(path, lambda s, n, last=last: s.target("ru", last if n else -2))[0] for last in (-2, 0))
+    assert "Still open at the end: SHFE.ru2105 -2." in repr(held)
+    assert "Still open" not in repr(closed)
