@@ -36,6 +36,7 @@ LISTED_MAX: Final = 1_000  # an account's older trades are only in the history
 RETRY_S: Final = 1.0
 HISTORY_TIMEOUT_S: Final = 120.0  # a busy node answers queries of the history last
 WAKE_S: Final = 0.25  # on Windows, Ctrl-C does not interrupt a wait
+RESTORED: Final = "The exchange may have been restored from a backup; check your positions and start again"
 
 
 def run(
@@ -89,7 +90,7 @@ class Live:
         self._stopping = False
         self._now_ns = 0
         self._fills_index = -1  # fills up to this log index were delivered, or precede this run
-        self._tick_indexes = dict.fromkeys(self._trader.watches, -1)
+        self._seen = dict.fromkeys(self._trader.watches, (-1, 0))  # the log index and time of the newest tick
         self._open_until_ns = dict.fromkeys(self._trader.watches, 0)
 
     def run(self, step: float) -> None:
@@ -153,13 +154,17 @@ class Live:
                 self._advance(*listener.wait())
 
     def _advance(self, ticks: Sequence[models.Tick], account_changed: bool) -> None:
+        for tick in ticks:
+            index, time_ns = self._seen[tick.instrument_id]
+            if tick.log_index < index and tick.time_ns > time_ns:
+                raise StrategyError(f"the log went back to entry {tick.log_index}. {RESTORED}")
         self._now_ns = max([self._now_ns, *(tick.time_ns for tick in ticks)])
         if account_changed:
             self._refresh()
         for tick in ticks:
             name = tick.instrument_id
-            if tick.log_index > self._tick_indexes[name] and self._is_open(tick):
-                self._tick_indexes[name] = tick.log_index
+            if tick.log_index > self._seen[name][0] and self._is_open(tick):
+                self._seen[name] = tick.log_index, tick.time_ns
                 self._trader.tick(self._trader.watches[name], _as(Tick, tick))
         self._execute()
 
@@ -195,6 +200,8 @@ class Live:
             try:
                 self._request(request)
             except (errors.Rejected, errors.BadRequest, errors.NotFound) as error:
+                if error.code == errors.ACCOUNT_CLOSED:  # a contest's new round does that
+                    raise StrategyError(f"{error.message}; start again in another account") from None
                 if error.code not in (errors.ORDER_NOT_CANCELLABLE, errors.ORDER_NOT_MODIFIABLE):
                     self._trader.log(f"rejected: {error.message}")
                 if request.new is not None:
@@ -202,7 +209,7 @@ class Live:
                 continue
             tick = self._tick(order.instrument_id)  # the strategy's own orders cause no tick
             self._trader.watches[order.instrument_id].tick = _as(Tick, tick)
-            self._tick_indexes[order.instrument_id] = tick.log_index
+            self._seen[order.instrument_id] = tick.log_index, tick.time_ns
             self._refresh()
 
     def _request(self, request: Request) -> None:
@@ -229,7 +236,10 @@ class Live:
         """Return the state of the orders that are live, or were at the last call."""
         trader, client = self._trader, self._client
         rows = {one.order_id: one for one in self._pages(partial(client.orders, alive=True))}
-        rows |= {name: self._ask(client.order, name) for name in trader.placed.keys() - rows.keys()}
+        try:
+            rows |= {name: self._ask(client.order, name) for name in trader.placed.keys() - rows.keys()}
+        except errors.NotFound as error:
+            raise StrategyError(f"{error.message}. {RESTORED}") from None
         changes = []
         for name, row in sorted(rows.items()):
             if row.instrument_id in trader.watches:

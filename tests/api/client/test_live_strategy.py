@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from api.client import errors
-from api.client.strategy import Fill, Strategy, Tick, live
+from api.client.strategy import Fill, Strategy, StrategyError, Tick, live
 from node.market.tape import ACCOUNT_FILLS_MAX
 
 NAME = "SHFE.ru2105"
@@ -166,3 +166,30 @@ def test_closing_the_terminal_ends_the_run_unless_it_is_under_nohup(handler: Any
     finally:
         signal.signal(signal.SIGHUP, before)
     assert (len(client.script), client.resting) == (steps_left, {})
+
+
+def failing(error: errors.ClientError) -> Callable[..., None]:
+    def call(*_: object) -> None:
+        raise error
+
+    return call
+
+
+def test_a_closed_account_ends_the_run() -> None:
+    client: Any = Client()
+    client.submit = failing(errors.Rejected("account A1 is closed", code=errors.ACCOUNT_CLOSED))
+    with pytest.raises(StrategyError, match="A1 is closed; start again"):
+        run(Bidder, client)
+
+
+@pytest.mark.parametrize("lost", ["orders", "entries"])
+def test_a_restored_exchange_ends_the_run(lost: str) -> None:
+    def restore(client: Any) -> None:
+        if lost == "orders":
+            client.resting.clear()
+            client.order = client.cancel = failing(errors.NotFound("no such order"))
+        else:
+            client.tick = lambda name: Body(**vars(Client.tick(client, name)) | {"log_index": 1})
+
+    with pytest.raises(StrategyError, match="restored from a backup"):
+        run(Bidder, Client(restore))
