@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from datetime import date, datetime
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -43,8 +44,8 @@ class Data:
 
     play: Sequence[Path | str] = ()  # files and folders of ticks or bars
     history: Sequence[Path | str] = ()  # earlier days, for warming up
-    start: int = 0  # the first trading day, as YYYYMMDD; earlier days of `play` become history
-    end: int = 0  # the last trading day
+    start: int | str | date = 0  # the first trading day, such as 20240131; earlier days of `play` become history
+    end: int | str | date = 0  # the last trading day
     options: ReadOptions = field(default_factory=ReadOptions)
     generate: Sequence[str] = ("m",)  # product codes
     days: int = 3
@@ -55,6 +56,15 @@ class Data:
         for name in ("play", "history", "generate"):
             if isinstance(value := getattr(self, name), str | Path):  # a text would be read letter by letter
                 object.__setattr__(self, name, [value])
+
+
+def _span(data: Data) -> Iterator[int]:
+    """Yield `start` and `end` as YYYYMMDD, or 0 for one that is not given."""
+    for name, value in (("start", data.start), ("end", data.end)):
+        try:
+            yield int(f"{datetime.fromisoformat(str(value)):%Y%m%d}") if value else 0
+        except ValueError:
+            raise OperatorError(f"{name} is {value!r}; it must be a date like '2024-01-31'") from None
 
 
 class Index(msgspec.Struct):
@@ -155,7 +165,7 @@ def open_market(data: Data, progress: Progress = lambda *_: None) -> Market:
             ]
             for paths in (data.play, data.history)
         ]
-        inputs: object = stamps, data.options, data.start, data.end
+        inputs: object = (stamps, data.options, *_span(data))
     elif data.history or data.start or data.end or data.options != ReadOptions():
         raise OperatorError("--history, --start, --end and the options for reading files need --play")
     elif not 1 <= data.days <= GENERATED_DAYS_MAX:
@@ -224,8 +234,9 @@ def _read(data: Data, configured: Configured, progress: Progress, writer: Writer
                 period = next((one for one in PERIODS.values() if one % (day.period or 1) == 0), PERIODS["1d"])
                 writer.add_history(name, period, day.trading_day, recording.bars(day, period))
 
+    start, end = _span(data)
     with open_recording(data.play, data.options, progress) as recording:
-        days = [day for day in recording.days if data.start <= day.trading_day <= (data.end or day.trading_day)]
+        days = [day for day in recording.days if start <= day.trading_day <= (end or day.trading_day)]
         if not days:
             first, last = recording.days[0].trading_day, recording.days[-1].trading_day
             raise OperatorError(f"no day lies between --start and --end; the files have {first} to {last}")

@@ -30,8 +30,10 @@ class Setup:
 
     def __post_init__(self) -> None:
         for name, least, most in (("cash", 1, CASH_MAX), ("latency", 0, LATENCY_S_MAX)):
-            if not least <= getattr(self, name) <= most:
-                raise StrategyError(f"{name} is {getattr(self, name)}; it must be from {least} to {most:,}")
+            if isinstance(value := getattr(self, name), str):
+                raise StrategyError(f"{name} is {value!r}; it must be a number")
+            if not least <= value <= most:
+                raise StrategyError(f"{name} is {value}; it must be from {least} to {most:,}")
 
     def run(self, kind: type, values: Mapping[str, Any], market: Market, progress: Progress | None = None) -> Result:
         traded = market.resolve(self.instruments).values()
@@ -51,14 +53,19 @@ def fresh(source: loading.Source) -> type:
     return type(kind.__name__, (kind,), copies | {"__module__": kind.__module__})
 
 
-def market_of(data: Data | Path | str | None, progress: Progress | None) -> Market:
-    chosen = Data(play=[data]) if isinstance(data, Path | str) else data or Data()
-    return open_market(chosen, progress or (lambda *_: None))
+def market_of(data: Data | Path | str | list[Path] | list[str] | None, progress: Progress | None) -> Market:
+    if isinstance(data, list) and not data:
+        raise StrategyError("the list of files is empty")
+    if isinstance(data, Path | str | list):
+        data = Data(play=data if isinstance(data, list) else [data])
+    if not isinstance(data, Data | None):
+        raise StrategyError(f"data is a {type(data).__name__}; save it as a file and pass the path, or pass `Data`")
+    return open_market(data or Data(), progress or (lambda *_: None))
 
 
 def backtest(
     strategy: loading.Source,
-    data: Data | Path | str | None = None,
+    data: Data | Path | str | list[Path] | list[str] | None = None,
     *,
     parameters: Mapping[str, Any] | None = None,
     instruments: Sequence[str] = (),

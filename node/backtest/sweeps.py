@@ -40,7 +40,7 @@ Row = dict[str, Any]
 def sweep(
     strategy: loading.Source,
     grid: Mapping[str, Sequence[Any]],
-    data: Data | Path | str | None = None,
+    data: Data | Path | str | list[Path] | list[str] | None = None,
     *,
     parameters: Mapping[str, Any] | None = None,
     instruments: Sequence[str] = (),

@@ -28,6 +28,8 @@ def load(source: Source) -> type:
         if not _is_strategy(source):
             raise StrategyError(f"{source.__name__} is not a subclass of qaexchange.Strategy or vn.py's CtaTemplate")
         return source
+    if _is_strategy(type(source)):
+        raise StrategyError(f"the strategy is an instance of {type(source).__name__}; pass its class or its file")
     file, _, name = str(source).rpartition(":")
     path, name = (Path(file), name) if file and name.isidentifier() else (Path(source), "")
     try:
@@ -83,7 +85,8 @@ def _parsed(name: str, text: str, default: Any) -> Any:
         return int(text) if isinstance(default, int) else float(text) if isinstance(default, float) else text
     except (KeyError, ValueError):
         wanted = {bool: "true or false", int: "a whole number"}.get(type(default), "a number")
-        raise StrategyError(f"{name} is {text!r}; it must be {wanted}, like its default {default}") from None
+        hint = f"; for fractions, write the default as {default}.0" if type(default) is int and "." in text else ""
+        raise StrategyError(f"{name} is {text!r}; it must be {wanted}, like its default {default}{hint}") from None
 
 
 def create(kind: type, values: Mapping[str, Any], instruments: Sequence[str] = (), bars: str = "") -> Strategy:
@@ -96,6 +99,8 @@ def create(kind: type, values: Mapping[str, Any], instruments: Sequence[str] = (
         own = [name for name in CALLBACKS if getattr(kind, name) is not getattr(Strategy, name)]
         if not own:
             raise StrategyError(f"{kind.__name__} has no callback; define one of {', '.join(CALLBACKS)}")
+        if hasattr(kind, "on_trade") and "on_fill" not in own:  # vn.py's name
+            raise StrategyError(f"{kind.__name__}.on_trade is not a callback; name it on_fill")
         for name in own:
             if inspect.iscoroutinefunction(getattr(kind, name)):
                 raise StrategyError(f"{kind.__name__}.{name} is async; callbacks are plain functions")

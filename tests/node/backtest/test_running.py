@@ -344,3 +344,26 @@ def test_the_report_names_the_positions_that_are_open_at_the_end(tmp_path: Path)
     held, closed = (play(path, lambda s, n, last=last: s.target("ru", last if n else -2))[0] for last in (-2, 0))
     assert "Still open at the end: SHFE.ru2105 -2." in repr(held)
     assert "Still open" not in repr(closed)
+
+
+def test_dates_may_be_text_and_files_may_be_a_list(tmp_path: Path) -> None:
+    path = write(tmp_path / "a.csv", RISING, RISING, RISING)
+    assert backtest(Holder, [path]).statistics.days == 3
+    assert backtest(Holder, Data(play=[path], start="2021-03-10", end=datetime(2021, 3, 10))).statistics.days == 1
+    with pytest.raises(OperatorError, match="start is 202103; it must be a date"):
+        backtest(Holder, Data(play=[path], start=202103))
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ({"strategy": Holder()}, "pass its class or its file"),
+        ({"data": pl.DataFrame()}, "data is a DataFrame; save it"),
+        ({"latency": "30ms"}, "latency is '30ms'; it must be a number"),
+        ({"parameters": {"lots": "1.5"}}, "write the default as 1.0"),
+        ({"strategy": type("Ported", (Holder,), {"on_trade": print})}, "on_trade is not a callback; name it on_fill"),
+    ],
+)
+def test_a_wrong_argument_names_the_remedy(tmp_path: Path, arguments: dict[str, Any], message: str) -> None:
+    with pytest.raises(StrategyError, match=message):
+        backtest(**{"strategy": Holder, "data": write(tmp_path / "a.csv", RISING)} | arguments)
