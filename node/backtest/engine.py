@@ -17,7 +17,7 @@ import msgspec
 
 from api.client.codec import encode
 from api.client.strategy.base import Strategy
-from api.client.strategy.records import MINUTE_NS, PERIODS, Bar, Book, Contract, Fill, Funds, Order
+from api.client.strategy.records import MINUTE_NS, PERIODS, Bar, Book, Contract, DayPrices, Fill, Funds, Order
 from api.client.strategy.trader import NEVER, Change, Request, Trader
 from api.commands.trading import order_command, price_ticks
 from api.errors import ApiError, Malformed, Refused
@@ -352,6 +352,9 @@ class Engine:
 
     def now_ns(self) -> int:
         return self.machine.time_ns
+
+    def day_prices(self, instrument_id: str) -> DayPrices:
+        return msgspec.convert(render.instrument_body(self.machine.instruments[instrument_id]), DayPrices)
 
     def funds(self) -> Funds:
         self._skim()

@@ -7,6 +7,6 @@
 
 from api.client.strategy.base import Strategy
 from api.client.strategy.live import run
-from api.client.strategy.records import Bar, Book, Contract, Fill, Funds, Order, StrategyError, Tick
+from api.client.strategy.records import Bar, Book, Contract, DayPrices, Fill, Funds, Order, StrategyError, Tick
 
-__all__ = ["Bar", "Book", "Contract", "Fill", "Funds", "Order", "Strategy", "StrategyError", "Tick", "run"]
+__all__ = ["Bar", "Book", "Contract", "DayPrices", "Fill", "Funds", "Order", "Strategy", "StrategyError", "Tick", "run"]

@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from api.client.requests import Direction, Offset
-from api.client.strategy.records import Bar, Book, Contract, Fill, Funds, Order, Tick, time_of
+from api.client.strategy.records import Bar, Book, Contract, DayPrices, Fill, Funds, Order, Tick, time_of
 
 if TYPE_CHECKING:
     from api.client.strategy.trader import Trader
@@ -104,6 +104,10 @@ class Strategy:
     def contract(self, instrument_id: str) -> Contract:
         """Return a contract's tick size, multiplier and largest order."""
         return self._trader.watch(instrument_id).contract
+
+    def day_prices(self, instrument_id: str) -> DayPrices:
+        """Return today's opening price and price limits, and the previous close and settlement price."""
+        return self._trader.host.day_prices(self._trader.watch(instrument_id).contract.instrument_id)
 
     def funds(self) -> Funds:
         """Return the account's balance, available money and margin."""

@@ -25,7 +25,7 @@ from api.client.random_pool import random_id
 from api.client.rest import SyncClient, TrioClient
 from api.client.strategy import loading
 from api.client.strategy.base import Strategy
-from api.client.strategy.records import Bar, Book, Contract, Fill, Funds, Order, StrategyError, Tick
+from api.client.strategy.records import Bar, Book, Contract, DayPrices, Fill, Funds, Order, StrategyError, Tick
 from api.client.strategy.trader import NEVER, Change, Request, Trader
 from api.client.websocket.wire import TickEvent
 
@@ -292,6 +292,9 @@ class Live:
 
     def now_ns(self) -> int:
         return self._now_ns
+
+    def day_prices(self, instrument_id: str) -> DayPrices:
+        return _as(DayPrices, self._ask(self._client.instrument, instrument_id))
 
     def funds(self) -> Funds:
         return _as(Funds, self._ask(self._client.account, self._account_id))

@@ -114,6 +114,16 @@ class Contract(msgspec.Struct, frozen=True):
     volume_max: int  # lots per order
 
 
+class DayPrices(msgspec.Struct, frozen=True):
+    """A contract's reference prices and price limits for the trading day. A price is None if there is none."""
+
+    open: float | None
+    pre_close: float | None
+    pre_settlement: float | None
+    lower_limit: float | None
+    upper_limit: float | None
+
+
 class Funds(msgspec.Struct, frozen=True):
     """An account's money at the last prices."""
 

@@ -95,6 +95,7 @@ class Diarist(Strategy):
             lots = int(self.funds().available / (last_price * contract.volume_multiple * 0.1))
             self.submit(name, side, "OPEN", max(1, lots), price_type="MARKET")
         elif action < 2:
+            self.diary.append(self.day_prices(name))
             self.diary.append(
                 (self.book(name, 20), self.funds(), self.history(name, 3, "5m"), self.history(name, 3, "1d"))
             )

@@ -12,7 +12,7 @@ import polars as pl
 import pytest
 
 from api.client._qaexchange.backtest import Data, ReadOptions, Result, backtest, sweep
-from api.client.strategy import Bar, Fill, Order, Strategy, StrategyError, Tick
+from api.client.strategy import Bar, DayPrices, Fill, Order, Strategy, StrategyError, Tick
 from node.backtest import cache, markets, statistics
 from node.errors import OperatorError
 from tests.node.playback import ticks
@@ -367,3 +367,10 @@ def test_dates_may_be_text_and_files_may_be_a_list(tmp_path: Path) -> None:
 def test_a_wrong_argument_names_the_remedy(tmp_path: Path, arguments: dict[str, Any], message: str) -> None:
     with pytest.raises(StrategyError, match=message):
         backtest(**{"strategy": Holder, "data": write(tmp_path / "a.csv", RISING)} | arguments)
+
+
+def test_a_strategy_sees_each_days_limits_and_reference_prices(tmp_path: Path) -> None:
+    seen: list[DayPrices] = []
+    play(write(tmp_path / "a.csv", RISING, [14_010] * 10), lambda s, _: seen.append(s.day_prices("ru")))
+    assert seen[:10] == [DayPrices(14_000, 14_000, 14_000, 13_000, 15_000)] * 10
+    assert seen[10:] == [DayPrices(14_010, 14_045, 14_000, 13_000, 15_000)] * 10
