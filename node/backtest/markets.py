@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any, Final
 
 import msgspec
-import zstandard
 
 from api.client.strategy.records import PERIODS, StrategyError
 from node.backtest import cache
@@ -116,9 +115,8 @@ class Market:
     def tape(self, place: int) -> Tape | None:
         if place >= len(self.index.tapes):
             return None
-        columns = msgspec.msgpack.decode(zstandard.decompress(self._read(self.index.tapes[place])), type=Columns)
-        encoded = files.decode(self._read(self.manifest.parts[place].digest), list[msgspec.Raw])
-        return Tape(columns, encoded, _MOMENT.decode)
+        columns = Columns.unpack(self._read(self.index.tapes[place]))
+        return Tape(columns, range(len(columns.times)), _MOMENT.decode)
 
     def history(self) -> Iterator[tuple[str, list[int]]]:
         return ((name, files.decode(self._read(digest), list[int])) for name, digest in self.index.history)
@@ -212,7 +210,7 @@ class Writer:
     def _add_tape(self, digest: str, tick_units: int) -> None:
         with without_gc():
             columns = columns_of(files.decode((self._folder / digest).read_bytes(), _PART), tick_units)
-        self.index.tapes.append(self._save(zstandard.compress(msgspec.msgpack.encode(columns), 1)))
+        self.index.tapes.append(self._save(columns.pack()))
 
 
 def _generate(data: Data, configured: Configured, progress: Progress, writer: Writer) -> None:

@@ -4,39 +4,60 @@ few snapshots that the exchange must see.
 
 from __future__ import annotations
 
+from array import array
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
+import zstandard
 
 from node.exchange.commands import PlaySnapshot
 from node.exchange.types import MONEY_SCALE
 from node.playback.files import Moment
 
+if TYPE_CHECKING:
+    Ints = array[int]
+else:
+    Ints = array  # loads without creating an object for each number
+
+
+def _ints(*values: int) -> Ints:
+    return array("q", values)
+
 
 class Columns(msgspec.Struct, gc=False):
     """The recorded values after each moment. A quote is None if its side is empty."""
 
-    times: list[int] = []
+    times: Ints = msgspec.field(default_factory=_ints)
     lasts: list[float] = []  # 0 before the part's first trade
     bids: list[float | None] = []
-    bid_lots: list[int] = []
+    bid_lots: Ints = msgspec.field(default_factory=_ints)
     asks: list[float | None] = []
-    ask_lots: list[int] = []
-    interests: list[int] = []
+    ask_lots: Ints = msgspec.field(default_factory=_ints)
+    interests: Ints = msgspec.field(default_factory=_ints)
     # Running totals, from the 0 before the first moment
-    numbers: list[int] = []  # of the snapshots
-    counts: list[int] = []  # of the trades
-    volumes: list[int] = []
-    turnovers: list[int] = []  # in ticks
+    numbers: Ints = msgspec.field(default_factory=_ints)  # of the snapshots
+    counts: Ints = msgspec.field(default_factory=_ints)  # of the trades
+    volumes: Ints = msgspec.field(default_factory=_ints)
+    turnovers: Ints = msgspec.field(default_factory=_ints)  # in ticks
     # One for each trade
-    prices: list[int] = []
-    lots: list[int] = []
-    turns: list[int] = []  # the moments that may change the levels behind the shown ones, and the moments before them
+    prices: Ints = msgspec.field(default_factory=_ints)
+    lots: Ints = msgspec.field(default_factory=_ints)
+    # The moments that may change the levels behind the shown ones, and the moments before them
+    turns: Ints = msgspec.field(default_factory=_ints)
+    moments: bytearray = bytearray()  # encoded one after the other
+    offsets: Ints = msgspec.field(default_factory=_ints)  # of each in `moments`, and of the end
+
+    def pack(self) -> bytes:
+        return zstandard.compress(msgspec.msgpack.encode(self, enc_hook=bytes), 1)
+
+    @classmethod
+    def unpack(cls, data: bytes) -> Columns:
+        return msgspec.msgpack.decode(zstandard.decompress(data), type=cls, dec_hook=lambda _, raw: array("q", raw))
 
 
 def columns_of(moments: Sequence[Moment], tick_units: int) -> Columns:
-    made = Columns(numbers=[0], counts=[0], volumes=[0], turnovers=[0])
+    made = Columns(numbers=_ints(0), counts=_ints(0), volumes=_ints(0), turnovers=_ints(0), offsets=_ints(0))
     last, volume, turnover, edges = 0.0, 0, 0, (0, 0)
     turns: set[int] = set()
     for place, (time_ns, snapshots) in enumerate(moments):
@@ -56,6 +77,8 @@ def columns_of(moments: Sequence[Moment], tick_units: int) -> Columns:
         ):
             prices.append(levels[0][0] * tick_units / MONEY_SCALE if levels else None)
             sizes.append(levels[0][1] if levels else 0)
+        made.moments += msgspec.msgpack.encode((time_ns, snapshots))
+        made.offsets.append(len(made.moments))
         made.times.append(time_ns)
         made.lasts.append(last)
         made.interests.append(snapshot.open_interest)
@@ -63,7 +86,7 @@ def columns_of(moments: Sequence[Moment], tick_units: int) -> Columns:
         made.counts.append(len(made.prices))
         made.volumes.append(volume)
         made.turnovers.append(turnover)
-    made.turns = sorted(turns)
+    made.turns.extend(sorted(turns))
     return made
 
 
@@ -76,13 +99,14 @@ def _edges(snapshot: PlaySnapshot) -> tuple[int, int]:
 class Tape(Sequence[Moment]):
     """A part's columns, and its moments, which are decoded on demand. The columns of a slice are still the part's."""
 
-    def __init__(self, columns: Columns, encoded: list[msgspec.Raw], decode: Callable[[msgspec.Raw], Moment]) -> None:
-        self.columns, self._encoded, self._decode = columns, encoded, decode
+    def __init__(self, columns: Columns, places: range, decode: Callable[[bytearray], Moment]) -> None:
+        self.columns, self._places, self._decode = columns, places, decode
 
     def __len__(self) -> int:
-        return len(self._encoded)
+        return len(self._places)
 
     def __getitem__(self, index: Any) -> Any:
         if type(index) is slice:
-            return Tape(self.columns, self._encoded[index], self._decode)
-        return self._decode(self._encoded[index])
+            return Tape(self.columns, self._places[index], self._decode)
+        place, offsets = self._places[index], self.columns.offsets
+        return self._decode(self.columns.moments[offsets[place] : offsets[place + 1]])
