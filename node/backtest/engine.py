@@ -354,7 +354,11 @@ class Engine:
         return self.machine.time_ns
 
     def day_prices(self, instrument_id: str) -> DayPrices:
-        return msgspec.convert(render.instrument_body(self.machine.instruments[instrument_id]), DayPrices)
+        one = self.machine.instruments[instrument_id]
+        lower = one.lower_limit_ticks if one.terms.limit_down_rate else 0
+        upper = one.upper_limit_ticks if one.terms.limit_up_rate else 0
+        prices = one.day_open_ticks, one.pre_close_ticks, one.pre_settlement_ticks, lower, upper
+        return DayPrices(*(ticks * one.tick_units / MONEY_SCALE or None for ticks in prices))
 
     def funds(self) -> Funds:
         self._skim()
