@@ -70,6 +70,7 @@ def test_a_template_gets_the_ticks_that_the_constructor_of_vnpy_makes(tmp_path: 
         "QAEXCHANGE", "ru2105", Exchange.SHFE, datetime(2021, 3, 9, 9, 0, 40, tzinfo=ZoneInfo("Asia/Shanghai")),
         volume=200, turnover=28_005_000, open_interest=5_000, last_price=14_005, high_price=14_005, low_price=14_000,
         bid_price_1=14_005, bid_volume_1=10, ask_price_1=14_010, ask_volume_1=10,
+        open_price=14_000, pre_close=14_000, limit_down=13_000, limit_up=15_000,
     )  # fmt: skip
     assert (type(seen[1]), vars(seen[1])) == (TickData, vars(expected))
 

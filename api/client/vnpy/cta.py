@@ -13,7 +13,7 @@ from vnpy.trader.utility import round_to
 from vnpy_ctastrategy.base import STOPORDER_PREFIX, EngineType, StopOrder, StopOrderStatus
 
 from api.client.strategy import Bar, Fill, Order, Strategy, StrategyError, Tick
-from api.client.strategy.records import HISTORY_MAX
+from api.client.strategy.records import HISTORY_MAX, MINUTE_NS
 from api.client.strategy.trader import NEVER
 from api.client.vnpy.bars import PERIODS
 from api.client.vnpy.translation import CHINA, DIRECTIONS, OFFSETS, STATUSES, moment, symbol_of
@@ -34,6 +34,7 @@ class CtaAdapter(Strategy):
         self.period = bars or self.period
         self._engine = _Engine(self)
         self._bar: Bar | None = None
+        self._prices_due_ns = 0
 
     def on_start(self) -> None:
         if len(self.instruments) > 1:
@@ -60,6 +61,8 @@ class CtaAdapter(Strategy):
         if self._engine.stops:
             self._engine.trigger_stops(tick.last_price, tick.last_price)
         if not self._only_bars:
+            if tick.time_ns >= self._prices_due_ns:
+                self._read_day_prices(tick)
             data = object.__new__(TickData)  # its constructor would take longer than most strategies
             data.__dict__ = fields = self._blank_tick.copy()
             fields["datetime"] = _BASE + _MICROSECOND * ((tick.time_ns - _BASE_NS) // 1_000)
@@ -69,6 +72,13 @@ class CtaAdapter(Strategy):
             fields["bid_price_1"], fields["bid_volume_1"] = tick.bid_price or 0, tick.bid_volume
             fields["ask_price_1"], fields["ask_volume_1"] = tick.ask_price or 0, tick.ask_volume
             self.cta.on_tick(data)
+
+    def _read_day_prices(self, tick: Tick) -> None:
+        """Update the fields that rarely change: at each tick until the day's first trade, and then once a minute."""
+        day, fields = self.day_prices(tick.instrument_id), self._blank_tick
+        fields["open_price"], fields["pre_close"] = day.open or 0, day.pre_close or 0
+        fields["limit_down"], fields["limit_up"] = day.lower_limit or 0, day.upper_limit or 0
+        self._prices_due_ns = tick.time_ns + MINUTE_NS if tick.volume else 0
 
     def on_bar(self, bar: Bar) -> None:
         if self._only_bars:

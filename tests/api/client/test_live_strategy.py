@@ -47,8 +47,9 @@ class Client:
 
     def instrument(self, name: str) -> Body:
         return Body(
-            instrument_id=name, product="ru", price_tick=5, volume_multiple=10, volume_max=9, phase="continuous"
-        )
+            instrument_id=name, product="ru", price_tick=5, volume_multiple=10, volume_max=9, phase="continuous",
+            open=None, pre_close=None, pre_settlement=None, lower_limit=None, upper_limit=None,
+        )  # fmt: skip
 
     def market_session(self) -> Body:
         return Body(calendars=[])
