@@ -18,11 +18,12 @@ from typing import Final
 
 from benchmarks.free_money import markets
 from benchmarks.free_money.scores import RETAKEN_MAX, T_MAX, Score, retaken, scores
-from benchmarks.free_money.strategies import calendar_spread, lagging_month, quoting_inside
+from benchmarks.free_money.strategies import calendar_spread, lagging_month, queueing_early, quoting_inside
 from benchmarks.report import Figure, show
 
 PARTS: Final = ("generated", "spread", "ticks", "bars", "real")
 MINUTES: Final = 20
+QUEUE_MINUTES: Final = 60
 SPREAD_MINUTES: Final = 360
 BARS: Final = 60
 REAL: Final = {"real rubber ticks": "ctp_ru1901_*", "real rebar bars": "bars_ricequant_RB2409_*"}
@@ -37,6 +38,8 @@ def measure(part: str, runs: int) -> Iterator[tuple[str, dict[str, Score]]]:
             yield f"generated {product}", scores(markets.generated(product, MINUTES, seed) for seed in seeds)
         samples = (markets.generated("index", MINUTES, seed) for seed in seeds)  # the others' spread is one tick
         yield "generated index", scores(samples, {"quoting inside the spread": quoting_inside})
+        samples = (markets.generated("soybean meal", QUEUE_MINUTES, seed) for seed in seeds)  # its queues are long
+        yield "generated soybean meal", scores(samples, {"queueing early": queueing_early})
     elif part == "spread":
         samples = (markets.generated("index", SPREAD_MINUTES, seed, months=2, every=20) for seed in seeds)
         yield "generated index", scores(samples, {"calendar spread": calendar_spread})

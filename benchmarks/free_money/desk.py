@@ -36,7 +36,7 @@ class Desk:
             self._apply(command)
         self._account = exchange.open_account(CAPITAL_UNITS)
         self.months = list(self.machine.instruments.values())
-        self._resting: dict[int, tuple[int, int]] = {}  # by direction: order id and price
+        self._resting: dict[int, dict[int, int]] = {1: {}, -1: {}}  # order ids by direction and price
 
     def play(self, snapshots: Sequence[PlaySnapshot]) -> None:
         for snapshot in snapshots:
@@ -61,16 +61,21 @@ class Desk:
             direction = 1 if missing > 0 else -1
             self._place(month, direction, abs(missing), self.touch(month, -direction)[0], TimeCondition.IOC)
 
-    def quote(self, direction: int, price: int, lots: int) -> None:
-        """Keep one order on a side of the first month, or none if `lots` is 0. At the same price it keeps its place."""
-        order_id, old_price = self._resting.get(direction, (0, 0))
-        order = self.machine.orders.get(order_id)
-        if order is not None and order.level is not None:
-            if lots and price == old_price:
-                return
-            self._apply(CancelOrder(self._account.account_id, order_id))
-        if lots:
-            self._resting[direction] = self._place(self.months[0], direction, lots, price, TimeCondition.GFD), price
+    def quote(self, direction: int, price: int, lots: int, levels: int = 1) -> None:
+        """Keep orders at `levels` prices from `price` outwards on a side of the first month, or none if `lots` is 0. An
+        order whose price stays keeps its place.
+        """
+        resting = self._resting[direction]
+        wanted = [price - direction * level for level in range(levels if lots else 0)]
+        for at, order_id in list(resting.items()):
+            order = self.machine.orders.get(order_id)
+            if order is None or order.level is None:
+                del resting[at]
+            elif at not in wanted:
+                self._apply(CancelOrder(self._account.account_id, resting.pop(at)))
+        for at in wanted:
+            if at not in resting:
+                resting[at] = self._place(self.months[0], direction, lots, at, TimeCondition.GFD)
 
     def _place(self, month: Instrument, direction: int, lots: int, price: int, lasts: TimeCondition) -> int:
         order = PlaceOrder(self._account.account_id, month.instrument_id, direction, OPEN, lots, 0, price)

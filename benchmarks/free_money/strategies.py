@@ -13,6 +13,7 @@ Strategy = Callable[[Desk], Iterator[None]]
 AVERAGE_SNAPSHOTS: Final = 120
 POSITION_MAX: Final = 5
 TAKEN_MAX: Final = 10
+LADDER_LEVELS: Final = 8
 
 
 def momentum(desk: Desk) -> Iterator[None]:
@@ -57,6 +58,17 @@ def quoting_inside(desk: Desk) -> Iterator[None]:
         fair = bid + (offer - bid) * bid_lots / max(1, bid_lots + offer_lots)
         for direction, price in ((1, bid + 1), (-1, offer - 1)):
             desk.quote(direction, price, int(direction * (fair - price) >= 1 and direction * desk.net(month) < 1))
+        yield
+
+
+def queueing_early(desk: Desk) -> Iterator[None]:
+    """Wait at many prices to get to the front of their queues, and stay at the touch only on the longer side."""
+    month = desk.months[0]
+    while True:
+        for direction in (1, -1):
+            price, shown = desk.touch(month, direction)
+            stays = shown > desk.touch(month, -direction)[1] and direction * desk.net(month) < 1
+            desk.quote(direction, price if stays else price - direction, 1, LADDER_LEVELS + stays)
         yield
 
 

@@ -20,6 +20,7 @@ DEEPER_CHANGE: Final = 0.12  # the same for the queues behind it
 DEEPER_SIZE: Final = 1.8  # their length relative to the best queue
 SWEEP_SIZE: Final = 7  # the volume that clears a level, relative to the mean volume of a snapshot
 STEADY_SHARE: Final = 0.6  # the share of volume that trades without moving the quotes
+BOUNCE: Final = 0.15  # in ticks: this close to the middle between two ticks, that volume trades at either
 SWEPT_MAX: Final = 6  # prices that trade when the quotes jump
 LOCKED_SIZE: Final = 40  # the queue at a locked price limit, relative to a normal one
 OPEN_INTEREST_MINUTES: Final = 300  # open interest is about the volume of this many minutes
@@ -54,10 +55,11 @@ class GeneratedBook:
         """
         lower, upper = limits
         old_bid, old_ask = self._bid, self._ask
-        lean = self._move(min(max(price, lower - 0.5), upper + 0.5), activity, profile, limits)
+        price = min(max(price, lower - 0.5), upper + 0.5)
+        lean = self._move(price, activity, profile, limits)
         bids = self._side(BUY, self._bid, lean, profile, limits)
         asks = self._side(SELL, self._ask, 1 - lean, profile, limits)
-        trades = self._trades(old_bid, old_ask, lean, activity * steps, profile)
+        trades = self._trades(old_bid, old_ask, price, activity * steps, profile)
         if self._first and not trades:  # the contract has a last price from its first snapshot on
             trades = [(self._ask, 1, BUY) if asks else (self._bid, 1, SELL)]
         self._first = False
@@ -104,7 +106,7 @@ class GeneratedBook:
             lots[key] = min(LOTS_MAX, max(1, round(profile.depth * size * math.exp(noise[key]))))
         return [(price, lots[side, price]) for price in prices]
 
-    def _trades(self, old_bid: int, old_ask: int, lean: float, activity: float, profile: Profile) -> list[Trade]:
+    def _trades(self, old_bid: int, old_ask: int, fair: float, activity: float, profile: Profile) -> list[Trade]:
         rng, mean = self._rng, profile.volume / STEPS_PER_MINUTE
         trades: list[Trade] = []
         swept = [(price, BUY) for price in range(max(old_ask, self._bid - SWEPT_MAX + 1), self._bid + 1)]
@@ -114,13 +116,11 @@ class GeneratedBook:
             if lots := _poisson(rng, sweep * rng.gammavariate(2, 0.5)):
                 trades.append((price, lots, direction))
         lots = _poisson(rng, STEADY_SHARE * mean * activity * rng.gammavariate(0.5, 2))
-        buys = rng.random() < 0.35 + 0.3 * lean
-        minority = round(lots * 0.4 * rng.random())
-        # Inside a wide spread, these trades stay next to the fair price. At the quotes, they would pay any user
-        # who improves on those by a tick.
-        at_ask, at_bid = (self._floor + 1, BUY), (self._floor, SELL)
-        first, last = (at_bid, at_ask) if buys else (at_ask, at_bid)
-        trades += [(price, part, side) for (price, side), part in ((first, minority), (last, lots - minority)) if part]
+        # These lots trade at the tick that is nearest to the fair price. Any further away, they would pay a user who
+        # improves on a wide spread, or who waits at the front of a queue.
+        buys = fair + BOUNCE * (rng.random() - rng.random()) > self._floor + 0.5
+        if lots:
+            trades.append((self._floor + 1, lots, BUY) if buys else (self._floor, lots, SELL))
         return trades
 
     def _change_open_interest(self, volume: int, profile: Profile) -> None:

@@ -12,7 +12,13 @@ from msgspec.structs import replace
 from benchmarks.free_money import markets
 from benchmarks.free_money.markets import Run
 from benchmarks.free_money.scores import RETAKEN_MAX, T_MAX, retaken, scores
-from benchmarks.free_money.strategies import SINGLE_MONTH, calendar_spread, lagging_month, quoting_inside
+from benchmarks.free_money.strategies import (
+    SINGLE_MONTH,
+    calendar_spread,
+    lagging_month,
+    queueing_early,
+    quoting_inside,
+)
 from node.generator.profile import Profile
 from node.recordings import bar_paths
 from node.recordings.model import BUY, Bar, Snapshot
@@ -51,6 +57,13 @@ def test_quoting_inside_a_wide_spread_does_not_win(monkeypatch: pytest.MonkeyPat
     wide = Profile(volatility=0.0002, spread=8, depth=3, volume=300, clustering=0)
     monkeypatch.setattr("node.generator.market.of_product", lambda *_: wide)
     assert winners(lambda seed: markets.generated("index", 1, seed), {"inside": quoting_inside}) == []
+
+
+@pytest.mark.integration
+def test_waiting_at_the_front_of_a_queue_does_not_win(monkeypatch: pytest.MonkeyPatch) -> None:
+    busy = Profile(volatility=0.0003, spread=1, depth=100, volume=3_000, clustering=0)
+    monkeypatch.setattr("node.generator.market.of_product", lambda *_: busy)
+    assert winners(lambda seed: markets.generated("soybean meal", 8, seed), {"early": queueing_early}) == []
 
 
 def test_momentum_wins_on_bars_that_are_drawn_as_straight_lines(monkeypatch: pytest.MonkeyPatch) -> None:
