@@ -1,20 +1,23 @@
 """Plays all contracts of a day at one resolution.
 
 A bar's book stands at its open until the bar ends. Beside it, ticks or shorter bars of a related contract would show
-where it will close.
+where it will close. The same goes for the book of a contract whose ticks have stopped.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from math import lcm
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from node.exchange.trading_day.calendar import SECOND_NS
 from node.recordings.bar_days import TRADING_TIME
 from node.recordings.model import DAILY, Day, Snapshot, period_name, play_warnings
 from node.recordings.reader import Recording
+
+STALE_NS: Final = 60 * SECOND_NS  # beside other contracts, the book of a tick stands for at most this long
 
 
 class Playable(NamedTuple):
@@ -32,7 +35,9 @@ def playable(recording: Recording, *, mixed: bool = False) -> Playable:
             recording.days, recording.snapshots, [f"Warning: {one}" for one in play_warnings(recording.days)]
         )
     periods: dict[int, set[int]] = {}
+    ends: dict[int, list[int]] = {}
     for day in recording.days:
+        ends.setdefault(day.trading_day, []).append(day.last_ns)
         periods.setdefault(day.trading_day, set()).add(day.period)
     by_clock = TRADING_TIME not in recording.report.notes
     days, merged = [], {}
@@ -43,6 +48,8 @@ def playable(recording: Recording, *, mixed: bool = False) -> Playable:
             merged[day.contract, day.trading_day] = day
 
     def snapshots(day: Day) -> list[Snapshot]:
+        if not day.period and len(ends[day.trading_day]) > 1:
+            return _without_stale_books(recording.snapshots(day), max(ends[day.trading_day]))
         own = merged.get((day.contract, day.trading_day))
         return recording.snapshots(day) if own is None else recording.merged_snapshots(own, day.period)
 
@@ -53,6 +60,19 @@ def playable(recording: Recording, *, mixed: bool = False) -> Playable:
         if (day.contract, day.trading_day) in merged
     }
     return Playable(days, snapshots, list(notes.values()))
+
+
+def _without_stale_books(ticks: list[Snapshot], end_ns: int) -> list[Snapshot]:
+    """Empty the book in each long gap between the ticks, and in the one before `end_ns`. An auction's book waits for
+    the opening. A locked one stays too, or users would get to the front of its queue.
+    """
+    played = []
+    for tick, next_ns in zip(ticks, [*(one.time_ns for one in ticks[1:]), end_ns], strict=False):
+        played.append(tick)
+        stale_ns = tick.time_ns + STALE_NS * (2 if tick.auction else 1)
+        if stale_ns < next_ns and tick.bids and tick.asks:
+            played.append(replace(tick, time_ns=stale_ns, bids=[], asks=[], trades=[], auction=False))
+    return played
 
 
 def _common(periods: set[int], *, by_clock: bool) -> int:

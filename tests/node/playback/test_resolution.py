@@ -1,0 +1,22 @@
+"""A contract's old book does not stay while other contracts show where it will go."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from node.playback.resolution import playable
+from node.recordings.reader import open_recording
+from tests.node.playback import ticks
+
+
+@pytest.mark.parametrize(
+    ("months", "mixed", "emptied"), [(2, False, [[41], [11]]), (2, True, [[], []]), (1, False, [[]])]
+)
+def test_a_book_is_emptied_when_its_ticks_stop(tmp_path: Path, months: int, mixed: bool, emptied: list) -> None:
+    with_gap = ticks.day_rows("20210310", "20210309", 14_000, 14_015)
+    cut_short = ticks.day_rows("20210310", "20210309", 14_000, 14_015, code="ru2109")[:11]
+    with open_recording([ticks.write(tmp_path / "rubber.csv", *[with_gap, cut_short][:months])]) as recording:
+        days, snapshots, _ = playable(recording, mixed=mixed)
+        assert [[place for place, one in enumerate(snapshots(day)) if not one.bids] for day in days] == emptied
