@@ -384,6 +384,8 @@ def _end_day(state: State, instrument: Instrument, trading_day: int, locked: int
     close = 0
     if instrument.day_volume:
         close = instrument.pre_close_ticks = instrument.last_ticks
+    elif ticks and trading_day < instrument.terms.listing_day and state.rules.fair_contests:
+        instrument.pre_close_ticks = ticks  # a playback replaces the round price with which it listed the contract
     if ticks:
         instrument.last_ticks = instrument.pre_settlement_ticks = ticks
     if ticks and state.rules.has_corrections:

@@ -215,6 +215,7 @@ async def test_a_contract_that_begins_later_does_not_show_its_price_in_advance(
     async with exchange.playing():
         await exchange.until(lambda: later.day_volume)
         assert (later.pre_settlement_ticks, later.upper_limit_ticks) == (7_800, 8_580)
+        assert later.pre_close_ticks == 7_800
     assert not exchange.of_kind(CommandRejected)
 
 
