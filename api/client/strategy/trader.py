@@ -5,6 +5,7 @@ A backtest and a live run share all of this, so they differ only in what their h
 
 from __future__ import annotations
 
+import errno
 import math
 import operator
 from collections import Counter
@@ -214,7 +215,11 @@ class Trader:
         return self.host.book(self.watch(name).contract.instrument_id, _within("depth", depth, DEPTH_MAX))
 
     def log(self, text: object) -> None:
-        print(self._clock(), text, flush=True)  # noqa: T201
+        try:
+            print(self._clock(), text, flush=True)  # noqa: T201
+        except OSError as error:
+            if error.errno != errno.EIO:  # a run whose terminal was closed must still cancel its orders
+                raise
 
     def _clock(self) -> str:
         return f"{time_of(self.host.now_ns()):%Y-%m-%d %H:%M:%S.%f}"[:-3]

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import errno
 import signal
 from collections.abc import Callable
+from contextlib import redirect_stdout
 from types import SimpleNamespace as Body
 from typing import Any
 
@@ -169,11 +171,20 @@ def test_closing_the_terminal_ends_the_run_unless_it_is_under_nohup(handler: Any
     assert (len(client.script), client.resting) == (steps_left, {})
 
 
-def failing(error: errors.ClientError) -> Callable[..., None]:
+def failing(error: Exception) -> Callable[..., None]:
     def call(*_: object) -> None:
         raise error
 
     return call
+
+
+def test_the_last_cancels_go_on_although_the_terminal_is_gone(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(live, "RETRY_S", 0)
+    client = Client()
+    client.failures = [errors.RateLimited("too many requests")]
+    with redirect_stdout(Body(write=failing(OSError(errno.EIO, "Input/output error")))):
+        run(Bidder, client)
+    assert client.resting == {}
 
 
 def test_a_closed_account_ends_the_run() -> None:
