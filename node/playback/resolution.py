@@ -59,6 +59,9 @@ def playable(recording: Recording, *, mixed: bool = False) -> Playable:
         for day in days
         if (day.contract, day.trading_day) in merged
     }
+    traded = {day.contract for day in days if day.volume or not day.period}
+    for contract in notes.keys() - traded:
+        notes[contract] = f"Warning: {contract.instrument_id} has no trades to make bars of, so only --mixed plays it."
     return Playable(days, snapshots, list(notes.values()))
 
 

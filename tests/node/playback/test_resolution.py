@@ -20,3 +20,14 @@ def test_a_book_is_emptied_when_its_ticks_stop(tmp_path: Path, months: int, mixe
     with open_recording([ticks.write(tmp_path / "rubber.csv", *[with_gap, cut_short][:months])]) as recording:
         days, snapshots, _ = playable(recording, mixed=mixed)
         assert [[place for place, one in enumerate(snapshots(day)) if not one.bids] for day in days] == emptied
+
+
+def test_quotes_that_give_no_bars_are_reported_as_left_out(tmp_path: Path) -> None:
+    (tmp_path / "ru2109.csv").write_text("date,open,high,low,close,volume\n2021-03-09,14000,14050,13990,14045,9\n")
+    (tmp_path / "ru2105.csv").write_text(
+        "date,time,bid1,bid_volume1,ask1,ask_volume1,last\n20210309,09:00:01,14000,1,14005,1,14000\n"
+    )
+    with open_recording([tmp_path]) as recording:
+        days, snapshots, notes = playable(recording)
+        assert snapshots(days[0]) == []
+    assert notes == ["Warning: SHFE.ru2105 has no trades to make bars of, so only --mixed plays it."]
