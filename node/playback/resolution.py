@@ -28,8 +28,11 @@ class Playable(NamedTuple):
     notes: list[str]
 
 
-def playable(recording: Recording, *, mixed: bool = False) -> Playable:
-    """Merge each day's ticks and bars into the shortest bars that all its contracts can give, unless `mixed` is set."""
+def playable(recording: Recording, *, mixed: bool = False, blind: bool = False) -> Playable:
+    """Merge each day's ticks and bars into the shortest bars that all its contracts can give, unless `mixed` is set.
+
+    Only a `blind` recording, which is meant for grading, loses its stale books: that also resets their queues.
+    """
     if mixed:
         return Playable(
             recording.days, recording.snapshots, [f"Warning: {one}" for one in play_warnings(recording.days)]
@@ -48,7 +51,7 @@ def playable(recording: Recording, *, mixed: bool = False) -> Playable:
             merged[day.contract, day.trading_day] = day
 
     def snapshots(day: Day) -> list[Snapshot]:
-        if not day.period and len(ends[day.trading_day]) > 1:
+        if blind and not day.period and len(ends[day.trading_day]) > 1:
             return _without_stale_books(recording.snapshots(day), max(ends[day.trading_day]))
         own = merged.get((day.contract, day.trading_day))
         return recording.snapshots(day) if own is None else recording.merged_snapshots(own, day.period)

@@ -105,7 +105,7 @@ def play(
             "--on cannot be used on an exchange started with `up --play`, whose clock follows recorded dates"
         )
     with read_files(files, options) as recording, progress_bar() as progress:
-        days, snapshots, notes = playable(recording, mixed=mixed)
+        days, snapshots, notes = playable(recording, mixed=mixed, blind=blind)
         for line in (*findings(recording.report), *notes):
             typer.echo(line, err=True)
         disguise = None

@@ -127,7 +127,7 @@ def pack(config: ClusterConfig, asked: PlayRequest, packed: Store) -> str:
     Raises OperatorError.
     """
     with read_files(asked.files, asked.options) as recording, progress_bar() as progress:
-        days, snapshots, notes = playable(recording, mixed=asked.mixed)
+        days, snapshots, notes = playable(recording, mixed=asked.mixed, blind=asked.blind)
         for line in (*findings(recording.report), *notes):
             typer.echo(line)
         disguise = Disguise(days) if asked.blind else None

@@ -12,13 +12,13 @@ from tests.node.playback import ticks
 
 
 @pytest.mark.parametrize(
-    ("months", "mixed", "emptied"), [(2, False, [[41], [11]]), (2, True, [[], []]), (1, False, [[]])]
+    ("months", "blind", "emptied"), [(2, True, [[41], [11]]), (2, False, [[], []]), (1, True, [[]])]
 )
-def test_a_book_is_emptied_when_its_ticks_stop(tmp_path: Path, months: int, mixed: bool, emptied: list) -> None:
+def test_a_book_is_emptied_when_its_ticks_stop(tmp_path: Path, months: int, blind: bool, emptied: list) -> None:
     with_gap = ticks.day_rows("20210310", "20210309", 14_000, 14_015)
     cut_short = ticks.day_rows("20210310", "20210309", 14_000, 14_015, code="ru2109")[:11]
     with open_recording([ticks.write(tmp_path / "rubber.csv", *[with_gap, cut_short][:months])]) as recording:
-        days, snapshots, _ = playable(recording, mixed=mixed)
+        days, snapshots, _ = playable(recording, blind=blind)
         assert [[place for place, one in enumerate(snapshots(day)) if not one.bids] for day in days] == emptied
 
 
