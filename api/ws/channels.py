@@ -96,7 +96,7 @@ class LastPriceFeed(Feed):
         return _last_price(self.backend.ask(MarketSnapshotOf(self.instrument_id, 0)))
 
     def touched(self, update: BookUpdate) -> None:
-        if update.trades:
+        if update.trades or update.busted:
             assert update.picture is not None
             self.send(_last_price(update.picture))
 
@@ -133,7 +133,7 @@ class TickFeed(Feed):
     def touched(self, update: BookUpdate) -> None:
         assert update.picture is not None
         best = _best(update.picture)
-        if update.trades or update.played or best != self._best:
+        if update.trades or update.busted or update.played or best != self._best:
             self._best = best
             self.send(_tick(update.picture, update.played))
 

@@ -38,7 +38,7 @@ class IndexQuoteFeed(QuoteFeed):
         return f"diff.quote {source.edition}", 0
 
     def touched(self, news: BookUpdate) -> None:
-        if news.trades:
+        if news.trades or news.busted:
             super().touched(news)
 
     def _snapshot(self) -> MarketSnapshot:

@@ -87,6 +87,21 @@ async def test_busted_trades_leave_every_bar_and_the_ticks(node):  # noqa: F811
 
 
 @pytest.mark.integration
+@pytest.mark.parametrize("channel", ["tick", "last_price"])
+async def test_subscribers_get_the_volume_after_a_bust(node, channel):  # noqa: F811
+    admin, _ = await node.add_trader("root", role=Role.ADMIN, cash=0)
+    traders = await Traders.on(node)
+    await traders.trade(0, ticks=1, volume=2)
+    await traders.trade(0, ticks=500, volume=3)
+    async with client(node, admin) as http, Trader.connect(node, admin) as socket:
+        await socket.ask(type="subscribe", channels=[channel], instruments=[COPPER])
+        assert (await socket.hear(channel))["volume"] == 5
+        await data(http.post(BUST, json=bust("2")))
+        after = await socket.hear(channel)
+        assert (after["volume"], after["last_price"]) == (2, 70_010)
+
+
+@pytest.mark.integration
 @pytest.mark.parametrize("opened", [False, True])
 async def test_an_auctions_trade_leaves_the_sessions_first_bar(node, opened):  # noqa: F811
     name, hour = "SHFE.cu9912", 3_600
