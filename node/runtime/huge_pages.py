@@ -30,7 +30,7 @@ STEP_BYTES: Final = 8 * PAGE_BYTES  # per system call
 RESIDENT_MIN: Final = 0.8  # share of a mapping that must be in use, because a huge page also allocates the unused parts
 POLL_S: Final = 2.0
 BUSY_CORES: Final = 0.2  # a node that uses less CPU gains too little
-HEAP_BYTES_MIN: Final = 256 * 1024 * 1024  # a smaller heap is not scattered yet, so merging costs more than it saves
+HEAP_BYTES_MIN: Final = 64 * 1024 * 1024  # about the size of a node without orders
 PASS_CPU_S: Final = 0.1  # a pass stops after this much CPU time, and the next one continues
 PAUSE_FACTOR: Final = 20  # the pause after a pass is at least this multiple of its CPU time
 
