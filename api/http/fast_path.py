@@ -195,6 +195,7 @@ class FastPathServer:
     ) -> bytes | None:
         buffer = bytearray(first)
         body_bytes_max = min(BODY_BYTES_MAX, self._services.context.settings.body_bytes_max)
+        parsed, head, found = b"", None, None
         while True:
             if not buffer and not await self._next(stream, registration, buffer):
                 return None
@@ -208,8 +209,12 @@ class FastPathServer:
                     while end < 0 and len(buffer) <= HEAD_BYTES_MAX and await _receive(stream, registration, buffer):
                         end = buffer.find(END_OF_HEAD)
             begin = end + len(END_OF_HEAD)
-            head = read_head(bytes(buffer[:end])) if end >= 0 and begin <= HEAD_BYTES_MAX else None
-            found = self._router.find(head.method, head.path) if head is not None else None
+            if end < 0 or begin > HEAD_BYTES_MAX:
+                return bytes(buffer)
+            if buffer[:end] != parsed:  # a client that polls or places orders mostly repeats its last head
+                parsed = bytes(buffer[:end])
+                head = read_head(parsed)
+                found = self._router.find(head.method, head.path) if head is not None else None
             if head is None or found is None or head.length > body_bytes_max:
                 return bytes(buffer)
             stop = begin + head.length

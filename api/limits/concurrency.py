@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
 from typing import Final
@@ -38,7 +37,7 @@ class ConcurrencyLimiter:
         self.count = 0
         self._what = what
         self._holder_limit = holder_limit or 2 * limit  # 0 means no limit: twice the total is never reached
-        self._of: Counter[Hashable] = Counter()
+        self._of: dict[Hashable, int] = {}
 
     @contextmanager
     def enter(self, holder: Hashable, *, administrator: bool = False) -> Iterator[None]:
@@ -46,7 +45,7 @@ class ConcurrencyLimiter:
 
         Raises Unavailable if no slot is available to this user or IP address.
         """
-        own = self._of[holder]
+        own = self._of.get(holder, 0)
         if self.count >= self.limit or own >= self._holder_limit:
             self._check(own, administrator)
         self.count += 1

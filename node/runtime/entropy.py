@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import secrets
 from collections.abc import Sequence
 from typing import Final
@@ -12,7 +13,7 @@ _PASSWORD_LETTERS: Final = "abcdefghijkmnpqrstuvwxyzABCDEFGHJKLMNPQRSTUVWXYZ2345
 
 def random_bytes(count: int) -> bytes:
     """Return `count` random bytes."""
-    return secrets.token_bytes(count)
+    return os.urandom(count)
 
 
 def random_below(limit: int) -> int:
