@@ -11,7 +11,8 @@ is never waited for.
 from __future__ import annotations
 
 import select
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any, Final
 
 import trio
@@ -78,6 +79,7 @@ class _Poller:
     def __init__(self) -> None:
         self._epoll = select.epoll()
         self._registrations: dict[int, Registration] = {}
+        self.listeners: list[Callable[[bool], None]] = []
 
     def enter(self, fd: int) -> Registration:
         place = self._registrations[fd] = Registration(self, fd)
@@ -92,10 +94,14 @@ class _Poller:
         try:
             while True:
                 await trio.lowlevel.wait_readable(self._epoll.fileno())
+                for listener in self.listeners:
+                    listener(True)
                 for fd, events in self._epoll.poll(0):
                     place = self._registrations.get(fd)
                     if place is not None:
                         place.notify(events)
+                for listener in self.listeners:
+                    listener(False)
         finally:
             self._epoll.close()
 
@@ -107,10 +113,27 @@ def register(fd: int) -> Registration:
     """Register a non-blocking socket with the event loop's shared epoll. Call `leave` on the result before closing the
     socket.
     """
+    return _current().enter(fd)
+
+
+@contextmanager
+def on_reading(listener: Callable[[bool], None]) -> Iterator[None]:
+    """Call `listener(True)` before the sockets that are ready together are read, and `listener(False)` afterwards. No
+    other task runs in between. The listener must not raise.
+    """
+    listeners = _current().listeners
+    listeners.append(listener)
+    try:
+        yield
+    finally:
+        listeners.remove(listener)
+
+
+def _current() -> _Poller:
     try:
         poller = _intake.get()
     except LookupError:
         poller = _Poller()
         _intake.set(poller)
         trio.lowlevel.spawn_system_task(poller.run)  # a system task, because sockets close last during shutdown
-    return poller.enter(fd)
+    return poller

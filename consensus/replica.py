@@ -100,7 +100,7 @@ class Replica:
         self._woken: float | None = None  # since when the consensus loop has had work to do
         self._due = inf  # latest time of its next step
         self._stepped = 0.0  # end of the last step
-        self._reading = False  # a link reader is running, and will itself run any step requested meanwhile
+        self._reading = False  # a task is reading sockets, and will itself run any step requested meanwhile
         self._failure: BaseException | None = None  # the exception from a step, whichever task ran it
         self._now: Callable[[], float] = trio.current_time
         self._scheduler = Scheduler(trio.current_time, self._wake_up)
@@ -711,6 +711,14 @@ class Replica:
             with trio.CancelScope(shield=True):  # a job that has started must finish
                 await _run_disk_jobs(core.disk_jobs)
 
+    def set_reading_clients(self, reading: bool) -> None:
+        """Mark the start or the end of one pass over the clients' sockets, which must not await. At its end, a leader
+        logs the commands that were read, without a task switch.
+        """
+        if not reading and self._woken is not None:
+            self._commit_at_once()
+        self._set_reading(reading)
+
     def _set_reading(self, reading: bool) -> None:
         self._reading = reading
         self._wake_loop()
@@ -735,7 +743,7 @@ class Replica:
             self._wake_up()
 
     def _commit_at_once(self) -> None:
-        """Run a leader's consensus step right after its own sync, before the event loop reads more client requests."""
+        """Run a leader's consensus step in the calling task, before the event loop reads more client requests."""
         if self._core is not None and self._core.takes_short_steps:
             self._arrived()
 
@@ -754,9 +762,7 @@ class Replica:
             self._wake_loop()
 
     def _wake_loop(self) -> None:
-        """Wake the consensus loop if it has work, unless a task that reads a peer connection is about to do that work
-        itself.
-        """
+        """Wake the consensus loop if it has work, unless a task that reads sockets is about to do that work itself."""
         if self._sleeper is not None and self._woken is not None and not self._reading:
             sleeper, self._sleeper = self._sleeper, None
             trio.lowlevel.reschedule(sleeper)

@@ -27,6 +27,7 @@ from typing import Final
 
 import trio
 
+from api import poller
 from api.backend.publishing.hub import Hub
 from api.backend.publishing.private import EVENTS_KEPT_MAX
 from api.context import ApiContext
@@ -422,7 +423,8 @@ class Node:
         try:
             await trio.to_thread.run_sync(disk_identity.begin, self._config, self._node.name)
             await trio.to_thread.run_sync(self.history.open)
-            await self._run(stop, task_status)
+            with poller.on_reading(self.replica.set_reading_clients):
+                await self._run(stop, task_status)
         except StorageError as error:
             raise Fatal(str(error)) from error
         finally:

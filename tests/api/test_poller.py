@@ -70,3 +70,18 @@ async def test_a_waiting_reader_can_be_interrupted(pair: tuple[socket.socket, so
         place.wake()
     assert await waits(place)
     place.leave()
+
+
+async def test_a_listener_runs_around_the_reads(pair: tuple[socket.socket, socket.socket]) -> None:
+    ours, theirs = pair
+    calls = []
+    place = poller.register(ours.fileno())
+    place.read = lambda: calls.append(ours.recv(100))
+    await place.wait()
+    with poller.on_reading(calls.append):
+        theirs.send(b"first")
+        await place.wait()
+    theirs.send(b"second")
+    await place.wait()
+    assert calls == [True, b"first", False, b"second"]
+    place.leave()

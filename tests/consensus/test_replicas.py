@@ -29,6 +29,25 @@ async def test_three_nodes_commit_in_order_exactly_once_with_one_digest(tmp_path
         assert receipts[-1].digest == nodes.machines["a"].digest()
 
 
+async def test_the_commands_of_one_pass_over_the_sockets_are_logged_at_its_end(tmp_path: Path) -> None:
+    async with cluster(tmp_path, 1) as nodes:
+        await nodes.start()
+        leader = nodes.replicas[await nodes.leader()]
+        for _ in range(100):  # a step that a timer has made overdue is left to the consensus loop
+            await nodes.submit(b"before")
+            outcomes, before = [], leader.status().last_index
+            leader.set_reading_clients(True)
+            leader.propose([b"one"], outcomes.append)
+            leader.propose([b"two"], outcomes.append)
+            leader.set_reading_clients(False)
+            if leader.status().last_index > before:
+                break
+        else:
+            pytest.fail("the commands always waited for another task")
+        await until(lambda: len(outcomes) == 2)
+        assert [receipt.index for (receipt,) in outcomes] == [before + 1] * 2
+
+
 @pytest.mark.integration
 async def test_failover_loses_nothing_acknowledged(tmp_path: Path) -> None:
     async with cluster(tmp_path) as nodes:
