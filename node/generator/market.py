@@ -161,7 +161,7 @@ class _Product:
             instrument.contested or awaited or played.bid_ticks or played.ask_ticks or has_quotes(instrument)
         ):
             price = played.mark_ticks or played.price_ticks  # unlike the last price, users cannot have moved these
-        elif played is not None or instrument.day_volume:
+        elif played is not None or (instrument.day_volume and not awaited):
             price = instrument.last_ticks
         else:  # a new contract month starts with the same relative change today as the nearest month
             change = 1 if nearest.played is None else nearest.played.price_ticks / nearest.pre_settlement_ticks

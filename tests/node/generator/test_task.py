@@ -257,6 +257,18 @@ async def test_users_cannot_set_the_price_from_which_the_market_continues(stops:
     assert abs((await exchange.play(0.5))[-1][NEAR] - before) < 10
 
 
+@pytest.mark.parametrize(("contest", "start"), [(True, 7_000), (False, 6_300)])
+async def test_users_cannot_start_a_contests_new_month_at_its_price_limit(contest: bool, start: int) -> None:
+    exchange = Exchange(level=8)
+    if contest:
+        exchange.do(RegisterUser("root", "$2b$hash", 0x80))
+        exchange.do(CreateContest("cup", 100_000 * YUAN, by="U00000001"))
+    for direction in (SELL, BUY):
+        exchange.place(exchange.account(10**9), direction, 1, 6_300)
+    exchange.do(SetGenerator(True, 7))
+    assert abs((await exchange.play(0.5))[-1][NEAR] - start) < 10
+
+
 async def test_a_trend_moves_one_product_by_its_change(running: Exchange) -> None:
     running.do(SetScenario("SHFE.cu", TREND, -SCALE // 50, 30))
     prices = await running.play(60)
