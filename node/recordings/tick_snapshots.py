@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from collections import deque
 from functools import cache
-from typing import NamedTuple
+from statistics import median_low
+from typing import Final, NamedTuple
 
 import polars as pl
 
 from node.recordings import trades
 from node.recordings.model import LEVELS_MAX, Day, Level, Snapshot
+
+SPREAD_MOVES: Final = 21  # the median of this many price changes is the spread of a made-up book
 
 
 class Ticks(NamedTuple):
@@ -50,6 +54,7 @@ class Ticks(NamedTuple):
         high, low = (snapshots[0].high, snapshots[0].low) if self.earlier else (0, 0)  # the prices reached so far
         before, has_book = Snapshot(0, [], [], []), self.depth > 0
         previous: int | None = 0  # the turnover of `before`
+        moves, spread = deque([1], SPREAD_MOVES), 1
         for index, (now, turnover) in enumerate(zip(snapshots, turnovers, strict=True)):
             if (lots := now.volume - before.volume) > 0:
                 money = None if turnover is None or previous is None else turnover - previous
@@ -62,7 +67,11 @@ class Ticks(NamedTuple):
                     now.trades = trades.infer(before, now, lots, money, touched, opening)
                     high, low = max(high, max(now.trades)[0]), min(low or last, min(now.trades)[0])
                 if not has_book:
-                    now.bids, now.asks = trades.book_around(last, now.trades[-1][2], self.usual_lots)
+                    # Trades bounce between the real bid and ask. In a narrower book, users could take that bounce.
+                    if before.volume and last != before.last:
+                        moves.append(abs(last - before.last))
+                        spread = median_low(moves)
+                    now.bids, now.asks = trades.book_around(last, now.trades[-1][2], self.usual_lots, spread)
             elif not has_book:
                 now.bids, now.asks = before.bids, before.asks
             before, previous = now, turnover if now.volume or self.earlier else turnover or 0

@@ -66,9 +66,9 @@ def _direction(price: int, before: Snapshot, now: Snapshot) -> int:
     return BUY if price >= before.last else SELL
 
 
-def book_around(price: int, direction: int, lots: int) -> tuple[list[Level], list[Level]]:
-    """Invent a bid and an ask one tick apart, for data without an order book. `price` becomes the ask if the last trade
-    was a buy, and otherwise the bid.
+def book_around(price: int, direction: int, lots: int, spread: int = 1) -> tuple[list[Level], list[Level]]:
+    """Invent a bid and an ask `spread` ticks apart, for data without an order book. `price` becomes the ask if the last
+    trade was a buy, and otherwise the bid.
     """
-    bid = price - 1 if direction == BUY else price
-    return [(bid, lots)] if bid > 0 else [], [(bid + 1, lots)]
+    bid = price - spread if direction == BUY else price
+    return [(bid, lots)] if bid > 0 else [], [(bid + spread, lots)]

@@ -242,6 +242,15 @@ def test_tick_layouts(read, header, row):
     assert (tick.bids, tick.asks) == ([(3900, 2), (3899, 4)], [(3901, 1), (3902, 3)])
 
 
+def test_a_made_up_book_is_as_wide_as_the_trades_bounce(read):
+    prices = [3900, 3904] * 10 + [3950]
+    rows = "".join(f"09:00:{second:02},{price},1\n" for second, price in enumerate(prices))
+    _, (ticks,) = read("time,price,quantity\n" + rows, name="rb2405.csv", day=20240115)
+    *bouncing, jumped = [(tick.bids[0][0], tick.asks[0][0]) for tick in ticks[2:]]
+    assert set(bouncing) == {(3900, 3904)}
+    assert jumped == (3946, 3950)
+
+
 def test_a_trade_list_gets_a_book_and_unique_times(read):
     rows = "".join(
         f"23:20:00,{price},{lots},{change}\n" for price, lots, change in ((2786, 8, 700), (2785, 2, -2), (2787, 4, 4))
