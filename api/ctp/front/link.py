@@ -135,10 +135,11 @@ class Link:
     async def keep_sending(self) -> None:
         while True:
             with trio.move_on_after(HEARTBEAT_S) as silence:
-                await self._wake.wait()
+                while not self._unsent:  # another task may have written the calls, and a new timeout is costly
+                    self._wake = trio.Event()
+                    await self._wake.wait()
             while self._is_sending:
                 await self._sent.park()
-            self._wake = trio.Event()
             if self._unsent or silence.cancelled_caught:
                 await self.write()
 
