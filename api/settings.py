@@ -65,7 +65,7 @@ class ApiSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     trusted_proxies: Annotated[tuple[str, ...], msgspec.Meta(max_length=ORIGINS_MAX)] = ()
     # Followers forward REST requests and `/ws` to the leader instead of answering 421: for a load balancer.
     forward_to_leader: bool = False
-    # Worker processes that serve `/ws`. "auto" chooses a number from the machine's cores.
+    # Worker processes that serve `/ws`. "auto" means none.
     workers: Annotated[int, msgspec.Meta(ge=0, le=WORKERS_MAX)] | Annotated[str, msgspec.Meta(pattern=AUTO)] = "auto"
     # Serve simple requests and WebSockets without Hypercorn and Quart, at less CPU. API workers need it.
     fast_path: bool = True

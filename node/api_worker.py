@@ -24,7 +24,6 @@ if __name__ == "__main__":
 
 from api.workers.link import LinkClosed
 from api.workers.worker import Worker
-from node import cores
 from node.config.loader import ClusterConfig
 from node.native import fallback
 from node.runtime import logs, parent_watch
@@ -35,13 +34,9 @@ USEFUL_MAX: Final = 4  # four workers already serve more orders than the matchin
 def count(config: ClusterConfig, name: str, available: int | None = None) -> int:
     """Return the number of API worker processes for node `name`.
 
-    With the setting `auto`, this depends on the node's spare CPU cores; a two-core machine gets no workers.
+    The setting `auto` means none on any number of cores, because a worker makes batches cost the matching thread more.
     """
-    if not config.api.fast_path:  # workers need the fast path to serve sockets
-        return 0
-    if isinstance(config.api.workers, int):
-        return config.api.workers
-    return min(USEFUL_MAX, cores.spare(config, name, available))
+    return config.api.workers if config.api.fast_path and isinstance(config.api.workers, int) else 0
 
 
 def command(config: ClusterConfig, name: str) -> list[str]:

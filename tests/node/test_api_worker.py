@@ -25,17 +25,13 @@ def configured(hosts: tuple[str, ...], more: str) -> ClusterConfig:
 @pytest.mark.parametrize(
     ("workers", "hosts", "available", "count"),
     [
-        ('"auto"', THREE_MACHINES, 1, 0),
         ('"auto"', THREE_MACHINES, 2, 0),
-        ('"auto"', THREE_MACHINES, 4, 2),
-        ('"auto"', THREE_MACHINES, 16, 4),
-        ('"auto"', ONE_MACHINE, 8, 0),
-        ('"auto"', ONE_MACHINE, 16, 3),
+        ('"auto"', THREE_MACHINES, 16, 0),
         ("0", THREE_MACHINES, 16, 0),
         ("3", ONE_MACHINE, 2, 3),
     ],
 )
-def test_worker_count_leaves_cores_for_the_node(
+def test_api_workers_start_only_when_asked_for(
     workers: str, hosts: tuple[str, ...], available: int, count: int
 ) -> None:
     config = configured(hosts, f"[api]\nworkers = {workers}\n")
