@@ -93,7 +93,7 @@ def _parts(held: Position, terms: Instrument, side: str, at_start: int) -> Itera
     cost, open_cost, at_start = value("position_cost_{}"), value("open_cost_{}"), max(at_start, older)
     parts = [(TODAY, total, today, at_start, value("volume_{}_frozen"), cost, open_cost)]
     if terms.exchange_id in DATED_LOTS:  # older lots are carried at the last settlement price, today's at their own
-        new_cost = cost - older * (terms.pre_settlement or 0) * terms.volume_multiple if today else 0
+        new_cost = cost - older * (terms.pre_settlement or 0) * terms.volume_multiple if today else Decimal(0)
         parts = [
             (OLDER, older, 0, at_start, value("volume_{}_frozen_his"), cost - new_cost, open_cost - new_cost),
             (TODAY, today, today, 0, value("volume_{}_frozen_today"), new_cost, new_cost),
