@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import os
 import struct
+from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Container, Iterator
 from dataclasses import dataclass, replace
@@ -473,11 +474,11 @@ class TableReader:
             raise UnknownFormat(self.path, f"a table of format {version}", f"formats up to {VERSION}")
         return list(zip(places[::2], places[1::2], strict=True))
 
-    def _read_index(self, data: bytes, places: list[tuple[int, int]]) -> tuple[list[bytes], list[int]]:
+    def _read_index(self, data: bytes, places: list[tuple[int, int]]) -> tuple[list[bytes], array[int]]:
         """Parse the SSTable's index block. Return each block's last key, and the block offsets followed by the end of
         the last block.
         """
-        last_keys, starts, at = [], [0], 0
+        last_keys, starts, at = [], array("Q", [0]), 0
         while at < len(data):
             length, size = _INDEX_ROW.unpack_from(data, at)
             at += _INDEX_ROW.size
