@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from statistics import median_low
 from typing import Final
@@ -10,9 +11,10 @@ from msgspec.structs import replace
 
 from node.exchange.trading_day.calendar import SECOND_NS, day_number, moment
 from node.recordings.model import BUY, DAILY, SELL, Bar, Snapshot
-from node.recordings.trades import book_around
+from node.recordings.trades import SPREAD_MOVES, book_around
 
 STEPS_MAX: Final = 20  # snapshots per bar; those between the first and the last only repeat the book
+BOUNCE_SECONDS: Final = 10  # shorter bars mostly bounce between the real bid and ask
 EDGE_NS: Final = SECOND_NS // 1_000  # between the start or end of a bar and its nearest snapshot
 
 
@@ -39,12 +41,16 @@ def snapshots_of(
     snapshots: list[Snapshot] = []
     last = high = low = volume = 0
     direction = BUY
+    moves, spread = deque([1], SPREAD_MOVES), 1
     for bar in traded:
         opening, *rest = _trades(bar)
         steps = [[opening], *[[]] * (count - 2), rest]
         end_ns = (ends or {}).get(bar.start_ns, bar.start_ns + period * SECOND_NS)
         times = _times(bar.start_ns, end_ns, period, trading, count)
         for step, (time_ns, sized) in enumerate(zip(times, steps, strict=True), 1):
+            if period < BOUNCE_SECONDS and last and sized and sized[-1][0] != last:
+                moves.append(abs(sized[-1][0] - last))
+                spread = median_low(moves)  # in a narrower book, users could take the bounce
             trades = []
             for price, lots in sized:
                 direction = direction if price == last else BUY if price > last else SELL
@@ -52,7 +58,7 @@ def snapshots_of(
                 trades.append((price, lots, direction))
             if step == count or not open_interest:
                 open_interest = bar.open_interest
-            bids, asks = book_around(last, direction, size)
+            bids, asks = book_around(last, direction, size, spread)
             snapshots.append(Snapshot(time_ns, bids, asks, trades, open_interest, False, last, high, low, volume))
         if end_ns not in starts:
             snapshots.append(replace(snapshots[-1], time_ns=time_ns + EDGE_NS // 2, bids=[], asks=[], trades=[]))

@@ -5,14 +5,12 @@ from __future__ import annotations
 from collections import deque
 from functools import cache
 from statistics import median_low
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 import polars as pl
 
 from node.recordings import trades
 from node.recordings.model import LEVELS_MAX, Day, Level, Snapshot
-
-SPREAD_MOVES: Final = 21  # the median of this many price changes is the spread of a made-up book
 
 
 class Ticks(NamedTuple):
@@ -54,7 +52,7 @@ class Ticks(NamedTuple):
         high, low = (snapshots[0].high, snapshots[0].low) if self.earlier else (0, 0)  # the prices reached so far
         before, has_book = Snapshot(0, [], [], []), self.depth > 0
         previous: int | None = 0  # the turnover of `before`
-        moves, spread = deque([1], SPREAD_MOVES), 1
+        moves, spread = deque([1], trades.SPREAD_MOVES), 1
         for index, (now, turnover) in enumerate(zip(snapshots, turnovers, strict=True)):
             if (lots := now.volume - before.volume) > 0:
                 money = None if turnover is None or previous is None else turnover - previous

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from node.recordings.model import BUY, SELL, Level, Snapshot, Trade
+
+SPREAD_MOVES: Final = 21  # the median of this many price changes is the spread of a made-up book
 
 
 def infer(

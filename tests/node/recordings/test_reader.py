@@ -19,6 +19,7 @@ import pytest
 import zstandard
 
 from node.recordings import tables
+from node.recordings.bar_paths import snapshots_of
 from node.recordings.columns import CTP_TITLES
 from node.recordings.errors import RecordingError
 from node.recordings.model import BUY, SELL, Bar
@@ -249,6 +250,13 @@ def test_a_made_up_book_is_as_wide_as_the_trades_bounce(read):
     *bouncing, jumped = [(tick.bids[0][0], tick.asks[0][0]) for tick in ticks[2:]]
     assert set(bouncing) == {(3900, 3904)}
     assert jumped == (3946, 3950)
+
+
+def test_the_book_of_one_second_bars_is_as_wide_as_their_prices_bounce(read):
+    rows = "".join(f"2024-01-15 09:00:{second:02},{f'{3900 + second % 2 * 4},' * 4}2\n" for second in range(20))
+    _, (bars,) = read("datetime,open,high,low,close,volume\n" + rows, name="rb2405.csv")
+    ticks = snapshots_of(bars, 1)
+    assert {(tick.bids[0][0], tick.asks[0][0]) for tick in ticks[4:-1]} == {(3900, 3904)}
 
 
 def test_a_trade_list_gets_a_book_and_unique_times(read):
