@@ -105,7 +105,7 @@ class _Product:
         self._path = PricePath(random.Random(self._seed), busy=True)  # noqa: S311
         self._curve_rng = random.Random(f"{self._seed}/curve")  # noqa: S311
         self._months: dict[str, _Month] = {}
-        self._scenario_day = 0  # the last trading day with a scenario
+        self._scenario_day = 0  # the last trading day with a trend or limit scenario
         self._profile: Profile
         self._activity = 1.0
 
@@ -124,7 +124,7 @@ class _Product:
             for rank, instrument in enumerate(instruments)
         }
         self._profile = profile
-        if scenario is not None:
+        if scenario is not None and scenario.kind != VOLATILITY:
             self._scenario_day = day
         if not started:  # the first snapshot is at the reference price
             return
