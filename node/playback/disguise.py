@@ -6,7 +6,7 @@ the exchange can show them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import count
 from typing import Final
 
@@ -98,7 +98,7 @@ class Disguise:
                 row.volume,
                 row.turnover and row.turnover + shift * row.volume,
             )
-            for row in rows
+            for row in _locked(day, rows)
         ]
 
     def bars(self, day: Day, bars: Sequence[Bar]) -> list[Bar]:
@@ -121,6 +121,31 @@ class Disguise:
     def terms(terms: ListInstrument) -> ListInstrument:
         """Remove the real product and its name from the terms of a renamed contract."""
         return replace(terms, name=terms.instrument_id.partition(".")[2], product=_product_of(terms.instrument_id))
+
+
+def _locked(day: Day, rows: Sequence[Snapshot]) -> Iterator[Snapshot]:
+    """Yield the snapshots without their trades at a locked limit, except for one lot that sets the last price.
+
+    The exchange does not know the recorded limits, so an order one tick beyond them would be first in the queue.
+    Bars count as locked while their price is at a limit, and their made-up book then loses its other side.
+    """
+    last = lots = turnover = 0  # the lots and turnover are those left out so far
+    for row in rows:
+        bids, asks, trades = row.bids, row.asks, row.trades
+        if row.last and row.last in (day.upper_limit, day.lower_limit):
+            up = row.last == day.upper_limit
+            if day.period and bids and asks:
+                queue = [(row.last, bids[0][1])]
+                bids, asks = (queue, []) if up else ([], queue)
+            if trades and not (asks if up else bids):
+                trades = [trade for trade in trades if trade[0] != row.last]
+                if trades or last != row.last:
+                    trades.append((row.last, 1, row.trades[-1][2]))
+                fewer = sum(trade[1] for trade in row.trades) - sum(trade[1] for trade in trades)
+                lots, turnover = lots + fewer, turnover + fewer * row.last
+        last = trades[-1][0] if trades else last
+        rest = row.turnover and row.turnover - turnover
+        yield replace(row, bids=bids, asks=asks, trades=trades, volume=row.volume - lots, turnover=rest)
 
 
 def round_up(price: int) -> int:
