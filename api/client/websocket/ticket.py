@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -48,6 +48,7 @@ class Ticket:
         "latency_s",
         "messages",
         "number",
+        "on_results",
         "paced",
         "request_ids",
         "requests",
@@ -85,6 +86,7 @@ class Ticket:
         self.unknown: set[int] = set()  # indexes with an unanswered attempt
         self.results: list[Any] = [None] * len(requests)  # None until the request has a result
         self.latency_s: float | None = None
+        self.on_results: Callable[[list[Any]], None] | None = None  # called once all have arrived; must not raise
         self._done: trio.Event | None = None
         self._given_up = _NOTHING  # indexes that a caller removed from `open`
 
@@ -210,6 +212,8 @@ class Ticket:
         self.todo = ()
         if self._done is not None:
             self._done.set()
+        if self.on_results is not None:
+            self.on_results(self.results)
 
     def _asked(self, index: int) -> tuple[str, str]:
         """Return a request's description and idempotency key for an error message.

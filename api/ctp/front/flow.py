@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 import trio
@@ -108,10 +109,11 @@ class PrivateFlow:
             elif event.account_id != account_id:
                 continue
             elif isinstance(event, AccountEvent):
-                self._report_entry(event, orders, fills)
+                if len(events):
+                    self._report_entry(event, orders, fills)
+                else:
+                    await self._link.send_now(partial(self._report_entry, event, orders, fills))
                 fills, orders = [], []
-                if not len(events):
-                    await self._link.write()
                 await self._link.wait_for_room()
             elif is_visible(event.instrument_id):
                 (orders if isinstance(event, OrderEvent) else fills).append(event)  # type: ignore[arg-type]

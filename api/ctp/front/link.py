@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import secrets
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 import trio
@@ -14,6 +14,7 @@ from api.ctp.front.frames import Frame, FrameParser, Greeting, Request
 from api.ctp.interface.abi import RECORD_BYTES_MAX, Abi
 from api.ctp.interface.layout import Row
 from api.ctp.records.errors import Refusal
+from api.http.tls import RECEIVE_BYTES, receive_at_once, send_at_once
 
 log = logging.getLogger(__name__)
 
@@ -31,7 +32,7 @@ class Link:
 
     abi: Abi  # set by `accept`
 
-    def __init__(self, stream: trio.abc.Stream, scope: trio.CancelScope) -> None:
+    def __init__(self, stream: trio.SocketStream, scope: trio.CancelScope) -> None:
         self.scope = scope
         self.session_id = secrets.randbelow(2**31 - 1) + 1
         self.identity: Row = {}
@@ -41,6 +42,7 @@ class Link:
         self._unsent = bytearray()
         self._unsent_max = UNSENT_BYTES_MAX["Md"]
         self._is_sending = False
+        self._writes_next = False  # the running task will send the calls that it is queueing
         self._wake = trio.Event()
         self._sent = trio.lowlevel.ParkingLot()
 
@@ -65,7 +67,12 @@ class Link:
 
     async def _next_frame(self) -> Frame | None:
         while (frame := next(self._frames, None)) is None:
-            if not (data := await self._stream.receive_some()):
+            await trio.lowlevel.wait_readable(self._stream.socket)  # trio's own read would first try in vain
+            try:
+                data = receive_at_once(self._stream, RECEIVE_BYTES)
+            except BlockingIOError:
+                continue
+            if not data:
                 return None
             self._frames = self._parser.feed(data)
         return frame
@@ -119,7 +126,8 @@ class Link:
         """Queue an encoded call. If the program has fallen too far behind, close the connection instead."""
         if len(self._unsent) < self._unsent_max:
             self._unsent += call
-            self._wake.set()
+            if not self._writes_next:
+                self._wake.set()
         elif not self.scope.cancel_called:
             log.warning("closed the connection of a CTP program that left %d bytes unread", len(self._unsent))
             self.scope.cancel()
@@ -135,19 +143,29 @@ class Link:
     async def keep_sending(self) -> None:
         while True:
             with trio.move_on_after(HEARTBEAT_S) as silence:
-                while not self._unsent:  # another task may have written the calls, and a new timeout is costly
+                while not self._unsent:
                     self._wake = trio.Event()
                     await self._wake.wait()
             while self._is_sending:
                 await self._sent.park()
             if self._unsent or silence.cancelled_caught:
-                await self.write()
+                await self._write()
 
-    async def write(self) -> None:
-        """Send the queued calls from this task, which is sooner than `keep_sending` can, unless it is busy."""
+    async def send_now(self, queue_calls: Callable[[], None]) -> None:
+        """Queue calls and send them from this task, which is sooner than `keep_sending` can, unless that is busy."""
+        self._writes_next = not self._is_sending
+        try:
+            queue_calls()
+        finally:
+            self._writes_next = False
+        await self._write()
+
+    async def _write(self) -> None:
         if not self._is_sending:
             calls, self._unsent, self._is_sending = self._unsent, bytearray(), True
-            await self._stream.send_all(frames.frame_of(calls))
+            frame = frames.frame_of(calls)
+            if (sent := send_at_once(self._stream, frame)) < len(frame):
+                await self._stream.send_all(memoryview(frame)[sent:])
             self._is_sending = False
             self._sent.unpark_all()
 

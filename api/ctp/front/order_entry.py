@@ -41,16 +41,18 @@ class OrderEntry:
         self._finished: dict[tuple[int, str], None] = {}
         self._unreported: dict[tuple[int, str], tuple[int, Ticket]] = {}  # with their serial numbers
         # The socket limits the number of tickets without a result.
-        self._tickets, self._waiting = trio.open_memory_channel[tuple[Ticket, OnFailure]](math.inf)
+        self._failures, self._waiting = trio.open_memory_channel[tuple[ClientError, OnFailure]](math.inf)
 
     async def collect(self) -> None:
         """Report rejections. Raises ClientError, after which the program reconnects and learns the outcome."""
-        async for ticket, failed in self._waiting:
-            (result,) = await ticket.wait()
-            if isinstance(result, OutcomeUnknown):
-                raise result
-            if isinstance(result, ClientError):
-                await failed(result)
+        async for error, failed in self._waiting:
+            if isinstance(error, OutcomeUnknown):
+                raise error
+            await failed(error)
+
+    def _queue_failure(self, failed: OnFailure, results: list[object]) -> None:
+        if isinstance(results[0], ClientError):  # a request that succeeds wakes no task
+            self._failures.send_nowait((results[0], failed))
 
     def remember(self, key: OrderKey, order: Order) -> None:
         if order.alive:
@@ -124,7 +126,7 @@ class OrderEntry:
     async def _submit(self, request: Request, key: OrderKey, order: NewOrder) -> None:
         ticket = await self._login.socket.begin([order])
         self._unreported[key.name] = key.serial, ticket
-        self._tickets.send_nowait((ticket, partial(self._insert_failed, request, key, order)))
+        ticket.on_results = partial(self._queue_failure, partial(self._insert_failed, request, key, order))
 
     async def _insert_failed(self, request: Request, key: OrderKey, order: NewOrder, error: ClientError) -> None:
         is_second_copy = order.deadline_ns == PAST_NS
@@ -178,7 +180,7 @@ class OrderEntry:
             return
         order_id = await self._find(row["OrderSysID"].strip(), (row["SessionID"], row["OrderRef"].strip()))
         ticket = await self._login.socket.begin([Cancel(self._login.account_id, order_id)])
-        self._tickets.send_nowait((ticket, partial(self._cancel_failed, request)))
+        ticket.on_results = partial(self._queue_failure, partial(self._cancel_failed, request))
 
     async def _find(self, system_id: str, name: tuple[int, str]) -> str:
         if system_id.isascii() and system_id.isdigit():
