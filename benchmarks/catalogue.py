@@ -52,7 +52,7 @@ BENCHMARKS: Final = {
         _of("restart", "--entries 50000", 2_400, default=False),
         _of("monitor", "--accounts 2000", default=False),
         _of("shared_memory", "--seconds 1", default=False),
-        _of("ctp", "--rounds 1 --orders 20 --programs 3 --seconds 1", default=False),
+        _of("ctp", "--rounds 1 --orders 20 --programs 3 --seconds 1", arguments="--rounds 25", default=False),
         _of("pages", "--loads 1 --seconds 2", default=False),
         _of("peers", "--workload synth --commands 20000", default=False),
     )
