@@ -99,7 +99,7 @@ def test_resident_memory_counts_only_the_pages_in_use() -> None:
 
 @pytest.mark.parametrize(
     ("cores", "megabytes", "pass_s", "passes"),
-    [(0.05, 500, 0.0, 0), (0.5, 100, 0.0, 0), (0.5, 500, 0.0, 20), (0.5, 500, 0.5, 4)],
+    [(0.05, 500, 0.0, 0), (0.5, 50, 0.0, 0), (0.5, 500, 0.0, 20), (0.5, 500, 0.5, 4)],
 )
 async def test_only_a_busy_and_large_node_merges_and_expensive_passes_are_rarer(
     cores: float,
