@@ -31,6 +31,7 @@ from node.recordings.model import LEVELS_MAX
 
 SNAPSHOTS_MAX: Final = 30  # per half second; with more contracts than this, they take turns
 LATE_STEPS_MAX: Final = 10  # a trend makes up for at most this many missed steps
+EDGE: Final = 1e-9  # keeps rounding errors from taking a log price to its limit
 MOVING_ACTIVITY: Final = 2.5  # volume during a trend, relative to normal
 
 
@@ -105,7 +106,7 @@ class _Product:
         self._path = PricePath(random.Random(self._seed), busy=True)  # noqa: S311
         self._curve_rng = random.Random(f"{self._seed}/curve")  # noqa: S311
         self._months: dict[str, _Month] = {}
-        self._scenario_day = 0  # the last trading day with a trend or limit scenario
+        self._forced_day = 0  # the last trading day with a trend or limit scenario, or with a price beyond its limit
         self._profile: Profile
         self._activity = 1.0
 
@@ -118,14 +119,16 @@ class _Product:
         elapsed_ns: int,
     ) -> None:
         """Advance a product's simulated price by one half-second step."""
-        path, started, day = self._path, bool(self._months), state.trading_day
+        path, started = self._path, bool(self._months)
         self._months = {
             instrument.instrument_id: self._month(state, instruments, rank, of_month(profile, rank))
             for rank, instrument in enumerate(instruments)
         }
         self._profile = profile
-        if scenario is not None and scenario.kind != VOLATILITY:
-            self._scenario_day = day
+        rooms = [self._room(instrument) for instrument in instruments]
+        if min(rooms) < 0 or (scenario is not None and scenario.kind != VOLATILITY):
+            self._forced_day = state.trading_day
+        forced = self._forced_day == state.trading_day
         if not started:  # the first snapshot is at the reference price
             return
         drift, factor = 0.0, 1.0
@@ -137,14 +140,19 @@ class _Product:
             self._profile = replace(
                 profile, spread=profile.spread + 0.2 * (wider - 1), depth=profile.depth / wider**0.5
             )
+        before = path.log_return
         path.advance(profile, drift=drift, volatility_factor=factor)
         shifts = term_structure.shifts(self._curve_rng, profile.volatility / math.sqrt(STEPS_PER_MINUTE))
-        for month, shift in zip(self._months.values(), shifts, strict=False):
-            month.basis += shift
+        shared = path.log_return - before - drift
+        for month, shift, room in zip(self._months.values(), shifts, rooms, strict=False):
+            # Chance never takes a price to its limit. If it bounced off there, or stood still while the fair price
+            # went on, a position against the limit would earn money. So a move is cut short alike in both directions.
+            most = math.inf if forced else max(0.0, room - EDGE) / 2
+            month.basis += min(max(shared + shift, -most), most) - shared
         self._activity = path.activity * (MOVING_ACTIVITY if drift else 1)
         if scenario is not None and scenario.kind >= LIMIT_UP:
             self._run_to_limit(instruments, 1 if scenario.kind == LIMIT_UP else -1, elapsed_ns)
-        elif self._scenario_day == day:  # a book that a scenario locked opens again when it ends
+        elif forced:  # a book that a scenario locked opens again when it ends
             path.log_return += min(0.0, self._gap(instruments[0], 1)) - min(0.0, self._gap(instruments[0], -1))
 
     def _month(self, state: State, instruments: Sequence[Instrument], rank: int, profile: Profile) -> _Month:
@@ -167,8 +175,10 @@ class _Product:
             change = 1 if nearest.played is None else nearest.played.price_ticks / nearest.pre_settlement_ticks
             price = round(self._opening_ticks(instruments, rank) * change)
         price = min(max(price, instrument.lower_limit_ticks, 1), instrument.upper_limit_ticks)
-        locked_down = price == instrument.lower_limit_ticks and not instrument.book.depth(1, 1)
-        return _Month(self._seed, instrument, price + (-0.5 if locked_down else 0.5), self._path.log_return, profile)
+        bid = played and (played.bid_ticks or max(played.bids.queues, default=0))
+        ask = played and (played.ask_ticks or -max(played.asks.queues, default=0))
+        below = price == ask or (price == instrument.lower_limit_ticks and not bid)  # a locked book stays locked
+        return _Month(self._seed, instrument, price + (-0.5 if below else 0.5), self._path.log_return, profile)
 
     def _gap(self, instrument: Instrument, direction: int) -> float:
         """Return the distance from a contract's price to its upper (+1) or lower (-1) price limit, as a difference of
@@ -176,6 +186,14 @@ class _Product:
         """
         limit = instrument.upper_limit_ticks + 0.5 if direction > 0 else max(1, instrument.lower_limit_ticks) - 0.5
         return direction * (math.log(limit) - self._months[instrument.instrument_id].log_price(self._path.log_return))
+
+    def _room(self, instrument: Instrument) -> float:
+        """Return the distance from a contract's price to its nearer limit, as a difference of logarithms. It is
+        negative while the book is locked.
+        """
+        log_price = self._months[instrument.instrument_id].log_price(self._path.log_return)
+        lower, upper = math.log(max(1, instrument.lower_limit_ticks)), math.log(instrument.upper_limit_ticks)
+        return min(log_price - lower, upper - log_price)
 
     def _run_to_limit(self, instruments: Sequence[Instrument], direction: int, elapsed_ns: int) -> None:
         """Move all of a product's contracts to a price limit and hold them there. The move from the previous settlement
@@ -192,9 +210,6 @@ class _Product:
         name = instrument.instrument_id
         month, limits = self._months[name], (max(1, instrument.lower_limit_ticks), instrument.upper_limit_ticks)
         price = math.exp(month.log_price(self._path.log_return))
-        # The fair price may move past a price limit, because a price that bounced off it would reward selling there.
-        # While it is past the limit, the market makes no trades, because those would reward buying there.
-        trades = limits[0] - 1 <= price <= limits[1] + 1 or self._scenario_day == state.trading_day
-        made = month.book.snapshot(0, price, self._activity * trades, of_month(self._profile, rank), limits, steps)
+        made = month.book.snapshot(0, price, self._activity, of_month(self._profile, rank), limits, steps)
         number = month.number = snapshot_orders.next_number(state, name)
         return PlaySnapshot(name, number, made.bids, made.asks, made.trades, made.open_interest, LEVELS_MAX)

@@ -204,16 +204,18 @@ def test_the_gap_between_months_stays_where_a_shock_has_put_it(monkeypatch: pyte
 
 
 @pytest.mark.parametrize("volatile", [False, True])
-async def test_a_price_does_not_bounce_off_a_limit_and_nobody_trades_while_it_is_beyond(
-    running: Exchange, volatile: bool
-) -> None:
+async def test_chance_neither_locks_a_book_nor_bounces_its_price_off_a_limit(running: Exchange, volatile: bool) -> None:
     running.do(copper("DCE.tight", product="tight", limit_up_rate=500_000, limit_down_rate=500_000))  # 3 ticks
     running.do(SetGeneratorProfile("DCE.tight", [SCALE // 50, SCALE, 10 * SCALE, 1_000 * SCALE, 0]))  # 13 a snapshot
     if volatile:
         running.do(SetScenario("DCE.tight", VOLATILITY, 2 * SCALE, 60))
-    await running.play(50)
-    later = [one for one in running.submitted if one.instrument_id == "DCE.tight"][20:]
-    assert sum(not (one.trades or (one.bids and one.asks)) for one in later) > 0.8 * len(later)
+    for _ in range(2):
+        await running.play(25)
+        played = [one for one in running.submitted if one.instrument_id == "DCE.tight"]
+        assert all(one.bids and one.asks for one in played)
+        bids = {one.bids[0][0] for one in played[-20:]}
+        assert bids <= {6_997, 6_998} or bids <= {7_001, 7_002}
+        running.elect()
 
 
 @pytest.mark.integration
