@@ -18,6 +18,7 @@ from node.recordings.model import Bar, Day, Snapshot
 
 NAME: Final = "hidden recording"
 FIRST_MONDAY: Final = day_number(2050_01_03)
+LIMIT_PERCENT_MIN: Final = 2  # commodities and indexes have wider price limits, even from the previous close
 
 
 class Disguise:
@@ -37,8 +38,12 @@ class Disguise:
         self._names: dict[str, str] = {}
         self._shifts: dict[str, int] = {}
         products: dict[tuple[str, str], dict[str, Day]] = {}
+        self._prices_before: dict[tuple[str, int], int] = {}
+        closes: dict[str, int] = {}
         for day in days:
             name = day.contract.instrument_id
+            self._prices_before[name, day.trading_day] = day.pre_settlement or closes.get(name) or day.open
+            closes[name] = day.close
             products.setdefault((name.partition(".")[0], day.contract.product), {}).setdefault(name, day)
         used = {_product_of(name) for name in listed}
         codes = (code for code in map(_code, count()) if code not in used)
@@ -84,6 +89,7 @@ class Disguise:
     def snapshots(self, day: Day, rows: Sequence[Snapshot]) -> list[Snapshot]:
         """Disguise the snapshots of `day`, which is a day as the files have it."""
         move, shift = self._mover(day), self._shifts[day.contract.instrument_id]
+        before = self._prices_before[day.contract.instrument_id, day.trading_day]
         return [
             Snapshot(
                 row.time_ns + self._ns,
@@ -98,7 +104,7 @@ class Disguise:
                 row.volume,
                 row.turnover and row.turnover + shift * row.volume,
             )
-            for row in _locked(day, rows)
+            for row in (_locked(day, before, rows) if day.period or not day.quoted else rows)
         ]
 
     def bars(self, day: Day, bars: Sequence[Bar]) -> list[Bar]:
@@ -123,29 +129,17 @@ class Disguise:
         return replace(terms, name=terms.instrument_id.partition(".")[2], product=_product_of(terms.instrument_id))
 
 
-def _locked(day: Day, rows: Sequence[Snapshot]) -> Iterator[Snapshot]:
-    """Yield the snapshots without their trades at a locked limit, except for one lot that sets the last price.
+def _locked(day: Day, before: int, rows: Sequence[Snapshot]) -> Iterator[Snapshot]:
+    """Yield the snapshots, without the offers of a made-up book at the upper limit and its bids at the lower one.
 
-    The exchange does not know the recorded limits, so an order one tick beyond them would be first in the queue.
-    Bars count as locked while their price is at a limit, and their made-up book then loses its other side.
+    If the files name no limits, any high or low of the day may be one, once it is far enough from the price `before`
+    the day. Deciding by what happens later would give that away.
     """
-    last = lots = turnover = 0  # the lots and turnover are those left out so far
     for row in rows:
-        bids, asks, trades = row.bids, row.asks, row.trades
-        if row.last and row.last in (day.upper_limit, day.lower_limit):
-            up = row.last == day.upper_limit
-            if day.period and bids and asks:
-                queue = [(row.last, bids[0][1])]
-                bids, asks = (queue, []) if up else ([], queue)
-            if trades and not (asks if up else bids):
-                trades = [trade for trade in trades if trade[0] != row.last]
-                if trades or last != row.last:
-                    trades.append((row.last, 1, row.trades[-1][2]))
-                fewer = sum(trade[1] for trade in row.trades) - sum(trade[1] for trade in trades)
-                lots, turnover = lots + fewer, turnover + fewer * row.last
-        last = trades[-1][0] if trades else last
-        rest = row.turnover and row.turnover - turnover
-        yield replace(row, bids=bids, asks=asks, trades=trades, volume=row.volume - lots, turnover=rest)
+        far = abs(row.last - before) * 100 >= LIMIT_PERCENT_MIN * before
+        up = row.last == (day.upper_limit or (far and row.last > before and row.high))
+        down = row.last == (day.lower_limit or (far and row.last < before and row.low))
+        yield replace(row, bids=[] if down else row.bids, asks=[] if up else row.asks)
 
 
 def round_up(price: int) -> int:

@@ -70,7 +70,7 @@ def playable(recording: Recording, *, mixed: bool = False, blind: bool = False) 
 
 def _without_stale_books(ticks: list[Snapshot], end_ns: int) -> list[Snapshot]:
     """Empty the book in each long gap between the ticks, and in the one before `end_ns`. An auction's book waits for
-    the opening. A locked one stays too, or users would get to the front of its queue.
+    the opening. A locked one stays too, because it lags behind nothing.
     """
     played = []
     for tick, next_ns in zip(ticks, [*(one.time_ns for one in ticks[1:]), end_ns], strict=False):

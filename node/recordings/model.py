@@ -85,6 +85,7 @@ class Day(msgspec.Struct, frozen=True, kw_only=True):
     close: int = 0
     volume: int = 0
     open_interest: int = 0  # at the end
+    quoted: bool = True  # the source's ticks have a book; otherwise one is made up
 
 
 def period_name(seconds: int) -> str:

@@ -296,6 +296,7 @@ def _summarize(source: DayRows, facts: dict[str, Any], prices: dict[str, int], *
         source.day,
         **prices,
         depth=max(depth, 1),
+        quoted=depth > 0,
         rows=facts["rows"],
         first_ns=facts["first_ns"],
         last_ns=facts["time_ns"],
