@@ -190,6 +190,10 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "at most {most} trades can be busted on one trading day; use cash adjustments",
         "每个交易日最多取消 {most} 笔成交，请改用资金调整",
     ),
+    "bust_closing_first": (
+        "account {account_id} no longer holds the lots of trade {trade_id}; bust the trade that closed them first",
+        "账户 {account_id} 已不再持有成交 {trade_id} 的仓位；请先取消平掉该仓位的成交",
+    ),
     "bust_lots_closed": (
         (
             "account {account_id} no longer holds the lots of trade {trade_id}; to undo the trade at the price "

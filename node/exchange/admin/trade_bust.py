@@ -267,6 +267,11 @@ def _lots_closed(state: State, instrument: Instrument, command: BustTrade, accou
     suggests cash adjustments with the same effect on the balances.
     """
     words = state.rules.words
+    if state.rules.fair_contests and account.entrant is not None:  # a finished round no longer follows that price
+        trade = words.numbered("T", command.trade_id)
+        return Refused(
+            rejects.BUSTED_LOTS_CLOSED, Message("bust_closing_first", account_id=account.account_id, trade_id=trade)
+        )
     return Refused(
         rejects.BUSTED_LOTS_CLOSED,
         Message(

@@ -62,6 +62,8 @@ def test_busting_a_trade_after_the_round_changes_no_result(cup: Cup) -> None:
     before = result(cup)
     cup.place(cup.outsider, BUY, 1, 7_100)
     seen.observe(cup.place(cup.ada, SELL, 1, 7_100, offset=CLOSETODAY))
+    (refused,) = cup.do(seen.bust(cup.machine, CU, 1))
+    assert english(refused.detail).endswith("bust the trade that closed them first")
     seen.observe(cup.do(seen.bust(cup.machine, CU, 2)))
     assert result(cup) == before
     cup.do(seen.bust(cup.machine, CU, 1))  # its lots are back, so closing them did not protect the opening trade
