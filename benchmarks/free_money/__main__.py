@@ -18,7 +18,13 @@ from typing import Final
 
 from benchmarks.free_money import markets
 from benchmarks.free_money.scores import RETAKEN_MAX, T_MAX, Score, retaken, scores
-from benchmarks.free_money.strategies import calendar_spread, lagging_month, queueing_early, quoting_inside
+from benchmarks.free_money.strategies import (
+    SINGLE_MONTH,
+    calendar_spread,
+    lagging_month,
+    queueing_early,
+    quoting_inside,
+)
 from benchmarks.report import Figure, show
 
 PARTS: Final = ("generated", "spread", "ticks", "bars", "real")
@@ -27,6 +33,7 @@ QUEUE_MINUTES: Final = 60
 SPREAD_MINUTES: Final = 360
 BARS: Final = 60
 REAL: Final = {"real rubber ticks": "ctp_ru1901_*", "real rebar bars": "bars_ricequant_RB2409_*"}
+GRADED: Final = {"real index ticks, in a contest": "ctp_noheader_IF1609_*"}  # its spread is several ticks
 REAL_SNAPSHOTS: Final = 1_200
 
 
@@ -54,6 +61,9 @@ def measure(part: str, runs: int) -> Iterator[tuple[str, dict[str, Score]]]:
     else:
         for name, pattern in REAL.items():
             yield name, scores(islice(markets.real(sorted(folder.glob(pattern)), REAL_SNAPSHOTS), runs))
+        for name, pattern in GRADED.items():
+            samples = (one._replace(graded=True) for one in markets.real(sorted(folder.glob(pattern)), REAL_SNAPSHOTS))
+            yield name, scores(islice(samples, runs), SINGLE_MONTH | {"quoting inside the spread": quoting_inside})
 
 
 def main() -> None:

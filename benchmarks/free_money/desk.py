@@ -8,13 +8,17 @@ from typing import Final
 from msgspec.structs import replace
 
 from node.backtest.exchange import LocalExchange
+from node.exchange.admin.contests import Status
 from node.exchange.codes import OPEN
 from node.exchange.commands import (
+    AddEntrant,
     AdvanceClock,
     CancelOrder,
+    CreateContest,
     ListInstrument,
     PlaceOrder,
     PlaySnapshot,
+    SetContestStatus,
 )
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import OrderAccepted
@@ -29,12 +33,19 @@ CAPITAL_UNITS: Final = 10**11 * MONEY_SCALE  # margin never limits a strategy
 class Desk:
     """An exchange with one account. All its orders open positions, so it never pays a close-today fee."""
 
-    def __init__(self, contracts: Sequence[ListInstrument], level: int = NEWEST.level) -> None:
+    def __init__(self, contracts: Sequence[ListInstrument], level: int = NEWEST.level, *, graded: bool = False) -> None:
+        """If `graded` is set, the account is that of an entrant in a running contest."""
         exchange = LocalExchange(START_NS, level)
         self.machine, self._apply = exchange.machine, exchange.require
         for command in (*contracts, AdvanceClock()):
             self._apply(command)
         self._account = exchange.open_account(CAPITAL_UNITS)
+        if graded:
+            user_id = self._account.user.user_id
+            self._apply(CreateContest("round", CAPITAL_UNITS, by=user_id))
+            self._apply(AddEntrant(1, user_id, "entrant", ""))
+            self._apply(SetContestStatus(1, 1, Status.OPEN))
+            self._account = self.machine.contests.by_id[1].entrants[user_id].account
         self.months = list(self.machine.instruments.values())
         self._resting: dict[int, dict[int, int]] = {1: {}, -1: {}}  # order ids by direction and price
 

@@ -41,6 +41,7 @@ class Run(NamedTuple):
 
     contracts: list[ListInstrument]
     moments: list[list[PlaySnapshot]]
+    graded: bool = False  # the trader is an entrant of a contest
 
 
 @cache

@@ -26,7 +26,7 @@ class Score(NamedTuple):
 
 
 def profit(strategy: Strategy, run: Run) -> float:
-    desk = Desk(run.contracts)
+    desk = Desk(run.contracts, graded=run.graded)
     acting = strategy(desk)
     for moment in run.moments:
         desk.play(moment)

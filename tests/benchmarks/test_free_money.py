@@ -66,6 +66,16 @@ def test_waiting_at_the_front_of_a_queue_does_not_win(monkeypatch: pytest.Monkey
     assert winners(lambda seed: markets.generated("soybean meal", 8, seed), {"early": queueing_early}) == []
 
 
+@pytest.mark.parametrize(("graded", "expected"), [(False, ["inside"]), (True, [])])
+def test_quoting_inside_a_recorded_wide_spread_wins_only_outside_a_contest(graded: bool, expected: list[str]) -> None:
+    def market(seed: int) -> Run:
+        sides = random.Random(seed).choices((1, -1), k=40)
+        rows = [Snapshot(0, [(6_995, 5)], [(7_005, 5)], [(7_000 + 5 * side, 1, side)]) for side in sides]
+        return markets.played(markets.PRODUCTS["copper"][0], rows)._replace(graded=graded)
+
+    assert winners(market, {"inside": quoting_inside}) == expected
+
+
 def test_momentum_wins_on_bars_that_are_drawn_as_straight_lines(monkeypatch: pytest.MonkeyPatch) -> None:
     def lines(bars: list[Bar], period: int) -> list[Snapshot]:
         return quotes([bar.open + (bar.close - bar.open) * step // 5 for bar in bars for step in range(5)])

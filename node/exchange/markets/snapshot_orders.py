@@ -152,21 +152,15 @@ def _trade(
     played.price_ticks = price
     if state.rules.fair_contests and not state.playback.recorded_time:
         played.count(price, lots)
+    if instrument.contested:  # a resting order that it filled would earn the spread, with nobody to compete for it
+        record_market_trade(state.matcher, instrument, price, lots, direction, events)
+        return
     makers, key = played.side(-direction), -direction * price
     _remove_from(played, makers, key + 1)
     _remove_from(played, played.side(direction), -key)
     missing = lots - makers.lots(key)
     if missing > 0:
         _offer(state, instrument, played, -direction, price, missing, until, events)
-    if instrument.contested and (ahead := min(lots, makers.taken.get(key, 0))):
-        # These lots would still be in the queue, so a user who takes them cannot move an entrant to its front.
-        makers.taken[key] -= ahead
-        if not makers.taken[key]:
-            del makers.taken[key]
-        lots = _take(state, instrument, played, direction, price - direction, lots, until, events)
-        if ahead := min(ahead, lots):
-            record_market_trade(state.matcher, instrument, price, ahead, direction, events)
-        lots -= ahead
     _take(state, instrument, played, direction, price, lots, until, events)
 
 
@@ -204,7 +198,9 @@ def _take(
             record_market_trade(state.matcher, instrument, maker.price_ticks, part, direction, events)
         else:
             at = maker.price_ticks
-            if instrument.median:
+            if instrument.contested:
+                at = price
+            elif instrument.median:
                 at = sorted((at, price, instrument.mark_ticks))[1]
             state.matcher.fill_from_market(maker, at, part, direction, state.time_ns, events)
     return lots

@@ -63,7 +63,7 @@ def _trade(state: State, instrument: Instrument, price: int, most: int, events: 
     while pair is not None and most:
         bid, ask = pair
         taker, maker = (bid, ask) if bid.order_id > ask.order_id else (ask, bid)
-        if not (instrument.contested and _serve_entrant(state, taker, maker, price, events)):
+        if not (instrument.contested and _serve_entrant(state, taker, maker, events)):
             volume += bid.left if bid.left <= ask.left else ask.left
             state.matcher.trade_at(taker, maker, price, state.time_ns, events)
         most -= 1
@@ -78,21 +78,20 @@ def _trade(state: State, instrument: Instrument, price: int, most: int, events: 
     return expire(state, instrument, GFA, most, events)
 
 
-def _serve_entrant(state: State, taker: Order, maker: Order, price: int, events: list[Event]) -> bool:
-    """Keep an entrant's order out of an auction trade whose price or counterparty a user chose. Match it with the
-    played market's orders within its limit, at no better price than the mark, and cancel the rest. Return False if the
-    two orders may trade.
+def _serve_entrant(state: State, taker: Order, maker: Order, events: list[Event]) -> bool:
+    """Keep an entrant's order out of an auction trade. Match it with the played market's orders within its limit, at no
+    better price than that market's quote, and cancel the rest. Return False if neither order is an entrant's.
     """
     order = taker if taker.account.entrant is not None else maker
     played = order.instrument.played
     assert played is not None
-    if order.account.entrant is None or (maker.order_id < 0 and price == played.mark_ticks):
+    if order.account.entrant is None:
         return False
     direction = order.direction
-    queues = played.side(-direction).queues
-    while order.left and queues:
+    queues, quote = played.side(-direction).queues, played.ask_ticks if direction > 0 else played.bid_ticks
+    while order.left and queues and quote:
         market = queues[max(queues)][0]
-        at = direction * max(direction * market.price_ticks, direction * played.mark_ticks)
+        at = direction * max(direction * market.price_ticks, direction * quote)
         if direction * (order.price_ticks - at) < 0:
             break
         state.matcher.trade_at(order, market, at, state.time_ns, events)

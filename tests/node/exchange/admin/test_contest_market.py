@@ -106,13 +106,24 @@ def test_fill_or_kill_counts_only_the_lots_that_it_can_reach(cup: PlayedCup) -> 
     assert fills(cup.place(cup.outsider, BUY, 6, 7_010, **whole)) == [(7_000, 1), (7_002, 5)]
 
 
-def test_taking_the_lots_ahead_does_not_move_an_entrant_up_the_queue(cup: PlayedCup) -> None:
-    cup.place(cup.ada, SELL, 1, 7_002)
-    cup.place(cup.outsider, BUY, 5, 7_002)
-    cup.quote(6_998, 7_002, (7_002, 5, BUY))
+@pytest.mark.parametrize("price", [7_001, 7_002])
+def test_a_resting_order_waits_for_the_opposite_quote_and_fills_at_its_price(cup: PlayedCup, price: int) -> None:
+    cup.place(cup.ada, SELL, 1, price)
+    assert fills(cup.quote(6_998, 7_002, (7_002, 50, BUY))) == [(7_002, 50)]
     assert cup.lots(cup.ada) == 0
-    cup.quote(6_998, 7_002, (7_002, 1, BUY))
-    assert cup.lots(cup.ada) == -1
+    assert (fills(cup.quote(7_005, 7_009)), cup.lots(cup.ada)) == ([(7_005, 1)], -1)
+    cup.check_snapshot()
+
+
+@pytest.mark.parametrize("auction", [False, True])
+def test_an_order_beyond_a_locked_price_does_not_jump_its_queue(cup: PlayedCup, auction: bool) -> None:
+    cup.quote(7_200, 0)
+    if auction:
+        cup.do(commands.SetInstrumentStatus(CU, InstrumentStatus.AUCTION))
+    cup.place(cup.ada, BUY, 1, 7_201)
+    cup.quote(7_200, 0, (7_200, 50, SELL))
+    cup.do(commands.SetInstrumentStatus(CU, InstrumentStatus.ACTIVE))
+    assert cup.lots(cup.ada) == 0
 
 
 def test_a_trade_far_from_the_market_liquidates_and_stops_no_entrant(cup: PlayedCup) -> None:
@@ -160,7 +171,7 @@ def test_users_cannot_move_the_settlement_price(cup: PlayedCup) -> None:
     assert cup.instrument.pre_settlement_ticks == 7_000
 
 
-@pytest.mark.parametrize(("price", "expected"), [(7_600, ([], [APART])), (6_990, ([(7_000, 1)], []))])
+@pytest.mark.parametrize(("price", "expected"), [(7_600, ([], [APART])), (6_990, ([(6_998, 1)], []))])
 def test_an_auction_gives_an_entrant_only_the_markets_price(cup: PlayedCup, price: int, expected: tuple) -> None:
     cup.do(commands.SetInstrumentStatus(CU, InstrumentStatus.AUCTION))
     cup.quote(6_998, 7_002, (7_000, 3, BUY))
@@ -251,7 +262,7 @@ def test_a_narrow_price_band_locks_no_entrant_in(cup: PlayedCup) -> None:
 
 @pytest.mark.parametrize(
     ("snapshot", "price", "expected"),
-    [(True, 7_000, [(6_990, 3)]), (False, 7_000, []), (False, 7_010, [(7_010, 5)])],
+    [(True, 7_000, []), (True, 7_010, [(7_010, 3), (7_010, 5)]), (False, 7_000, []), (False, 7_010, [(7_010, 5)])],
 )
 def test_an_auction_gives_an_entrant_only_the_markets_lots(
     cup: PlayedCup, snapshot: bool, price: int, expected: list
@@ -264,7 +275,8 @@ def test_an_auction_gives_an_entrant_only_the_markets_lots(
     cup.place(cup.ada, BUY, 200, price)
     cup.place(cup.friend, SELL, 1, 7_000)
     events = cup.do(commands.SetInstrumentStatus(CU, InstrumentStatus.ACTIVE))
-    assert (fills(events), reasons(events)) == (expected, [APART])
+    own = [one for one in of(TradeExecuted, events) if one.buy_account_id == cup.ada]
+    assert (fills(own), reasons(events)) == (expected, [APART])
     cup.check_snapshot()
 
 
