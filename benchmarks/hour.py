@@ -3,7 +3,7 @@
     python -m benchmarks.hour [--minutes N] [--json]
 
 Three compiled nodes get the batches of `benchmarks.headline`. Memory is that of the largest node with its child
-processes, and disk use that of the largest data directory. Each is the mean of a minute's samples.
+processes, as the mean of a minute's samples. Disk use is that of the largest data directory at the end of the minute.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from benchmarks.headline import builds, summary
 from benchmarks.headline.rounds import load, running
 from benchmarks.report import Figure, show
 
-SAMPLES_PER_MINUTE: Final = 12
+SAMPLES_PER_MINUTE: Final = 60  # a snapshot's child process lives for only a second or two
 GROWTH_TARGET: Final = (1.05, 1.0)  # minimum and goal for the memory at the end, beside a third of the way
 
 
@@ -40,7 +40,7 @@ def means(values: list[float] | list[int], size: int, count: int) -> list[int]:
 
 async def measure(build: builds.Build, minutes: int) -> tuple[list[Figure], dict[str, list[int]]]:
     memory: list[float] = []
-    disk: list[float] = []
+    disk: list[int] = []
     async with running(build, 3) as cluster:
         names = [node.name for node in cluster.config.nodes]
 
@@ -49,7 +49,8 @@ async def measure(build: builds.Build, minutes: int) -> tuple[list[Figure], dict
             for number in range(minutes * SAMPLES_PER_MINUTE):
                 await trio.sleep_until(began + (number + 1) * 60 / SAMPLES_PER_MINUTE)
                 memory.append(max(tree_megabytes(cluster.pid(name)) for name in names))
-                disk.append(max(disk_megabytes(cluster.config.node_dir(name)) for name in names))
+                if len(memory) % SAMPLES_PER_MINUTE == 0:
+                    disk.append(round(max(disk_megabytes(cluster.config.node_dir(name)) for name in names)))
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(watch)
@@ -67,7 +68,7 @@ async def measure(build: builds.Build, minutes: int) -> tuple[list[Figure], dict
     timelines = {
         "requests per second": rates,
         "memory of a node, MB": megabytes,
-        "disk use of a node, MB": means(disk, SAMPLES_PER_MINUTE, minutes),
+        "disk use of a node, MB": disk,
     }
     return figures, timelines
 
