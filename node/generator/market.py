@@ -106,7 +106,7 @@ class _Product:
         self._path = PricePath(random.Random(self._seed), busy=True)  # noqa: S311
         self._curve_rng = random.Random(f"{self._seed}/curve")  # noqa: S311
         self._months: dict[str, _Month] = {}
-        self._forced_day = 0  # the last trading day with a trend or limit scenario, or with a price beyond its limit
+        self._scenario_day = 0  # the last trading day with a trend or limit scenario
         self._profile: Profile
         self._activity = 1.0
 
@@ -125,10 +125,10 @@ class _Product:
             for rank, instrument in enumerate(instruments)
         }
         self._profile = profile
-        rooms = [self._room(instrument) for instrument in instruments]
-        if min(rooms) < 0 or (scenario is not None and scenario.kind != VOLATILITY):
-            self._forced_day = state.trading_day
-        forced = self._forced_day == state.trading_day
+        if scenario is not None and scenario.kind != VOLATILITY:
+            self._scenario_day = state.trading_day
+        forced = self._scenario_day == state.trading_day
+        moves_max = [math.inf if forced else self._keep_inside(instrument) / 2 for instrument in instruments]
         if not started:  # the first snapshot is at the reference price
             return
         drift, factor = 0.0, 1.0
@@ -144,10 +144,9 @@ class _Product:
         path.advance(profile, drift=drift, volatility_factor=factor)
         shifts = term_structure.shifts(self._curve_rng, profile.volatility / math.sqrt(STEPS_PER_MINUTE))
         shared = path.log_return - before - drift
-        for month, shift, room in zip(self._months.values(), shifts, rooms, strict=False):
+        for month, shift, most in zip(self._months.values(), shifts, moves_max, strict=False):
             # Chance never takes a price to its limit. If it bounced off there, or stood still while the fair price
             # went on, a position against the limit would earn money. So a move is cut short alike in both directions.
-            most = math.inf if forced else max(0.0, room - EDGE) / 2
             month.basis += min(max(shared + shift, -most), most) - shared
         self._activity = path.activity * (MOVING_ACTIVITY if drift else 1)
         if scenario is not None and scenario.kind >= LIMIT_UP:
@@ -187,13 +186,17 @@ class _Product:
         limit = instrument.upper_limit_ticks + 0.5 if direction > 0 else max(1, instrument.lower_limit_ticks) - 0.5
         return direction * (math.log(limit) - self._months[instrument.instrument_id].log_price(self._path.log_return))
 
-    def _room(self, instrument: Instrument) -> float:
-        """Return the distance from a contract's price to its nearer limit, as a difference of logarithms. It is
-        negative while the book is locked.
+    def _keep_inside(self, instrument: Instrument) -> float:
+        """Move a contract's price inside its limits, which may have changed. Return its distance from the nearer one,
+        as a difference of logarithms.
         """
-        log_price = self._months[instrument.instrument_id].log_price(self._path.log_return)
-        lower, upper = math.log(max(1, instrument.lower_limit_ticks)), math.log(instrument.upper_limit_ticks)
-        return min(log_price - lower, upper - log_price)
+        month = self._months[instrument.instrument_id]
+        log_price = month.log_price(self._path.log_return)
+        lower = math.log(max(1, instrument.lower_limit_ticks)) + EDGE
+        upper = math.log(instrument.upper_limit_ticks) - EDGE
+        inside = max(lower, min(log_price, upper))
+        month.basis += inside - log_price
+        return max(0.0, min(inside - lower, upper - inside))
 
     def _run_to_limit(self, instruments: Sequence[Instrument], direction: int, elapsed_ns: int) -> None:
         """Move all of a product's contracts to a price limit and hold them there. The move from the previous settlement

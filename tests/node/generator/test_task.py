@@ -218,6 +218,16 @@ async def test_chance_neither_locks_a_book_nor_bounces_its_price_off_a_limit(run
         running.elect()
 
 
+async def test_a_price_that_a_new_limit_has_passed_does_not_bounce_off_it(running: Exchange) -> None:
+    running.do(SetGeneratorProfile("SHFE.cu", [SCALE // 50, SCALE, 10 * SCALE, 1_000 * SCALE, 0]))
+    await running.play(10)
+    running.machine.instruments[NEAR].upper_limit_ticks = limit = running.machine.instruments[NEAR].last_ticks - 50
+    running.submitted.clear()
+    for _ in range(40):
+        await running.task.step()
+    assert {one.asks[0][0] for one in running.submitted if one.instrument_id == NEAR} == {limit}
+
+
 @pytest.mark.integration
 async def test_the_seed_decides_the_market_and_months_move_together() -> None:
     runs = []
