@@ -23,7 +23,7 @@ from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
 from node.exchange.trading_day import phase_changes
-from node.exchange.types import NOTIONAL_UNITS_MAX, PRICE_TICKS_MAX
+from node.exchange.types import NOTIONAL_UNITS_MAX, PRICE_TICKS_MAX, InstrumentStatus
 
 LEVELS_MAX: Final = 10  # per side of a snapshot
 TRADES_MAX: Final = 16
@@ -97,8 +97,8 @@ def play(state: State, instrument: Instrument, snapshot: PlaySnapshot, events: l
     """Apply a validated market data snapshot to an instrument: execute its trades and make the book match its price
     levels.
 
-    An instrument that accepts no orders ignores the snapshot, except that an empty snapshot removes the orders that
-    earlier snapshots placed.
+    An instrument that accepts no orders ignores the snapshot, except that it may lose the orders that earlier
+    snapshots placed.
     """
     played = instrument.played
     if played is None:
@@ -128,7 +128,7 @@ def play(state: State, instrument: Instrument, snapshot: PlaySnapshot, events: l
             _offer(state, instrument, played, -1, price, lots, until, events)
     elif in_auction:
         _join_auction(state, instrument, played, snapshot, events)
-    elif not (snapshot.bids or snapshot.asks or phase_changes.unfinished(instrument)):
+    elif (_goes_stale(instrument) or not (snapshot.bids or snapshot.asks)) and not phase_changes.unfinished(instrument):
         clear_orders(instrument, events)
     if state.rules.fair_contests and (in_auction or phase == CONTINUOUS):
         mark = instrument.mark_ticks
@@ -136,6 +136,11 @@ def play(state: State, instrument: Instrument, snapshot: PlaySnapshot, events: l
         played.quote(bid, ask, bool(snapshot.trades))
         if instrument.mark_ticks != mark:
             risk_monitor.touch_holders(state, instrument)
+
+
+def _goes_stale(instrument: Instrument) -> bool:
+    """Return True if a book that misses a snapshot must be emptied. Other months show where its price has gone."""
+    return instrument.contested or (instrument.rules.fair_contests and instrument.status == InstrumentStatus.SUSPENDED)
 
 
 def _trade(

@@ -126,6 +126,21 @@ def test_an_order_beyond_a_locked_price_does_not_jump_its_queue(cup: PlayedCup, 
     assert cup.lots(cup.ada) == 0
 
 
+@pytest.mark.parametrize("running", [True, False])
+def test_a_book_that_missed_a_snapshot_during_a_halt_is_gone_when_trading_resumes(
+    cup: PlayedCup, running: bool
+) -> None:
+    start(cup, "recording")
+    cup.quote(6_998, 7_002)
+    if not running:
+        cup.do(commands.ResetContest(1, 1))
+    cup.do(commands.SetInstrumentStatus(CU, InstrumentStatus.SUSPENDED))
+    cup.quote(7_098, 7_102)
+    cup.do(commands.SetInstrumentStatus(CU, InstrumentStatus.ACTIVE))
+    assert fills(cup.place(cup.ada if running else cup.outsider, BUY, 1, 7_010)) == []
+    cup.check_snapshot()
+
+
 def test_a_trade_far_from_the_market_liquidates_and_stops_no_entrant(cup: PlayedCup) -> None:
     cup.place(cup.ada, SELL, 2, 6_998)
     stop = (ConditionType.STOP_LOSS, Comparison.AT_OR_ABOVE, 7_100)
