@@ -1,15 +1,15 @@
 """The cluster compared with alternatives, using the same client and load in one run.
 
-    python -m benchmarks.alternatives [--seconds S] [--only cluster|etcd|engine ...] [--json]
+    python -m benchmarks.alternatives [--rounds N] [--seconds S] [--only cluster|etcd|engine ...] [--json]
 
     cluster   three durable nodes: limit orders as JSON on `/ws`
     etcd      three durable nodes: one gRPC put of the same bytes per order
     engine    the fastest installed PyPI matching engine behind a plain WebSocket server
               (`benchmarks.bare_exchange`): one process, nothing on disk
 
-A raw-socket client (`benchmarks.wire_load`) costs the same for all. Each contender runs alone, first with concurrent
-requests and then with sequential ones. The latter are compared with the minimum for a durable response: one synced
-append plus one loopback round trip. The cluster's target is 1.2 times that.
+A raw-socket client (`benchmarks.wire_load`) costs the same for all. The contenders take turns, and each figure is
+the median of the rounds. Each gets concurrent requests, and then sequential ones. The latter are also compared with the
+minimum for a durable response: one synced append plus one loopback round trip.
 
 Both clusters use long election timeouts, so that a briefly busy machine does not end the run. Contenders that are not
 installed are skipped with a message.
@@ -22,11 +22,12 @@ import random
 import socket
 import sys
 import tempfile
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, replace
 from itertools import cycle
 from pathlib import Path
+from statistics import median
 from typing import Final
 
 import msgspec
@@ -51,7 +52,8 @@ INIT_CASH: Final = 10_000_000_000
 OURS: Final = "cluster"
 RATE: Final = "requests/s"
 LEAST: Final = "one synced append and one round trip"
-AIM: Final = 1.2  # target latency, as a multiple of the time for one synced append and one round trip
+LONE: Final = "one at a time p50"
+LONE_TARGET: Final = (1.1, 0.8)  # the minimum and the goal for that figure, as ratios to etcd's
 ELECTION_MS: Final = 2_000
 QUIET: Final = masked(msgspec.json.encode({"type": "unsubscribe", "id": 0, "channels": ["account"]}))
 
@@ -185,56 +187,62 @@ def absent() -> dict[str, str]:
     return lacking
 
 
-def figures_of(name: str, note: str, many: Many, lone: Lone, ours: dict[str, float]) -> list[Figure]:
-    """Return one contender's results. The cluster's are stored in `ours`, and the others are compared with them."""
+def figures_of(name: str, note: str, rounds: list[tuple[Many, Lone]]) -> list[Figure]:
+    """Return one contender's results."""
+    manies, lones = [many for many, _ in rounds], [lone for _, lone in rounds]
 
-    def figure(what: str, value: float, unit: str, remark: str = "") -> Figure:
-        if name == OURS:
-            ours[what] = value
-        beside = None if name == OURS else ours.get(what)
-        peer = "" if beside is None else OURS
-        return Figure(f"{name}: {what}", value, unit, None, None, unit != RATE, remark, peer, beside)
+    def figure(what: str, values: Iterable[float], unit: str, *remarks: str) -> Figure:
+        return Figure(f"{name}: {what}", median(values), unit, None, None, unit != RATE, "; ".join(remarks))
 
     how = f"{CONNECTIONS} connections, {UNANSWERED} in flight on each"
+    refused = _refused(sum(many.refused for many in manies))
     made = [
-        figure("throughput", many.per_second, RATE, "; ".join([note, *_refused(many.refused)])),
-        figure("p50", percentile(many.latencies_s, 50) * 1_000, "ms", how),
-        figure("p99", percentile(many.latencies_s, 99) * 1_000, "ms"),
-        figure("CPU of all its processes", many.cpu_s * 1e6, "µs/request"),
+        figure("throughput", (many.per_second for many in manies), RATE, note, *refused),
+        figure("p50", (percentile(many.latencies_s, 50) * 1_000 for many in manies), "ms", how),
+        figure("p99", (percentile(many.latencies_s, 99) * 1_000 for many in manies), "ms"),
+        figure("CPU of all its processes", (many.cpu_s * 1e6 for many in manies), "µs/request"),
     ]
-    requests, least = sorted(lone.requests_s), lone.least_s
+    refused = _refused(sum(lone.refused for lone in lones))
     for percent in (50, 99):
-        took, possible = percentile(requests, percent) * 1_000, percentile(least, percent) * 1_000
-        times = f"{number(took / possible)} × {LEAST}" if name != OURS else "that"
-        remark = "; ".join([f"{times}: {number(possible)} ms", *_refused(lone.refused)])
-        one = figure(f"one at a time p{percent}", took, "ms", remark)
-        if name == OURS:
-            one = replace(one, peer=LEAST, peer_value=possible)
-            if percent == 50:
-                one = replace(one, aim=AIM * possible, note=f"{one.note}; the aim is {AIM} × that")
-        made.append(one)
+        took = (percentile(sorted(lone.requests_s), percent) * 1_000 for lone in lones)
+        possible = median(percentile(lone.least_s, percent) * 1_000 for lone in lones)
+        made.append(figure(f"one at a time p{percent}", took, "ms", f"{LEAST}: {number(possible)} ms", *refused))
     return made
+
+
+def compared(figures: list[Figure]) -> Iterator[Figure]:
+    """Put the other contenders' figures beside the cluster's, and the cluster's lone request beside etcd's."""
+    values = {figure.name: figure.value for figure in figures}
+    for figure in figures:
+        name, _, what = figure.name.partition(": ")
+        peer = "etcd" if (name, what) == (OURS, LONE) else OURS
+        beside = values.get(f"{peer}: {what}")
+        if beside is None or peer == name:
+            yield figure
+        else:
+            gate, aim = (ratio * beside for ratio in LONE_TARGET) if name == OURS else (None, None)
+            yield replace(figure, peer=peer, peer_value=beside, gate=gate, aim=aim)
 
 
 def _refused(count: int) -> list[str]:
     return [f"{count} REFUSED"] if count else []
 
 
-async def measure(seconds: float, names: list[str]) -> list[Figure]:
-    figures: list[Figure] = []
-    ours: dict[str, float] = {}
-    with tempfile.TemporaryDirectory(prefix="qaexchange-bench-") as name_of_folder:
-        folder = Path(name_of_folder)
-        for name in names:
-            async with CONTENDERS[name](folder / name) as contender:
-                many, lone = await apart(load, contender.wire, contender.pids, folder, seconds)
-            figures += figures_of(name, contender.note, many, lone, ours)
-    return figures
+async def measure(seconds: float, names: list[str], rounds: int = 1) -> list[Figure]:
+    found: dict[str, list[tuple[Many, Lone]]] = {name: [] for name in names}
+    notes = {}
+    for name in names * rounds:
+        with tempfile.TemporaryDirectory(prefix="qaexchange-bench-") as folder:
+            async with CONTENDERS[name](Path(folder, name)) as contender:
+                found[name].append(await apart(load, contender.wire, contender.pids, Path(folder), seconds))
+        notes[name] = contender.note
+    return list(compared([figure for name in names for figure in figures_of(name, notes[name], found[name])]))
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--seconds", type=float, default=4.0, help="duration of each of the two loads")
+    parser.add_argument("--rounds", type=int, choices=range(1, 100), default=5, metavar="N", help="default: 5")
+    parser.add_argument("--seconds", type=float, default=2.0, help="duration of each of the two loads")
     parser.add_argument("--only", choices=tuple(CONTENDERS), action="append", help="contender to run; default: all")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
@@ -243,7 +251,7 @@ def main() -> None:
         if name in names:
             names.remove(name)
             print(f"skipping {name}: {why}", file=sys.stderr)
-    figures = trio.run(measure, options.seconds, names)
+    figures = trio.run(measure, options.seconds, names, options.rounds)
     show("A cluster of three nodes and its alternatives", figures, options.json)
 
 

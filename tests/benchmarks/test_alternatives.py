@@ -8,13 +8,12 @@ from itertools import islice
 from types import SimpleNamespace
 
 import msgspec
-import pytest
 from h2.config import H2Configuration
 from h2.connection import H2Connection
 from h2.events import DataReceived, RequestReceived, SettingsAcknowledged, StreamEnded
 
 from benchmarks import alternatives, bare_exchange
-from benchmarks.alternatives import LEAST, Trading, figures_of, orders
+from benchmarks.alternatives import LEAST, Trading, compared, figures_of, orders
 from benchmarks.bare_exchange import BareExchange
 from benchmarks.contender import Lone, Many, one_at_a_time
 from benchmarks.etcd import cluster as etcd
@@ -145,20 +144,20 @@ def test_sequential_load_also_times_an_append_and_a_round_trip(tmp_path) -> None
     assert list(tmp_path.iterdir()) == []
 
 
-def test_others_are_compared_with_the_cluster_and_it_with_the_minimum() -> None:
-    lone = Lone([0.003, 0.001, 0.002], [0.0005] * 3, [0.0003, 0.0005, 0.0004], 0)
-    ours: dict[str, float] = {}
-    first = figures_of("cluster", "durable", Many(1_000.0, [0.01, 0.02], 0.0005, 0), lone, ours)
-    other = figures_of("etcd", "no accounts", Many(500.0, [0.02, 0.04], 0.001, 3), lone, ours)
-    by_name = {figure.name: figure for figure in first + other}
+def test_others_are_compared_with_the_cluster_and_its_lone_request_with_etcds() -> None:
+    def lone(median_s: float) -> Lone:
+        return Lone([0.009, 0.001, median_s], [0.0005] * 3, [0.0003, 0.0005, 0.0004], 0)
+
+    many = Many(1_000.0, [0.01, 0.02], 0.0005, 0)
+    ours = figures_of("cluster", "durable", [(many, lone(median_s)) for median_s in (0.002, 0.008, 0.003)])
+    other = figures_of("etcd", "no accounts", [(Many(500.0, [0.02, 0.04], 0.001, 3), lone(0.002))])
+    by_name = {figure.name: figure for figure in compared(ours + other)}
     p50 = by_name["cluster: one at a time p50"]
-    assert (p50.value, p50.peer, p50.peer_value) == (2.0, LEAST, pytest.approx(0.9))
-    assert p50.aim == pytest.approx(1.08)
+    assert (p50.beside, p50.gate, p50.verdict, p50.note) == ("1.5 × etcd", 2.2, "below", f"{LEAST}: 0.9 ms")
     assert by_name["etcd: throughput"].beside == "0.5 × cluster"
     assert by_name["etcd: throughput"].note == "no accounts; 3 REFUSED"
     assert by_name["etcd: CPU of all its processes"].beside == "2 × cluster"
-    alone = figures_of("etcd", "no accounts", Many(500.0, [0.02, 0.04], 0.001, 0), lone, {})
-    assert not any(figure.beside for figure in alone)
+    assert not any(figure.beside for figure in compared(other))
 
 
 def test_missing_contenders_are_reported(monkeypatch) -> None:
