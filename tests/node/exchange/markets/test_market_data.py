@@ -181,13 +181,13 @@ def test_an_auction_matches_the_recorded_volume_and_users_orders() -> None:
     assert fills(events, alice) == [(7010, 3)]
 
 
-def test_prices_outside_the_limits_are_dropped_and_a_halted_instrument_loses_its_stale_book() -> None:
+def test_prices_outside_the_limits_are_dropped_and_a_closed_instrument_ignores_snapshots() -> None:
     market = Market()
     market.play([(7700, 1)], [(7701, 1)], (7701, 1, BUY))
     assert (market.levels(BUY), market.levels(SELL), market.instrument.day_volume) == ([(7700, 1)], [], 0)
-    market.do(commands.SetInstrumentStatus(CU, int(InstrumentStatus.SUSPENDED)))
+    market.do(commands.SetInstrumentStatus(CU, int(InstrumentStatus.CLOSED)))
     market.play([(7000, 1)], [], (7000, 1, BUY))
-    assert (market.levels(BUY), market.instrument.day_volume) == ([], 0)
+    assert (market.levels(BUY), market.instrument.day_volume) == ([(7700, 1)], 0)
     market.play([], [])
     assert market.levels(BUY) == []
 
