@@ -31,6 +31,7 @@ from node.recordings.model import LEVELS_MAX
 
 SNAPSHOTS_MAX: Final = 30  # per half second; with more contracts than this, they take turns
 LATE_STEPS_MAX: Final = 10  # a trend makes up for at most this many missed steps
+NEAR_LIMIT: Final = 0.05  # of the distance between the limits
 EDGE: Final = 1e-9  # keeps rounding errors from taking a log price to its limit
 MOVING_ACTIVITY: Final = 2.5  # volume during a trend, relative to normal
 
@@ -106,7 +107,7 @@ class _Product:
         self._path = PricePath(random.Random(self._seed), busy=True)  # noqa: S311
         self._curve_rng = random.Random(f"{self._seed}/curve")  # noqa: S311
         self._months: dict[str, _Month] = {}
-        self._scenario_day = 0  # the last trading day with a trend or limit scenario
+        self._forced = False  # a trend or limit scenario runs, or has left a price near its limit
         self._profile: Profile
         self._activity = 1.0
 
@@ -125,9 +126,8 @@ class _Product:
             for rank, instrument in enumerate(instruments)
         }
         self._profile = profile
-        if scenario is not None and scenario.kind != VOLATILITY:
-            self._scenario_day = state.trading_day
-        forced = self._scenario_day == state.trading_day
+        steered = scenario is not None and scenario.kind != VOLATILITY
+        forced = self._forced = steered or (self._forced and any(map(self._is_near_limit, instruments)))
         moves_max = [math.inf if forced else self._keep_inside(instrument) / 2 for instrument in instruments]
         if not started:  # the first snapshot is at the reference price
             return
@@ -176,7 +176,7 @@ class _Product:
         price = min(max(price, instrument.lower_limit_ticks, 1), instrument.upper_limit_ticks)
         bid = played and (played.bid_ticks or max(played.bids.queues, default=0))
         ask = played and (played.ask_ticks or -max(played.asks.queues, default=0))
-        below = price == ask or (price == instrument.lower_limit_ticks and not bid)  # a locked book stays locked
+        below = price == ask or (price == instrument.lower_limit_ticks and not bid)  # a scenario's lock stays
         return _Month(self._seed, instrument, price + (-0.5 if below else 0.5), self._path.log_return, profile)
 
     def _gap(self, instrument: Instrument, direction: int) -> float:
@@ -185,6 +185,10 @@ class _Product:
         """
         limit = instrument.upper_limit_ticks + 0.5 if direction > 0 else max(1, instrument.lower_limit_ticks) - 0.5
         return direction * (math.log(limit) - self._months[instrument.instrument_id].log_price(self._path.log_return))
+
+    def _is_near_limit(self, instrument: Instrument) -> bool:
+        up, down = self._gap(instrument, 1), self._gap(instrument, -1)
+        return min(up, down) < NEAR_LIMIT * (up + down)
 
     def _keep_inside(self, instrument: Instrument) -> float:
         """Move a contract's price inside its limits, which may have changed. Return its distance from the nearer one,

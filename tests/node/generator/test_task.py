@@ -218,6 +218,15 @@ async def test_chance_neither_locks_a_book_nor_bounces_its_price_off_a_limit(run
         running.elect()
 
 
+async def test_chance_locks_no_book_after_a_trend_that_ended_far_from_the_limits(running: Exchange) -> None:
+    running.do(copper("DCE.tight", product="tight", limit_up_rate=5_000_000, limit_down_rate=5_000_000))
+    running.do(SetScenario("DCE.tight", TREND, SCALE // 10_000, 1))
+    await running.play(3)
+    running.do(SetGeneratorProfile("DCE.tight", [SCALE // 50, SCALE, 10 * SCALE, 1_000 * SCALE, 0]))
+    await running.play(50)
+    assert all(one.bids and one.asks for one in running.submitted if one.instrument_id == "DCE.tight")
+
+
 async def test_a_price_that_a_new_limit_has_passed_does_not_bounce_off_it(running: Exchange) -> None:
     running.do(SetGeneratorProfile("SHFE.cu", [SCALE // 50, SCALE, 10 * SCALE, 1_000 * SCALE, 0]))
     await running.play(10)
