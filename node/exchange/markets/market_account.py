@@ -205,6 +205,12 @@ class Played:
             self.shrink(order, part)
             lots -= part
 
+    def keep_to_quotes(self) -> None:
+        """Remove the market's orders that are better than the source's best prices, such as an auction's lots."""
+        for side, quote in ((self.bids, self.bid_ticks), (self.asks, self.ask_ticks)):
+            for key in [key for key in side.queues if not quote or key > side.direction * quote]:
+                self.remove(side, key, side.lots(key))
+
     def note_taken(self, direction: int, price_ticks: int, lots: int) -> None:
         """Record that users traded against simulated liquidity at a price, so that the next market data snapshot does
         not immediately restore those lots.

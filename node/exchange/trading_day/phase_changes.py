@@ -73,6 +73,8 @@ def _trade(state: State, instrument: Instrument, price: int, most: int, events: 
     track(state, instrument)
     if pair is not None:
         return 0
+    if instrument.contested and instrument.played is not None:
+        instrument.played.keep_to_quotes()
     if auction.crossed(instrument.book):  # orders that set the price were removed between two batches
         return match(state, instrument, most, events)
     return expire(state, instrument, GFA, most, events)

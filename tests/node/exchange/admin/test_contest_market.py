@@ -197,6 +197,15 @@ def test_an_auction_gives_an_entrant_only_the_markets_price(cup: PlayedCup, pric
     assert (fills(own), reasons(events)) == expected
 
 
+def test_the_lots_that_an_auction_leaves_over_do_not_stay_inside_the_spread(cup: PlayedCup) -> None:
+    cup.do(commands.SetInstrumentStatus(CU, InstrumentStatus.AUCTION))
+    cup.quote(6_990, 7_010, (7_009, 3, BUY))
+    cup.place(cup.outsider, BUY, 3, 7_010)
+    cup.do(commands.SetInstrumentStatus(CU, InstrumentStatus.ACTIVE))
+    assert fills(cup.place(cup.ada, SELL, 1, 6_990)) == [(6_990, 1)]
+    cup.check_snapshot()
+
+
 def test_a_month_without_the_market_is_closed_unless_the_contest_names_it(cup: PlayedCup) -> None:
     other = "SHFE.cu2702"
     cup.do(copper(instrument_id=other))
