@@ -37,7 +37,12 @@ async def costs(build: builds.Build, api: int, history: int, seconds: float) -> 
         before = cpu_seconds(server.pid, main_thread=True)
         await apart(api_server.fan_out_load, server, api_server.SUBSCRIBERS, seconds)
         used = cpu_seconds(server.pid, main_thread=True) - before
-        found.append(("a book change to 1,000 subscribers", used * 1e6 / (seconds * api_server.CHANGES_PER_SECOND)))
+        found.append(
+            (
+                "a book change to 1,000 subscribers, including their logins",
+                used * 1e6 / (seconds * api_server.CHANGES_PER_SECOND),
+            )
+        )
         sample = await load(cluster, build, "singles", seconds)
         found.append((summary.TITLES["singles"], sample.cpu_us[MATCHING_THREAD]))
         sample = await load(cluster, build, "batches", seconds)

@@ -28,7 +28,7 @@ from node.config.loader import ClusterConfig
 from node.native import fallback
 from node.runtime import logs, parent_watch
 
-USEFUL_MAX: Final = 4  # four workers already serve more orders than the matching thread can handle
+USEFUL_MAX: Final = 4  # unused, like the argument `available`; both were released
 
 
 def count(config: ClusterConfig, name: str, available: int | None = None) -> int:
