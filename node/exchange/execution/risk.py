@@ -46,6 +46,7 @@ from node.exchange.execution.orders import Order
 from node.exchange.funds import clearing
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.positions import SUM, Position, PositionSide, ProductMargin
+from node.exchange.markets.market_account import BACKSTOP_TICKS
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.trading_day.calendar import is_day
@@ -306,6 +307,10 @@ def effective_price(instrument: Instrument, direction: int, price_type: int) -> 
     """
     reach = instrument.reach(direction)
     if price_type == MARKET:
+        played = instrument.played
+        if direction > 0 and played is not None and played.ask_ticks and not instrument.terms.limit_up_rate:
+            # The default limit would make the order reserve a hundred times its margin.
+            return min(reach, played.ask_ticks + max(played.ask_ticks // 10, BACKSTOP_TICKS))
         return reach
     keys = instrument.book.opposite(direction).keys
     if not keys:

@@ -25,7 +25,7 @@ from node.exchange.types import (
 from node.generator.market import GeneratedMarket
 from node.messages.render import english
 from tests.node.exchange.admin.test_contests import CAPITAL, CU, FEE, Cup
-from tests.node.exchange.driver import BUY, CLOSETODAY, IOC, SELL, YUAN, code, copper, of
+from tests.node.exchange.driver import BUY, CLOSETODAY, IOC, OPEN, SELL, YUAN, code, copper, index_future, of
 
 APART = CancelReason.CONTEST_MARKET_ONLY
 RECORDING = "a" * 64
@@ -139,6 +139,14 @@ def test_a_book_that_missed_a_snapshot_during_a_halt_is_gone_when_trading_resume
     cup.do(commands.SetInstrumentStatus(CU, InstrumentStatus.ACTIVE))
     assert fills(cup.place(cup.ada if running else cup.outsider, BUY, 1, 7_010)) == []
     cup.check_snapshot()
+
+
+def test_a_market_buy_without_a_price_limit_reserves_little_more_than_its_margin() -> None:
+    cup, name = Cup(), "SHFE.cu2702"
+    cup.do(replace(index_future(), instrument_id=name, product="cu", limit_up_rate=0, volume_multiple=10))
+    price = cup.machine.instruments[name].pre_settlement_ticks
+    cup.do(commands.PlaySnapshot(name, 1, [(price - 1, 5)], [(price, 5)], []))
+    assert fills(cup.do(commands.PlaceOrder(cup.ada, name, BUY, OPEN, 1, PriceType.MARKET, 0))) == [(price, 1)]
 
 
 def test_a_trade_far_from_the_market_liquidates_and_stops_no_entrant(cup: PlayedCup) -> None:
