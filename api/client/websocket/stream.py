@@ -20,7 +20,7 @@ class PrivateEvents(Inbox[Event]):
 
     A user's events have consecutive `event_seq` numbers derived from the log, so any leader can resume the stream. A
     `Reset` reports that events are no longer available, and the stream continues after `Reset.event_seq`. A reader that
-    falls `buffer_max` events behind receives a `Reset` in place of the buffered events.
+    falls `buffer_max` (the setting `events_max`) events behind receives a `Reset` in place of the buffered events.
     """
 
     def __init__(self, buffer_max: int) -> None:
