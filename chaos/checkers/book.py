@@ -6,7 +6,8 @@ published depth is the sum of the resting orders. At a price limit, closing orde
 played market.
 
 The orders of a recorded or generated market have no events. They may never trade ahead of a user's better price, but
-their place within a price level is not checked.
+their place within a price level is not checked. In a contest, that market's trades pass users' orders, its quotes
+fill them at the quoted price, and an entrant's order passes other users' (RULES.md, contest-markets).
 """
 
 from __future__ import annotations
@@ -16,10 +17,11 @@ from typing import Final
 
 from chaos.checkers.base import Checker
 from chaos.evidence import Begin, Step
-from node.exchange.commands import Command, PlaceOrder
+from node.exchange.commands import Command, PlaceOrder, PlayMoment, PlaySnapshot
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import (
     AuctionMatched,
+    EntrantAdded,
     Event,
     InstrumentListed,
     InstrumentModified,
@@ -32,6 +34,7 @@ from node.exchange.events import (
     SnapshotPlayed,
     TradeExecuted,
 )
+from node.exchange.machine import Machine
 from node.exchange.types import Offset, Phase, PriceType, TimeCondition, VolumeCondition
 
 _SIDES: Final = (1, -1)
@@ -52,6 +55,7 @@ class _Order:
     min_volume: int = 0
     filled: int = 0  # lots filled on entry
     offset: int = Offset.OPEN
+    account_id: str = ""
 
 
 @dataclass(slots=True)
@@ -110,19 +114,26 @@ class Book(Checker):
         self._taker: _Order | None = None  # the incoming order, until it rests
         self._auction = False  # auction trades use one price and skip the priority check
         self._lines: list[int] = []  # history lines about the current entry
+        self._contested: set[str] = set()  # the instruments of a contest, before or after the current entry
+        self._entrants: set[str] = set()  # the accounts of contests
 
     def begin(self, begin: Begin) -> None:
+        self._contested = _contested(begin.machine)
+        self._entrants = {name for name, account in begin.machine.accounts.items() if account.entrant is not None}
         for name, instrument in begin.machine.instruments.items():
             self._follow_limits(instrument)
             for direction in _SIDES:
                 for held in instrument.book.side(direction).orders():
                     order = _Order(held.order_id, name, direction, held.price_ticks, held.left, offset=held.offset)
+                    order.account_id = held.account.account_id
                     self._orders[held.order_id] = order
                     self._book(name)[direction].enter(order)
 
     def step(self, step: Step) -> None:
         self._lines = [line for observation in step.told for line in observation.lines]
         touched: dict[str, None] = {}
+        contested = _contested(step.machine)
+        self._contested |= contested
         for command, events in zip(step.commands, step.results, strict=True):
             for event in events:
                 instrument_id = getattr(event, "instrument_id", "")
@@ -138,6 +149,7 @@ class Book(Checker):
                 self._take(event, command)
             self._rest()
             self._auction = False
+        self._contested = contested
         for instrument_id in touched:
             instrument = step.machine.instruments[instrument_id]
             for direction, side in self._book(instrument_id).items():
@@ -186,7 +198,7 @@ class Book(Checker):
                 else None
             )
             order = _Order(event.order_id, event.instrument_id, event.direction, event.price_ticks, event.volume, event)
-            order.offset = event.offset
+            order.offset, order.account_id = event.offset, event.account_id
             if own is not None:
                 order.post_only, order.min_volume = own.post_only, own.min_volume
             if event.price_type == PriceType.BEST:
@@ -203,7 +215,9 @@ class Book(Checker):
             self._rest()
             self._auction = True
         elif isinstance(event, TradeExecuted):
-            self._trade(event)
+            self._trade(event, command)
+        elif isinstance(event, EntrantAdded):
+            self._entrants.add(event.account_id)
 
     def _modify(self, event: OrderModified) -> None:
         self._rest()
@@ -233,10 +247,10 @@ class Book(Checker):
         else:
             self._book(order.instrument_id)[order.direction].leave(order)
 
-    def _trade(self, event: TradeExecuted) -> None:
+    def _trade(self, event: TradeExecuted, command: Command) -> None:
         sides = {1: (event.buy_order_id, event.buy_left), -1: (event.sell_order_id, event.sell_left)}
         if not self._auction:
-            self._check_priority(event, sides[-event.taker_direction][0], sides[event.taker_direction][0])
+            self._check_priority(event, sides[-event.taker_direction][0], sides[event.taker_direction][0], command)
         for direction, (number, left) in sides.items():
             if number == _MARKET:
                 continue
@@ -261,10 +275,12 @@ class Book(Checker):
             if not order.left:
                 del self._orders[number]
 
-    def _check_priority(self, event: TradeExecuted, maker: int, taker: int) -> None:
+    def _check_priority(self, event: TradeExecuted, maker: int, taker: int, command: Command) -> None:
         first = self._book(event.instrument_id)[-event.taker_direction].first()
+        contested, way = event.instrument_id in self._contested, event.taker_direction
         if maker == _MARKET:
-            if first is not None and event.taker_direction * (event.price_ticks - first.price) > 0:
+            passed = first is not None and way * (event.price_ticks - first.price) > 0
+            if first is not None and passed and not (contested and self._may_pass(event, taker, first)):
                 self._report_entry(
                     f"trade {event.trade_id} filled the market at {event.price_ticks}, but order {first.number} at "
                     f"{first.price} had priority"
@@ -274,6 +290,13 @@ class Book(Checker):
             self._report_entry(
                 f"trade {event.trade_id} filled order {maker} at {event.price_ticks}, but {due} had priority"
             )
+        elif contested and taker == _MARKET:
+            quoted = any(way * (quote - event.price_ticks) >= 0 for quote in _quotes(command, event.instrument_id, way))
+            if not quoted or way * (event.price_ticks - first.price) < 0:
+                self._report_entry(
+                    f"trade {event.trade_id} filled order {maker} of {first.price} at {event.price_ticks}, which is "
+                    "beyond its limit or better than the market's quote"
+                )
         elif first.price != event.price_ticks:
             self._report_entry(
                 f"trade {event.trade_id} was priced at {event.price_ticks}, but order {maker} rests at {first.price}"
@@ -294,6 +317,11 @@ class Book(Checker):
             )
         if order.post_only:
             self._report_entry(f"trade {event.trade_id}: order {taker} is post-only but took liquidity")
+
+    def _may_pass(self, event: TradeExecuted, taker: int, first: _Order) -> bool:
+        """Return True if a contest lets a trade with the market pass the user's order `first`."""
+        accounts = {event.buy_account_id, event.sell_account_id, first.account_id}
+        return taker == _MARKET or not self._entrants.isdisjoint(accounts)
 
     def _rest(self) -> None:
         """Put the remainder of the incoming order on the book."""
@@ -324,6 +352,17 @@ class Book(Checker):
         least = terms.volume if terms.volume_condition == VolumeCondition.ALL else order.min_volume
         if order.filled < least:
             self._report_entry(f"order {order.number} traded {order.filled} lots at once, but required {least} or none")
+
+
+def _contested(machine: Machine) -> set[str]:
+    return {name for name, instrument in machine.instruments.items() if instrument.contested}
+
+
+def _quotes(command: Command, instrument_id: str, direction: int) -> list[int]:
+    """Return the best bids (+1) or asks (-1) that a command plays in an instrument."""
+    played = command.snapshots if isinstance(command, PlayMoment) else [command]
+    own = [one for one in played if isinstance(one, PlaySnapshot) and one.instrument_id == instrument_id]
+    return [price for one in own for price, _ in (one.bids if direction > 0 else one.asks)[:1]]
 
 
 def _depth_of_users(instrument: Instrument, direction: int) -> dict[int, int]:

@@ -1,13 +1,15 @@
 """Market data checker: public trades, K-lines and each account's final trade list match the log.
 
 No public trade is skipped while a connection lasts. A closed bar includes all trades of its period, across leader
-changes. Settlement closes all bars, so a period that spans it has one bar per trading day.
+changes. Settlement closes all bars, so a period that spans it has one bar per trading day. A bust takes
+its trade out of the bar.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from chaos.checkers import reads
@@ -17,7 +19,7 @@ from chaos.checkers.connections import Connections
 from chaos.evidence import Begin, Step
 from chaos.history import AnyRecord, Held, Pushed
 from node.exchange.contracts.instruments import Instrument
-from node.exchange.events import DaySettled, ExpiryClosed, TradeExecuted
+from node.exchange.events import BarsCorrected, DaySettled, ExpiryClosed, TradeExecuted
 from node.exchange.machine import Machine
 from node.exchange.types import Direction
 from node.market.tape import ACCOUNT_FILLS_MAX
@@ -25,6 +27,25 @@ from node.market.tape import ACCOUNT_FILLS_MAX
 PERIOD_NS: Final = 3 * 10**9  # the K-line period that clients subscribe to
 
 _Fill = tuple[TradeExecuted | ExpiryClosed, int]  # with its time
+
+
+@dataclass(slots=True)
+class _Bar:
+    trades: list[TradeExecuted] = field(default_factory=list)
+    open_interest: int = 0
+
+    def fields(self, instrument: Instrument, without: Container[int]) -> dict[str, Any]:
+        """Return what the bar must show if the trades with the ids `without` are left out."""
+        trades = [trade for trade in self.trades if trade.trade_id not in without]
+        if not trades:
+            return {"trades": 0}
+        prices = [price(trade.price_ticks, instrument) for trade in trades]
+        return {
+            "open": prices[0], "high": max(prices), "low": min(prices), "close": prices[-1],
+            "volume": sum(trade.volume for trade in trades),
+            "turnover": sum(money(trade.price_ticks * instrument.tick_value * trade.volume) for trade in trades),
+            "trades": len(trades), "open_interest": self.open_interest,
+        }  # fmt: skip
 
 
 class Market(Checker):
@@ -38,7 +59,8 @@ class Market(Checker):
         self._last_pushed: dict[tuple[str, str], tuple[int, int]] = {}
         self._days = 0  # settlements so far
         self._opened_ns = 0  # start of the trading day, if the rules align bars with it
-        self._bars: dict[tuple[str, int], dict[int, dict[str, Any]]] = {}  # instrument and begin → day → the bar
+        self._bars: dict[tuple[str, int], dict[int, _Bar]] = {}  # instrument and begin → day → the bar
+        self._busted: dict[tuple[str, int], int] = {}  # instrument and trade id → the time of the bust
         self._closed: list[tuple[int, Mapping[str, Any]]] = []  # closed bars pushed to clients, with their lines
         self._fills: dict[str, deque[_Fill]] = {}  # account → its newest trades
         self._held: list[tuple[int, Held]] = []  # the trades of accounts at the end
@@ -64,6 +86,8 @@ class Market(Checker):
                 if isinstance(event, TradeExecuted):
                     trades.setdefault(event.instrument_id, []).append(event)
                     self._add(event, step.machine.instruments[event.instrument_id], step.time_ns)
+                elif isinstance(event, BarsCorrected):
+                    self._busted[event.instrument_id, event.trade_id] = step.time_ns
                 elif isinstance(event, ExpiryClosed):
                     self._keep(event.account_id, event, step.time_ns)
                 elif isinstance(event, DaySettled) and not event.repeated:
@@ -76,16 +100,10 @@ class Market(Checker):
                 self._check_trades(line, pushed, trades.get(pushed.message["instrument_id"], []), step)
 
     def _add(self, trade: TradeExecuted, instrument: Instrument, time_ns: int) -> None:
-        at = price(trade.price_ticks, instrument)
         begin = max(time_ns - time_ns % PERIOD_NS, self._opened_ns)
-        bar = self._bars.setdefault((trade.instrument_id, begin), {}).setdefault(
-            self._days, {"open": at, "high": at, "low": at, "volume": 0, "turnover": 0, "trades": 0}
-        )
-        bar["high"], bar["low"], bar["close"] = max(bar["high"], at), min(bar["low"], at), at
-        bar["volume"] += trade.volume
-        bar["turnover"] += money(trade.price_ticks * instrument.tick_value * trade.volume)
-        bar["trades"] += 1
-        bar["open_interest"] = instrument.open_interest
+        bar = self._bars.setdefault((trade.instrument_id, begin), {}).setdefault(self._days, _Bar())
+        bar.trades.append(trade)
+        bar.open_interest = instrument.open_interest
         for account_id in {trade.buy_account_id, trade.sell_account_id}:
             self._keep(account_id, trade, time_ns)
 
@@ -122,13 +140,24 @@ class Market(Checker):
             return  # there was no log
         for line, shown in self._closed:
             if shown["start_ns"] > self._began_ns:
-                bars = self._bars.get((shown["instrument_id"], shown["start_ns"]), {0: {"trades": 0}})
-                wrong = [mismatches(shown, bar) for bar in bars.values()]
+                expected = self._expected(self._end.instruments[shown["instrument_id"]], shown["start_ns"])
+                wrong = [mismatches(shown, bar) for bar in expected]
                 if all(wrong):
                     what = f"the bar of {shown['instrument_id']} at {shown['start_ns']}"
                     self.report(f"{what} closed with {'; or '.join(wrong)}", line)
         for line, held in self._held:
             self._check_own(line, held, self._end)
+
+    def _expected(self, instrument: Instrument, start_ns: int) -> list[dict[str, Any]]:
+        """Return the bars that may have closed for a period. A bust within the period has reached them, and one at its
+        end may have.
+        """
+        name, end_ns = instrument.instrument_id, start_ns - start_ns % PERIOD_NS + PERIOD_NS
+        busts = {number: time_ns for (busted_in, number), time_ns in self._busted.items() if busted_in == name}
+        earlier = {number for number, time_ns in busts.items() if time_ns < end_ns}
+        choices = [earlier] if len(earlier) == len(busts) else [earlier, set(busts)]
+        bars = self._bars.get((name, start_ns), {0: _Bar()})
+        return [bar.fields(instrument, without) for bar in bars.values() for without in choices]
 
     def _check_own(self, line: int, held: Held, machine: Machine) -> None:
         account_id = held.account_id

@@ -68,7 +68,7 @@ def _snapshots(day: Day) -> list[Snapshot]:
             queue, trades = [(day.settlement, 10_000)], [(day.settlement, 20, -locked)]
             bids, asks = (queue, []) if locked > 0 else ([], queue)
         else:
-            price = TICKS + rng.randint(-2, 2)
+            price = TICKS + (rng.randint(-2, 2) if second < SECONDS else 0)  # a contest settles at the last price
             bids, asks = [(price - 1, rng.randint(5, 20))], [(price + 1, rng.randint(5, 20))]
             trades = [(price, rng.randint(1, 9), rng.choice((1, -1)))]
         made.append(Snapshot(time_ns(number, second), bids, asks, trades, open_interest=1_000))

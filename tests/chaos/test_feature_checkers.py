@@ -25,6 +25,7 @@ from node.exchange.events import Event, TradeExecuted
 from node.exchange.machine import Machine
 from node.exchange.types import Offset
 from tests.chaos.recorded import corrupted
+from tests.node.exchange.admin.test_contest_market import PlayedCup
 from tests.node.exchange.driver import BUY, SELL, Driver, index_future
 
 NAME = "CFFEX.IF2701"
@@ -60,6 +61,18 @@ def against_the_market() -> Driver:
 def test_the_market_may_not_trade_ahead_of_a_better_price() -> None:
     assert problems(Book(), against_the_market()) == []
     assert "filled the market at 19003" in problems(Book(), against_the_market(), trades_with(price_ticks=19_003))[0]
+
+
+@pytest.mark.parametrize(("ticks", "right"), [(6_994, True), (6_993, False), (7_001, False)])
+def test_in_a_contest_a_resting_order_fills_between_the_markets_quote_and_its_limit(ticks: int, right: bool) -> None:
+    cup = PlayedCup()
+    cup.place(cup.ada, BUY, 1, 7_000)
+    cup.quote(6_990, 6_994, (6_998, 1, SELL))
+
+    def priced(event: Event) -> Event:
+        return replace(event, price_ticks=ticks) if getattr(event, "buy_account_id", "") == cup.ada else event
+
+    assert ["the market's quote" in one for one in problems(Book(), cup, priced)] == ([] if right else [True])
 
 
 def test_the_market_loses_what_users_win() -> None:
