@@ -31,7 +31,7 @@ from node.recordings.model import LEVELS_MAX
 
 SNAPSHOTS_MAX: Final = 30  # per half second; with more contracts than this, they take turns
 LATE_STEPS_MAX: Final = 10  # a trend makes up for at most this many missed steps
-NEAR_LIMIT: Final = 0.05  # of the distance between the limits
+NEAR_LIMIT: Final = 0.1  # of the distance from the previous settlement price to the nearer limit
 EDGE: Final = 1e-9  # keeps rounding errors from taking a log price to its limit
 MOVING_ACTIVITY: Final = 2.5  # volume during a trend, relative to normal
 
@@ -107,7 +107,7 @@ class _Product:
         self._path = PricePath(random.Random(self._seed), busy=True)  # noqa: S311
         self._curve_rng = random.Random(f"{self._seed}/curve")  # noqa: S311
         self._months: dict[str, _Month] = {}
-        self._forced = False  # a trend or limit scenario runs, or has left a price near its limit
+        self._forced_day = 0  # today, if a trend or limit scenario runs or has left a price near its limit
         self._profile: Profile
         self._activity = 1.0
 
@@ -127,7 +127,8 @@ class _Product:
         }
         self._profile = profile
         steered = scenario is not None and scenario.kind != VOLATILITY
-        forced = self._forced = steered or (self._forced and any(map(self._is_near_limit, instruments)))
+        forced = steered or (self._forced_day == state.trading_day and any(map(self._is_near_limit, instruments)))
+        self._forced_day = state.trading_day if forced else 0
         moves_max = [math.inf if forced else self._keep_inside(instrument) / 2 for instrument in instruments]
         if not started:  # the first snapshot is at the reference price
             return
@@ -187,8 +188,9 @@ class _Product:
         return direction * (math.log(limit) - self._months[instrument.instrument_id].log_price(self._path.log_return))
 
     def _is_near_limit(self, instrument: Instrument) -> bool:
-        up, down = self._gap(instrument, 1), self._gap(instrument, -1)
-        return min(up, down) < NEAR_LIMIT * (up + down)
+        reference = instrument.pre_settlement_ticks
+        room = min(instrument.upper_limit_ticks - reference, reference - instrument.lower_limit_ticks) / reference
+        return min(self._gap(instrument, 1), self._gap(instrument, -1)) < NEAR_LIMIT * room
 
     def _keep_inside(self, instrument: Instrument) -> float:
         """Move a contract's price inside its limits, which may have changed. Return its distance from the nearer one,

@@ -227,6 +227,14 @@ async def test_chance_locks_no_book_after_a_trend_that_ended_far_from_the_limits
     assert all(one.bids and one.asks for one in running.submitted if one.instrument_id == "DCE.tight")
 
 
+async def test_a_price_does_not_bounce_off_its_limit_on_the_day_after_a_limit_scenario(running: Exchange) -> None:
+    running.do(SetScenario("SHFE.cu", LIMIT_UP))
+    await running.play(75)
+    running.settle({NEAR: 7_001, FAR: 7_001})
+    running.do(SetGeneratorProfile("SHFE.cu", [SCALE // 50, SCALE, 10 * SCALE, 1_000 * SCALE, 0]))
+    assert {prices[NEAR] for prices in await running.play(20)} <= {7_699, 7_700, 7_701}
+
+
 async def test_a_price_that_a_new_limit_has_passed_does_not_bounce_off_it(running: Exchange) -> None:
     running.do(SetGeneratorProfile("SHFE.cu", [SCALE // 50, SCALE, 10 * SCALE, 1_000 * SCALE, 0]))
     await running.play(10)
