@@ -12,6 +12,7 @@ fill them at the quoted price, and an entrant's order passes other users' (RULES
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -35,6 +36,7 @@ from node.exchange.events import (
     TradeExecuted,
 )
 from node.exchange.machine import Machine
+from node.exchange.markets.snapshot_orders import FILLED_LEVELS
 from node.exchange.types import Offset, Phase, PriceType, TimeCondition, VolumeCondition
 
 _SIDES: Final = (1, -1)
@@ -291,11 +293,11 @@ class Book(Checker):
                 f"trade {event.trade_id} filled order {maker} at {event.price_ticks}, but {due} had priority"
             )
         elif contested and taker == _MARKET:
-            quoted = any(way * (quote - event.price_ticks) >= 0 for quote in _quotes(command, event.instrument_id, way))
+            quoted = event.price_ticks in _quotes(command, event.instrument_id, way)
             if not quoted or way * (event.price_ticks - first.price) < 0:
                 self._report_entry(
                     f"trade {event.trade_id} filled order {maker} of {first.price} at {event.price_ticks}, which is "
-                    "beyond its limit or better than the market's quote"
+                    "beyond its limit or not the market's quote"
                 )
         elif first.price != event.price_ticks:
             self._report_entry(
@@ -358,11 +360,14 @@ def _contested(machine: Machine) -> set[str]:
     return {name for name, instrument in machine.instruments.items() if instrument.contested}
 
 
-def _quotes(command: Command, instrument_id: str, direction: int) -> list[int]:
-    """Return the best bids (+1) or asks (-1) that a command plays in an instrument."""
-    played = command.snapshots if isinstance(command, PlayMoment) else [command]
-    own = [one for one in played if isinstance(one, PlaySnapshot) and one.instrument_id == instrument_id]
-    return [price for one in own for price, _ in (one.bids if direction > 0 else one.asks)[:1]]
+def _quotes(command: Command, instrument_id: str, direction: int) -> Iterator[int]:
+    """Yield the prices of the bids (+1) or asks (-1) that a command plays in an instrument, including made-up ones."""
+    for one in command.snapshots if isinstance(command, PlayMoment) else [command]:
+        if isinstance(one, PlaySnapshot) and one.instrument_id == instrument_id:
+            prices = [price for price, _ in (one.bids if direction > 0 else one.asks)]
+            yield from prices
+            if prices and one.filler_lots:
+                yield from (prices[-1] - direction * ticks for ticks in range(1, FILLED_LEVELS - len(prices) + 1))
 
 
 def _depth_of_users(instrument: Instrument, direction: int) -> dict[int, int]:

@@ -149,15 +149,10 @@ class Market(Checker):
             self._check_own(line, held, self._end)
 
     def _expected(self, instrument: Instrument, start_ns: int) -> list[dict[str, Any]]:
-        """Return the bars that may have closed for a period. A bust within the period has reached them, and one at its
-        end may have.
-        """
+        """Return the bars that may have closed for a period, without the trades that were busted within it."""
         name, end_ns = instrument.instrument_id, start_ns - start_ns % PERIOD_NS + PERIOD_NS
-        busts = {number: time_ns for (busted_in, number), time_ns in self._busted.items() if busted_in == name}
-        earlier = {number for number, time_ns in busts.items() if time_ns < end_ns}
-        choices = [earlier] if len(earlier) == len(busts) else [earlier, set(busts)]
-        bars = self._bars.get((name, start_ns), {0: _Bar()})
-        return [bar.fields(instrument, without) for bar in bars.values() for without in choices]
+        busted = {number for (where, number), time_ns in self._busted.items() if where == name and time_ns < end_ns}
+        return [bar.fields(instrument, busted) for bar in self._bars.get((name, start_ns), {0: _Bar()}).values()]
 
     def _check_own(self, line: int, held: Held, machine: Machine) -> None:
         account_id = held.account_id

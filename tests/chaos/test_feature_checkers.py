@@ -63,8 +63,8 @@ def test_the_market_may_not_trade_ahead_of_a_better_price() -> None:
     assert "filled the market at 19003" in problems(Book(), against_the_market(), trades_with(price_ticks=19_003))[0]
 
 
-@pytest.mark.parametrize(("ticks", "right"), [(6_994, True), (6_993, False), (7_001, False)])
-def test_in_a_contest_a_resting_order_fills_between_the_markets_quote_and_its_limit(ticks: int, right: bool) -> None:
+@pytest.mark.parametrize(("ticks", "right"), [(6_994, True), (6_993, False), (7_000, False)])
+def test_in_a_contest_a_resting_order_fills_at_the_markets_quote(ticks: int, right: bool) -> None:
     cup = PlayedCup()
     cup.place(cup.ada, BUY, 1, 7_000)
     cup.quote(6_990, 6_994, (6_998, 1, SELL))
