@@ -318,7 +318,7 @@ LIMITS: Final = (
     LimitSpec("key_addresses", "allowed addresses of an API key", REQUEST, credentials.KEY_ADDRESSES_MAX, REFUSED),
     LimitSpec("head_bytes", "bytes of request line and headers", REQUEST, defaults.HEAD_BYTES_MAX, "431"),
     LimitSpec("body_bytes", "bytes of body", REQUEST, "api.body_bytes_max", "413"),
-    LimitSpec("head_seconds", "seconds until a new connection sends its first bytes", REQUEST,
+    LimitSpec("head_seconds", "seconds for a new connection's first bytes, or its WebSocket handshake", REQUEST,
               int(defaults.HEAD_TIMEOUT_S), "closed"),
     LimitSpec("keep_alive_seconds", "seconds to send the headers, or to begin the next request", REQUEST,
               int(defaults.KEEP_ALIVE_S), "closed within a few more seconds"),
