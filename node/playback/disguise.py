@@ -89,7 +89,7 @@ class Disguise:
     def snapshots(self, day: Day, rows: Sequence[Snapshot]) -> list[Snapshot]:
         """Disguise the snapshots of `day`, which is a day as the files have it."""
         move, shift = self._mover(day), self._shifts[day.contract.instrument_id]
-        before = self._prices_before[day.contract.instrument_id, day.trading_day]
+        before = self._prices_before.get((day.contract.instrument_id, day.trading_day), 0)  # 0 for imported history
         return [
             Snapshot(
                 row.time_ns + self._ns,
@@ -104,7 +104,7 @@ class Disguise:
                 row.volume,
                 row.turnover and row.turnover + shift * row.volume,
             )
-            for row in (_locked(day, before, rows) if day.period or not day.quoted else rows)
+            for row in (_locked(day, before, rows) if before and (day.period or not day.quoted) else rows)
         ]
 
     def bars(self, day: Day, bars: Sequence[Bar]) -> list[Bar]:
