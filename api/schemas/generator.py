@@ -7,7 +7,8 @@ from typing import Annotated, Literal
 from msgspec import Meta
 
 from api.schemas.trading import Body
-from node.exchange.markets.generator import HISTORY_DAYS_MAX, SEED_MAX
+from node.exchange.markets.generator import SEED_MAX
+from node.exchange.markets.generator_state import HISTORY_DAYS_MAX
 from node.terms.decimals import Exact
 
 ScenarioKind = Literal["trend", "volatility", "limit_up", "limit_down", "none"]

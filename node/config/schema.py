@@ -10,7 +10,7 @@ import msgspec
 from api.bodies.wrappable import Wrappable
 from api.settings import ApiSettings, FundingSettings, MailSettings
 from node.config.addresses import Address, BindAddress
-from node.exchange.markets.generator import HISTORY_DAYS_MAX
+from node.exchange.markets.generator_state import HISTORY_DAYS_MAX
 from node.exchange.trading_day.calendar import HOLIDAYS_MAX
 from node.exchange.types import INSTRUMENTS_MAX
 from node.runtime.logs import LogFormat

@@ -14,7 +14,7 @@ from node.exchange.contracts.instruments import Instrument
 from node.exchange.contracts.listing import ENDED
 from node.exchange.events import Event, GeneratorChanged
 from node.exchange.identity.logins import check_known
-from node.exchange.markets.generator_state import LIMIT_DOWN, LIMIT_UP, SCALE, TREND, VOLATILITY
+from node.exchange.markets.generator_state import HISTORY_DAYS_MAX, LIMIT_DOWN, LIMIT_UP, SCALE, TREND, VOLATILITY
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
@@ -24,7 +24,6 @@ from node.exchange.types import TEXT_MAX
 
 REPLAY_EXCHANGE: Final = "SIM"  # never generated, because `qaexchange replay` needs an empty book
 SEED_MAX: Final = 2**63 - 1
-HISTORY_DAYS_MAX: Final = 250
 CHANGE_MAX: Final = SCALE // 2
 FACTOR_MAX: Final = 20 * SCALE
 SECONDS_MAX: Final = 7 * DAY_SECONDS

@@ -8,6 +8,7 @@ TREND: Final = 1
 VOLATILITY: Final = 2
 LIMIT_UP: Final = 3
 LIMIT_DOWN: Final = 4
+HISTORY_DAYS_MAX: Final = 250
 SCALE: Final = 1_000_000  # profiles and scenario sizes are in millionths
 
 

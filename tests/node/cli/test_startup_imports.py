@@ -45,3 +45,7 @@ def test_status_runs_without_the_packages_that_are_slow_to_import(tmp_path: Path
 
 def test_status_does_not_import_server_packages() -> None:
     assert loaded("import node.cli.operations.status") & {"cryptography", "pysyncobj", *HISTORY, *HTTP_SERVER} == set()
+
+
+def test_status_does_not_import_the_state_machine() -> None:
+    assert "node" in loaded("import node.cli.operations.status\nassert 'node.exchange.state' not in sys.modules")
