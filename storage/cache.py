@@ -19,6 +19,7 @@ class Cache(Generic[K, V]):
         self._capacity = capacity
         self._lock = threading.Lock()
         self._values: OrderedDict[K, tuple[V, int]] = OrderedDict()
+        self._unused: set[K] = set()  # keys not used since the last `evict_unused`
         self.cost = 0
 
     def get(self, key: K) -> V | None:
@@ -27,12 +28,14 @@ class Cache(Generic[K, V]):
             if found is None:
                 return None
             self._values.move_to_end(key)
+            self._unused.discard(key)
             return found[0]
 
     def put(self, key: K, value: V, cost: int) -> None:
         with self._lock:
             self._forget(key)
             self._values[key] = (value, cost)
+            self._unused.discard(key)
             self.cost += cost
             while self.cost > self._capacity:
                 _, (_, freed) = self._values.popitem(last=False)
@@ -41,6 +44,13 @@ class Cache(Generic[K, V]):
     def forget(self, key: K) -> None:
         with self._lock:
             self._forget(key)
+
+    def evict_unused(self) -> None:
+        """Evict the values that were neither read nor stored since the previous call."""
+        with self._lock:
+            for key in self._unused:
+                self._forget(key)
+            self._unused = set(self._values)
 
     def _forget(self, key: K) -> None:
         found = self._values.pop(key, None)

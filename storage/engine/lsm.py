@@ -417,12 +417,13 @@ class Lsm:
         return state
 
     def sweep(self) -> None:
-        """Clean up: close expired read views, stop idle worker processes, and delete obsolete SSTables that no reader
-        uses any more. Raises WriteFailed.
+        """Clean up: close expired read views, stop idle worker processes, evict unused tables and blocks from the
+        caches, and delete obsolete SSTables that no reader uses any more. Raises WriteFailed.
         """
         self._flush_worker.stop_if_idle()
         self._compaction_worker.stop_if_idle()
         now = time.monotonic()
+        self._tables.evict_unused(now)
         with self._lock:
             self._readers.release_old(now)
             numbers = self._readers.free()

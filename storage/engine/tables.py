@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_left
 from collections.abc import Iterator
 from itertools import chain
 from pathlib import Path
+from typing import Final
 
 from storage.cache import Cache
 from storage.engine.block import ABSENT, Absent, Row, Rows
 from storage.engine.manifest import Erasure, State
 from storage.engine.sstable import Blocks, TableInfo, TableReader, overlapping
+
+UNUSED_S: Final = 60.0  # a table or block leaves its cache if it is not used for this long, or at most twice as long
 
 
 class Tables:
@@ -20,6 +24,7 @@ class Tables:
         self._directory = directory
         self.blocks: Blocks = Cache(block_cache_bytes)
         self._readers: Cache[int, TableReader] = Cache(open_max)
+        self._evicted_at = -math.inf
 
     def reader(self, info: TableInfo) -> TableReader:
         """Return the cached reader of a table, opening it if needed. Raises DamagedHistory, UnknownFormat,
@@ -42,6 +47,17 @@ class Tables:
         descriptor.
         """
         self._readers.forget(number)
+
+    def evict_unused(self, now: float) -> None:
+        """Free the tables and blocks that are no longer read. Call this regularly; `now` is a monotonic time.
+
+        Most tables are read only while they are new. Their indexes would otherwise take up memory until the cache is
+        full.
+        """
+        if now - self._evicted_at >= UNUSED_S:
+            self._evicted_at = now
+            self._readers.evict_unused()
+            self.blocks.evict_unused()
 
 
 class Part:

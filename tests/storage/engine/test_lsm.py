@@ -18,6 +18,7 @@ from storage.engine import manifest
 from storage.engine.lsm import Lsm
 from storage.engine.maintenance import Maintenance
 from storage.engine.options import Options
+from storage.engine.tables import UNUSED_S
 from storage.errors import DamagedHistory, DirectoryInUse, TooManyViews, UnknownFormat, ViewExpired, WriteFailed
 
 SMALL = Options(memtable_bytes=20_000, block_bytes=512, table_bytes=4_000, level1_bytes=16_000)
@@ -63,6 +64,34 @@ def test_a_row_is_found_in_memory_in_a_table_and_after_a_compaction(lsm: Lsm) ->
     settle(lsm)
     assert lsm.stats().counters.compactions > 0
     assert (lsm.get(b"a"), lsm.get(key(700)), lsm.get(b"c")) == (b"1", b"700 of the entry", None)
+
+
+@pytest.mark.skipif(not Path("/proc/self/fd").is_dir(), reason="lists open files through /proc")
+def test_tables_and_blocks_that_are_no_longer_read_leave_the_memory(lsm: Lsm, tmp_path: Path) -> None:
+    def open_tables() -> int:
+        paths = (os.path.realpath(link) for link in Path("/proc/self/fd").iterdir())
+        return sum(path.startswith(str(tmp_path)) and path.endswith(".sst") for path in paths)
+
+    def sweep(periods: float) -> None:
+        with mock.patch("storage.engine.lsm.time", monotonic=lambda: began + periods * UNUSED_S):
+            lsm.sweep()
+
+    fill(lsm, 1, 3000)
+    lsm.flush()
+    settle(lsm)
+    rows, began = everything(lsm), time.monotonic()
+    tables, block_bytes = open_tables(), lsm.stats().block_cache_bytes
+    assert tables == sum(lsm.stats().tables) > 5
+    for periods in (1.1, 1.2, 2.0):
+        sweep(periods)
+        assert (open_tables(), lsm.stats().block_cache_bytes) == (tables, block_bytes)
+    assert lsm.get(key(700)) == rows[key(700)]
+    sweep(2.2)
+    assert open_tables() == 1
+    assert 0 < lsm.stats().block_cache_bytes < 2 * SMALL.block_bytes
+    sweep(3.3)
+    assert (open_tables(), lsm.stats().block_cache_bytes) == (0, 0)
+    assert everything(lsm) == rows
 
 
 def test_the_newest_version_wins_in_every_level(lsm: Lsm) -> None:
