@@ -70,7 +70,6 @@ class JobRunner:
         """
         self._memory_bytes = memory_bytes
         self._cache = FrameCache(memory_bytes // 2)
-        self._tables: dict[str, Tables] = {}
 
     def answer(self, job: Job, memory: Sequence[Row]) -> tuple[Header, list[bytes]]:
         """Run one query, export or row-range job, and return the response's header and body. All expected errors except
@@ -164,7 +163,8 @@ class JobRunner:
         return Header(row_count=count), body
 
     def _tables_of(self, job: Job) -> Tables:
-        return self._tables.setdefault(job.directory, Tables(Path(job.directory), OPEN_TABLES, BLOCK_CACHE_BYTES))
+        """Return the SSTables for one job. If they stayed open longer, deleted ones would keep their disk space."""
+        return Tables(Path(job.directory), OPEN_TABLES, BLOCK_CACHE_BYTES)
 
     def _sources(self, job: Job) -> list[Source]:
         tables = self._tables_of(job)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -163,3 +164,19 @@ async def test_unflushed_rows_are_read_if_a_json_escape_precedes_the_table_name(
         for name in (rb"\ntrades", rb"\ttrades", rb" \u0074rades", rb" \"trades\""):
             answer = await built.queries.ask(b'{"query_type": {"Sql": {"query": "SELECT seq FROM%b"}}}' % name, ALL)
             assert answer.row_count == 10, name
+
+
+def open_tables(pid: int) -> list[str]:
+    paths = map(os.path.realpath, Path(f"/proc/{pid}/fd").iterdir())
+    return [path for path in paths if path.endswith(".sst")]
+
+
+async def test_an_idle_worker_keeps_no_table_open(tmp_path: Path) -> None:
+    """An open table would keep its disk space after a compaction has deleted it."""
+    async with site(tmp_path) as built:
+        built.write(1, 100)
+        built.history.lsm.flush()
+        for _ in range(2):  # the worker cleans up after it has responded; the second query reads only its cache
+            assert await built.count() == (1_000, 100)
+        (worker,) = built.queries._idle
+        assert open_tables(worker._process.pid) == []
