@@ -31,3 +31,10 @@ def test_without_named_limits_it_is_locked_at_an_extreme_far_from_the_previous_c
 
 def test_a_recorded_book_stays_as_it_is() -> None:
     assert sides([2_100], lower_limit=1_900, upper_limit=2_100) == [BOTH]
+
+
+def test_a_day_of_imported_history_is_hidden_but_never_locked() -> None:
+    friday = replace(MONDAY, trading_day=2024_01_05, quoted=False, lower_limit=1_900, upper_limit=2_100)
+    rows = snapshots_of([Bar(0, *[2_100] * 4, 50)], 1)
+    hidden = Disguise([MONDAY]).snapshots(friday, rows)
+    assert [(bool(row.bids), bool(row.asks)) for row in hidden[:-1]] == [BOTH, BOTH]
