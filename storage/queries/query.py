@@ -45,6 +45,7 @@ from storage.schema import Access
 COLUMNS_MAX: Final = 100  # columns in one list of a request
 VALUES_MAX: Final = 10_000  # values in one IN list
 ROWS_MAX: Final = 1_000_000
+ERROR_CHARACTERS_MAX: Final = 1_000  # enough to list the columns of any table
 INT64_MAX: Final = 2**63 - 1
 GRANULARITY_MAX: Final = 366 * 86_400  # seconds
 
@@ -277,7 +278,7 @@ def _resolve_names(condition: Filter, names: NameResolver) -> Filter:
 
 
 def _first_line(error: Exception) -> str:
-    return str(error).strip().splitlines()[0][:300] if str(error).strip() else type(error).__name__
+    return str(error).strip().splitlines()[0][:ERROR_CHARACTERS_MAX] if str(error).strip() else type(error).__name__
 
 
 def visible(scope: Scope, name: str) -> tuple[frozenset[str] | None, bool]:

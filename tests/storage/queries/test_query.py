@@ -414,3 +414,10 @@ def test_an_oversized_query_is_rejected_and_a_narrower_one_succeeds() -> None:
     one = [{"column": "instrument_id", "op": "Eq", "value": {"String": "b"}}]
     narrow = {"query_type": {"Structured": {"from": "trades"}}, "filters": one}
     assert len(ask(source, narrow)) == 12
+
+
+@pytest.mark.parametrize("table", history.BY_NAME)
+def test_the_error_for_an_unknown_column_lists_every_column(table: str) -> None:
+    with pytest.raises(BadQuery) as refused:
+        ask(view(), {"query_type": {"Sql": {"query": f"SELECT nope FROM {table}"}}})
+    assert [name for name in history.BY_NAME[table].names if f'"{name}"' not in str(refused.value)] == []
