@@ -43,8 +43,9 @@ def skip_or_fail(what: str) -> None:
     pytest.skip(f"the web pages are not tested: {what}")
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def browser() -> Iterator[Any]:
+    """Yield Chromium. It closes after this package's tests, because Playwright's event loop blocks any other."""
     chromium = shutil.which("chromium")
     if chromium is None:
         skip_or_fail("Chromium is missing; run apt-get install chromium fonts-noto-cjk")
