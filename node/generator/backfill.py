@@ -48,7 +48,7 @@ class Backfill(NamedTuple):
         return [command for command in self.steps() if command is not None]
 
     def steps(self) -> Iterator[ImportBars | ImportTicks | None]:
-        """Yield the same commands, and None wherever the caller may pause. All steps take about 0.2 seconds."""
+        """Yield the same commands, and None wherever the caller may pause."""
         month, made = self.contract.instrument_id, []
         for one in history.steps(self.days, self.profile, self.price_ticks, seed=self.seed, month=month):
             if one is not None:

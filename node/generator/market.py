@@ -141,6 +141,12 @@ def has_quotes(instrument: Instrument) -> bool:
     return played is not None and bool(played.bids.queues or played.asks.queues)
 
 
+def is_quoted(instrument: Instrument) -> bool:
+    """Return True if a market's quotes are in force. A contest's entrants keep them when others empty the book."""
+    played = instrument.played
+    return played is not None and bool(played.bid_ticks or played.ask_ticks or has_quotes(instrument))
+
+
 class _Month:
     """One contract month's simulated order book, and the offset of its price from the product's shared price."""
 
@@ -232,9 +238,7 @@ class _Product:
         awaited = any(
             one.status != Status.FINISHED and one.includes(instrument) for one in state.contests.by_id.values()
         )
-        if played is not None and (
-            instrument.contested or awaited or played.bid_ticks or played.ask_ticks or has_quotes(instrument)
-        ):
+        if played is not None and (instrument.contested or awaited or is_quoted(instrument)):
             price = played.mark_ticks or played.price_ticks  # unlike the last price, users cannot have moved these
         elif played is not None or (instrument.day_volume and not awaited):
             price = instrument.last_ticks

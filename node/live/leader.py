@@ -25,7 +25,7 @@ from node.exchange.machine import Machine
 from node.exchange.markets.snapshot_orders import next_number
 from node.exchange.trading_day.calendar import SECOND_NS
 from node.exchange.types import AnnouncementKind, AnnouncementPriority
-from node.generator.market import has_quotes
+from node.generator.market import is_quoted
 from node.live import day_terms
 from node.live.hours import real_hours, trading_day, within
 from node.messages.render import english
@@ -110,7 +110,7 @@ class LivePrices:
         for name in names:
             self._heard_ns.pop(name, None)
         others = (self._machine.instruments.get(name) for name in self._heard_ns)
-        if not any(one is not None and has_quotes(one) for one in others):  # a living source names its own again
+        if not any(one is not None and is_quoted(one) for one in others):  # a living source names its own again
             self._heard_ns, self._has_told = {}, False
             await self._submit([WithdrawAnnouncement(number) for number in self._alarms()])
 
@@ -168,7 +168,7 @@ class LivePrices:
     def _has_live_quotes(self, instrument: Instrument) -> bool:
         played = instrument.played
         is_live = played and not played.generated and instrument.instrument_id not in self._machine.playback.instruments
-        return bool(is_live) and has_quotes(instrument)
+        return bool(is_live) and is_quoted(instrument)
 
     def _is_open(self, name: str) -> bool:
         instrument = self._machine.instruments.get(name)
@@ -191,7 +191,7 @@ class LivePrices:
         return [
             PlaySnapshot(name, next_number(machine, name), [], [], [], played.open_interest)
             for name in names
-            if (played := machine.instruments[name].played) is not None and has_quotes(machine.instruments[name])
+            if (played := machine.instruments[name].played) is not None and is_quoted(machine.instruments[name])
         ]
 
     def _alarms(self) -> list[int]:

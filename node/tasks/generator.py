@@ -32,8 +32,9 @@ from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import CommandRejected
 from node.exchange.machine import Machine
 from node.exchange.markets import generator, snapshot_orders
+from node.exchange.rejects import SETTLEMENT_IN_PROGRESS
 from node.generator import backfill
-from node.generator.market import GeneratedMarket, has_quotes
+from node.generator.market import GeneratedMarket, has_quotes, is_quoted
 from node.generator.months import StandingCounts
 from node.generator.profile import STEP_NS, draw_seed
 from node.messages.render import english
@@ -162,7 +163,8 @@ class MarketGenerator:
         finally:
             self._resolved(market, snapshots)
         for history in self._histories[:HISTORIES_PER_STEP]:
-            await self._submit(await _in_slices(history))
+            if not await self._submit(await _in_slices(history)):
+                return
             self._backfilled.add(history.contract.instrument_id)
             self._histories = self._histories[1:]
 
@@ -175,7 +177,7 @@ class MarketGenerator:
             return
         for code in dict.fromkeys(_CODE.findall(b"".join(commands))):
             instrument = on_demand.get(code)
-            if instrument is not None and not market.is_current(self._machine, instrument) and _orders(commands, code):
+            if instrument and not market.is_current(self._machine, instrument) and _has_order_for(code, commands):
                 self._wake(instrument)
 
     async def prepare_quotes(self, instrument_id: str) -> None:
@@ -201,8 +203,9 @@ class MarketGenerator:
         machine = self._machine
         if machine.imports.has(instrument_id) or not machine.generator.history_days:
             return True
-        if machine.generator.running and machine.settlements.running is not None and self._replica.leads():
-            return False
+        if machine.settlements.running is not None and self._market is not None:
+            months = self._market.listing.products.get(generator.product_of(machine.instruments[instrument_id]))
+            return not (months and months.on_demand)
         if self._requested(instrument_id) is None:
             return True
         await self.prepare_quotes(instrument_id)
@@ -210,7 +213,8 @@ class MarketGenerator:
             async with self._charts:
                 if (history := self._requested(instrument_id)) is not None:
                     with trio.CancelScope(shield=True):  # half a history would never be completed
-                        await self._submit(await _in_slices(history))
+                        if not await self._submit(await _in_slices(history)):
+                            return False
                     self._backfilled.add(instrument_id)
                 return self._replica.leads()
         return False
@@ -283,18 +287,22 @@ class MarketGenerator:
             for name, instrument in machine.instruments.items()
             if (played := instrument.played) is not None
             and played.generated
-            and has_quotes(instrument)
+            and is_quoted(instrument)
             and not machine.playback.plays(name)
         ]
 
-    async def _submit(self, commands: Sequence[Command]) -> None:
+    async def _submit(self, commands: Sequence[Command]) -> bool:
+        """Return False if a settlement began before the commands were applied, so that they must be sent again."""
         if not commands:
-            return
+            return True
         for receipt in await self._replica.submit([encode_command(command) for command in commands]):
             event = receipt.result[0]
+            if isinstance(event, CommandRejected) and event.code == SETTLEMENT_IN_PROGRESS.code:
+                return False
             if isinstance(event, CommandRejected) and (reason := english(event.detail)) != self._logged:
                 self._logged = reason
                 log.warning("a command of the market generator was rejected: %s", reason)
+        return True
 
 
 async def _in_slices(history: backfill.Backfill) -> list[Command]:
@@ -312,7 +320,7 @@ async def _in_slices(history: backfill.Backfill) -> list[Command]:
     return commands
 
 
-def _orders(commands: Sequence[bytes], code: bytes) -> bool:
+def _has_order_for(code: bytes, commands: Sequence[bytes]) -> bool:
     """Return True if one of the commands that name a contract code is an order."""
     naming = (raw for raw in commands if len(raw) <= ORDER_BYTES_MAX and code in raw)
     return any(isinstance(decode_command(raw), (PlaceOrder, PlaceConditional)) for raw in naming)

@@ -16,7 +16,7 @@ from node.config.loader import config_of
 from node.config.schema import DemoConfig
 from node.exchange import rejects
 from node.exchange.admin.contests import Status
-from node.exchange.codec import decode_command
+from node.exchange.codec import decode_command, encode_command
 from node.exchange.commands import (
     CreateContest,
     ImportBars,
@@ -28,6 +28,7 @@ from node.exchange.commands import (
     SetGenerator,
     SetGeneratorProfile,
     SetScenario,
+    SettleDay,
     StartPlayback,
 )
 from node.exchange.events import CommandRejected
@@ -289,6 +290,31 @@ async def test_users_cannot_set_the_price_from_which_the_market_continues(stops:
     exchange.do(SetGenerator(True, 7))
     exchange.elect()
     assert abs((await exchange.play(0.5))[-1][NEAR] - before) < 10
+
+
+async def test_a_stopped_market_withdraws_the_entrants_quotes_although_users_have_emptied_the_book() -> None:
+    exchange = Exchange(level=9)
+    exchange.do(SetGenerator(True, 7))
+    await exchange.play(2)
+    for direction in (SELL, SELL, BUY, BUY):
+        exchange.place(exchange.account(10**9), direction, 500, 7_000 + 500 * direction, time_condition=1)
+    played = exchange.machine.instruments[NEAR].played
+    assert exchange.levels(NEAR) == (0, 0)
+    assert played.quotes(BUY)
+    exchange.do(SetGenerator(False))
+    await exchange.play(0.5)
+    assert not played.quotes(BUY)
+
+
+async def test_a_settlement_does_not_hold_up_a_chart_that_gets_no_history(monkeypatch: pytest.MonkeyPatch) -> None:
+    exchange = Exchange(level=8)
+    exchange.do(SetGenerator(True, 7, 1))
+    await exchange.play(0.5)
+    monkeypatch.setattr("node.exchange.trading_day.settlement.STEPS_PER_COMMAND", 1)
+    machine = exchange.machine
+    machine.apply(machine.index + 1, machine.time_ns + 1, [encode_command(SettleDay(machine.trading_day))])
+    assert machine.settlements.running is not None
+    assert await exchange.task.prepare_chart(REPLAY)
 
 
 @pytest.mark.parametrize(("contest", "start"), [(True, 7_000), (False, 6_300)])

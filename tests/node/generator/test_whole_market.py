@@ -269,6 +269,26 @@ async def test_a_chart_whose_history_was_not_committed_must_be_requested_again(a
     assert exchange.machine.imports.has(name)
 
 
+async def test_a_history_that_a_settlement_interrupts_must_be_requested_again(autojump_clock: object) -> None:
+    exchange = await Exchange(20270105).start(history_days=2)
+    exchange.buy(name := "DCE.i2709")
+    machine = exchange.machine
+
+    async def submit_during_a_settlement(raws: Sequence[bytes]) -> list[Receipt]:
+        with mock.patch("node.exchange.trading_day.settlement.STEPS_PER_COMMAND", 1):
+            exchange.do(commands.SettleDay(machine.trading_day))
+        results = machine.apply(machine.index + 1, machine.time_ns + 1, raws)
+        return [Receipt(machine.index, 1, machine.time_ns, b"", events) for events in results]
+
+    with mock.patch.object(exchange, "submit", submit_during_a_settlement):
+        assert not await exchange.task.prepare_chart(name)
+    assert not await exchange.task.prepare_chart(name)
+    while machine.settlements.running is not None:
+        exchange.do(commands.AdvanceClock())
+    assert await exchange.task.prepare_chart(name)
+    assert machine.imports.has(name)
+
+
 async def test_volume_and_open_interest_move_to_the_next_main_month() -> None:
     exchange = await Exchange(20261214).start()
     products, listed = ("DCE.m", "SHFE.rb"), exchange.machine.instruments  # one is always quoted, and one unused
