@@ -156,6 +156,8 @@ def run(
         raise typer.BadParameter(
             "--wait, --min-faults, --distinct-orders, --no-ctp and the thresholds apply to a program; add `-- COMMAND`"
         )
+    if distinct_orders and max_duplicates is not None:
+        raise typer.BadParameter("--distinct-orders fails on the first duplicate; remove it or --max-duplicates")
     if word and shutil.which(word[0]) is None:
         raise typer.BadParameter(f"COMMAND: {word[0]!r} is not an executable file, here or on the PATH")
     program = (

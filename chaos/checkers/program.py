@@ -342,7 +342,7 @@ class _Inquiry:
         if is_guess and (doubtful := len(list(self._repeated())) - len(list(self.duplicates()))):
             yield (
                 f"equal orders after a fault that may be intended: {doubtful}; a duplicate could hide there, so give "
-                "each order another volume, and add --distinct-orders"
+                "each order a different volume, and add --distinct-orders"
             )
         if not self._exit and (end := self._facts.phases.get("exited")) and end.status not in STOPPED_STATUSES:
             yield f"after SIGINT, the program exited with status {end.status}; see its output"

@@ -82,10 +82,10 @@ def market_command(rng: random.Random, cup: PlayedCup) -> commands.Command:
     return commands.PlayMoment(RECORDING, at, at + 1, [snapshot]) if cup.machine.playback.plays(CU) else snapshot
 
 
-def result_of_ada(seed: int, crowd_seed: int | None, level: int = NEWEST.level) -> list:
+def result_of_ada(seed: int, others_seed: int | None, level: int = NEWEST.level) -> list:
     """Play the market and Ada's orders of `seed`, between other users' orders. Return all that happened to her."""
     cup, happened = PlayedCup(level=level), []
-    machine, market, own, crowd = cup.machine, *map(random.Random, (f"market {seed}", f"Ada {seed}", crowd_seed))
+    machine, market, own, others = cup.machine, *map(random.Random, (f"market {seed}", f"Ada {seed}", others_seed))
     start(cup, "recording" if seed % 2 else "generator")
     cup.do(commands.AdjustCash(cup.bo, 10**7 * YUAN, "enough for large orders"))
     cup.do(commands.AdjustCash(cup.ada, own.choice((200_000, 10**7)) * YUAN, "little or much"))
@@ -101,10 +101,10 @@ def result_of_ada(seed: int, crowd_seed: int | None, level: int = NEWEST.level) 
                 happened.append((step, "rejection", one.code))
 
     def let_others_trade() -> None:
-        for _ in range(0 if crowd_seed is None else crowd.randint(0, 2)):
+        for _ in range(0 if others_seed is None else others.randint(0, 2)):
             note(
                 cup.do(
-                    entrant_command(crowd, machine, crowd.choice((cup.bo, cup.friend, cup.outsider)), cup.instrument)
+                    entrant_command(others, machine, others.choice((cup.bo, cup.friend, cup.outsider)), cup.instrument)
                 )
             )
 
@@ -129,7 +129,7 @@ def test_other_users_orders_change_nothing_for_an_entrant(seed: int) -> None:
     assert result_of_ada(seed, seed) == alone
 
 
-def test_they_do_at_level_8() -> None:
+def test_other_users_orders_change_an_entrants_result_at_level_8() -> None:
     assert result_of_ada(0, 0, level=8)[-1] != result_of_ada(0, None, level=8)[-1]
 
 
