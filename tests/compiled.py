@@ -7,6 +7,7 @@ compiled module pass only on the build of `tests.node.native.line_coverage`.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 
 import pytest
@@ -19,6 +20,14 @@ if not loader.use():
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     items[:] = [item for item in items if item.get_closest_marker("interpreted") is None]
+
+
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    """Add each costly test that has passed to the file QAEXCHANGE_PASSED, for `--leave-out`."""
+    path = os.environ.get("QAEXCHANGE_PASSED")
+    if path and report.when == "call" and report.passed and "integration" in report.keywords:
+        with open(path, "a", encoding="utf-8") as file:
+            print(report.nodeid, file=file)
 
 
 @pytest.fixture(autouse=True)

@@ -51,6 +51,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--million", action="store_true", help="fuzz the exchange with a million commands, not 60 000")
     parser.addoption("--integration", action="store_true", help="run the costly tests too, as CI does")
     parser.addoption("--slow", action="store_true", help="run all tests, including those too slow for CI")
+    parser.addoption("--leave-out", type=Path, metavar="FILE", help="deselect the tests whose ids this file lists")
 
 
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int | None:
@@ -155,6 +156,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
                 item.add_marker(pytest.mark.skip(reason="too slow for CI; --slow runs it"))
         if not (config.getoption("--integration") or config.option.markexpr or config.option.keyword):
             leave_out_costly(config, items)
+    if path := config.getoption("--leave-out"):
+        listed = set(path.read_text("utf-8").splitlines())
+        deselect(config, items, {item for item in items if item.nodeid in listed})
     workers = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
     if workers > 1:
         items[:] = long_ones_first(items, workers)
@@ -164,8 +168,12 @@ def leave_out_costly(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Deselect the tests with the mark `integration`, except in files that the command line names."""
     named = {(config.invocation_params.dir / word.partition("::")[0]).resolve() for word in config.args}
     costly = {item for item in items if item.get_closest_marker("integration") and item.path.resolve() not in named}
-    config.hook.pytest_deselected(items=list(costly))
-    items[:] = [item for item in items if item not in costly]
+    deselect(config, items, costly)
+
+
+def deselect(config: pytest.Config, items: list[pytest.Item], unwanted: set[pytest.Item]) -> None:
+    config.hook.pytest_deselected(items=list(unwanted))
+    items[:] = [item for item in items if item not in unwanted]
 
 
 def long_ones_first(items: list[pytest.Item], workers: int) -> list[pytest.Item]:
