@@ -9,8 +9,11 @@ import msgspec
 
 from node.exchange import commands
 from node.exchange.codec import encode_command
+from node.exchange.levels.rules import NEWEST
 from node.exchange.types import ORDER_MATCHES_MAX, InstrumentStatus
+from tests.node.exchange.contracts import test_added_contracts
 from tests.node.exchange.driver import ALL, BUY, IOC, OPEN, SELL, Driver, copper
+from tests.node.exchange.levels.test_broken_invariants import band_outside_the_limits, holiday_during_an_auction
 from tests.node.exchange.stream.mixed import run_seed
 from tests.node.exchange.stream.runner import Entries
 
@@ -22,7 +25,10 @@ COMMANDS = 2_000
 def logs() -> dict[str, Entries]:
     """Return the logs by name."""
     found = {f"own-{seed}": run_seed(seed, COMMANDS).log for seed in SEEDS}
-    scripts = (narrowed_limits, relisting, derived_price, large_book)
+    scripts = (
+        narrowed_limits, relisting, derived_price, large_book, narrowed_band, auction_holiday, added_contract,
+        large_listing,
+    )  # fmt: skip
     return found | {f"own-{script.__name__.replace('_', '-')}": script() for script in scripts}
 
 
@@ -75,10 +81,33 @@ def large_book() -> Entries:
         [commands.SetInstrumentStatus(CU, InstrumentStatus.ACTIVE)],
         [commands.AdvanceClock()],
     ]
+    return _entries(exchange, *batches)
+
+
+def narrowed_band() -> Entries:
+    """Sell at the best bid after the price limits were narrowed past the price band."""
+    exchange, order = band_outside_the_limits(NEWEST.level)
+    return _entries(exchange, [order])
+
+
+def auction_holiday() -> Entries:
+    """Let a new holiday end a GTD order during an auction."""
+    exchange, calendar = holiday_during_an_auction(NEWEST.level)
+    return _entries(exchange, [calendar])
+
+
+def added_contract() -> Entries:
+    """Give an automatically listed contract a margin step that has passed, and then list it again by hand."""
+    return _entries(test_added_contracts.exchange(NEWEST.level), [test_added_contracts.OWN])
+
+
+def large_listing() -> Entries:
+    """List more instruments than rules level 8 allows."""
+    return _entries(Driver(), [copper(f"SHFE.c{number}", product="") for number in range(10_001)])
+
+
+def _entries(exchange: Driver, *batches: list[commands.Command]) -> Entries:
+    """Return an exchange's log, and one more entry for each batch."""
     index, time_ns = exchange.machine.index, exchange.machine.time_ns
     later = [(index + n, time_ns + n, list(map(encode_command, batch))) for n, batch in enumerate(batches, 1)]
-    return _entries(exchange) + later
-
-
-def _entries(exchange: Driver) -> Entries:
-    return [(index, time_ns, [raw]) for index, time_ns, raw in exchange.log]
+    return [(index, time_ns, [raw]) for index, time_ns, raw in exchange.log] + later
