@@ -103,7 +103,7 @@ def added_contract() -> Entries:
 
 def large_listing() -> Entries:
     """List more instruments than rules level 8 allows."""
-    return _entries(Driver(), [copper(f"SHFE.c{number}", product="") for number in range(10_001)])
+    return _entries(Driver(), [copper(f"SHFE.cu{number}") for number in range(10_001)])
 
 
 def _entries(exchange: Driver, *batches: list[commands.Command]) -> Entries:

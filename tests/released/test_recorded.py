@@ -67,7 +67,7 @@ def test_each_release_has_a_log_at_its_own_level(rules: Rules) -> None:
 @pytest.mark.parametrize("rule", CHANGED_RULES)
 def test_reverting_a_rule_of_the_last_release_changes_a_hash(rule: str) -> None:
     levels = [*LEVELS[: PREVIOUS.level], LAST._replace(**{rule: getattr(PREVIOUS, rule)})]
-    for recorded in map(read, sorted(own_logs(LAST), key=lambda path: path.stat().st_size)):
+    for recorded in map(read, sorted(own_logs(LAST), key=lambda path: "large" in path.name)):
         machine = Machine(levels)
         for entry, expected in zip(recorded.entries, recorded.hashes, strict=True):
             machine.apply(*entry)
