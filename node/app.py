@@ -351,9 +351,9 @@ class Node:
         recordings = SharedFiles(
             opening.store_of(config, name), self._others, self._own_token, client_tls.trust(config)
         )
-        self._player = Player(self.replica, self.machine, recordings, config.data_dir)
-        hub.on_published(self._player.entry_applied)
         log_clock = CorrectedClock(clock, self.replica.log_time_ns)
+        self._player = Player(self.replica, self.machine, recordings, config.data_dir, log_clock)
+        hub.on_published(self._player.entry_applied)
         self._live = LivePrices(self.replica, self.machine, log_clock, config.contracts)
         self.context = ApiContext(
             node=name,

@@ -33,6 +33,7 @@ from node.playback.contracts import Configured
 from node.runtime.clock import Clock
 from node.runtime.logs import fields
 from node.tasks.advance_clock import Proposer
+from node.tasks.contest_work import finish_due_work
 from qaexchange.bodies.admin.live import LiveSnapshot
 
 log = logging.getLogger(__name__)
@@ -68,6 +69,7 @@ class LivePrices:
         return bool(self._alarms())
 
     async def play(self, request: PlayLive, by: str) -> dict[str, str]:
+        await finish_due_work(self._replica, self._machine, self._clock)
         machine, now_ns = self._machine, self._clock.wall_ns()
         self._silence_s, self._any_time = request.silence_s, request.any_time
         self._follow(request.instruments)

@@ -19,6 +19,7 @@ import trio
 from api.ports import RecordingRefused
 from consensus.errors import ConsensusError
 from node.exchange import rejects
+from node.exchange.admin import contest_market
 from node.exchange.codec import CodecError, decode_command, encode_command
 from node.exchange.commands import Command, PlayMoment, StartPlayback
 from node.exchange.events import CommandRejected
@@ -30,8 +31,10 @@ from node.messages.render import english
 from node.playback import opening, schedule
 from node.playback.files import BadFile, Manifest, Moment
 from node.playback.peers import SharedFiles
+from node.runtime.clock import Clock, SystemClock
 from node.runtime.logs import fields
 from node.tasks.advance_clock import Proposer
+from node.tasks.contest_work import finish_due_work
 
 log = logging.getLogger(__name__)
 
@@ -116,8 +119,11 @@ class Player:
     (`api.ports.PlayerPort`).
     """
 
-    def __init__(self, replica: Proposer, machine: Machine, shared: SharedFiles, data_dir: Path) -> None:
+    def __init__(
+        self, replica: Proposer, machine: Machine, shared: SharedFiles, data_dir: Path, clock: Clock | None = None
+    ) -> None:
         self._replica = replica
+        self._clock = clock or SystemClock()
         self._machine = machine
         self._files = shared
         self._data_dir = data_dir
@@ -219,7 +225,9 @@ class Player:
     async def _play_or_wait(self) -> None:
         playback = self._machine.playback
         try:
-            await self._play()
+            await finish_due_work(self._replica, self._machine, self._clock)
+            if playback.active:
+                await self._play()
         except ConsensusError as error:  # includes an unknown outcome; the state tells what was played
             log.debug("could not play the recording", extra=fields(why=error))
             await trio.sleep(RETRY_S)
@@ -305,7 +313,8 @@ class Player:
             await self._sleep(wait_s)
             return
         due = [first]
-        if not playback.until_ns:  # in a step, each snapshot gets its own log entry, and therefore its own tick
+        # Each snapshot gets its own log entry in a step, for its own tick, and in a contest, for `finish_due_work`.
+        if not (playback.until_ns or contest_market.has_private_round(self._machine)):
             for command in commands:
                 if not isinstance(command, PlayMoment) or self._pacer.wait_s(command, speed) > 0:
                     break

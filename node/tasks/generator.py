@@ -41,6 +41,7 @@ from node.messages.render import english
 from node.runtime.clock import Clock
 from node.runtime.logs import fields
 from node.tasks.advance_clock import Proposer
+from node.tasks.contest_work import finish_due_work
 
 log = logging.getLogger(__name__)
 
@@ -128,6 +129,8 @@ class MarketGenerator:
         ConsensusError.
         """
         machine, settings = self._machine, self._machine.generator
+        if settings.running:
+            await finish_due_work(self._replica, machine, self._clock)
         if not (self._replica.leads() and machine.rules.has_market):
             self._market = None
             return

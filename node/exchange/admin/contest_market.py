@@ -58,6 +58,13 @@ def refresh(state: State) -> None:
             contest.tapes.pop(name, None)
 
 
+def has_private_round(state: State) -> bool:
+    """Return True if the entrants of a running round trade with their own copies of a played market."""
+    if not state.rules.private_markets:
+        return False
+    return any(one.has_market and one.running and not one.shares_book for one in state.contests.by_id.values())
+
+
 def _has_source(state: State, instrument: Instrument) -> bool:
     """Return True if a market is played in an instrument, or is about to be. Users can empty its book, so what counts
     is that the source goes on.

@@ -46,7 +46,7 @@ class Closing(NamedTuple):
 class Holding:
     """A long or short position in one instrument that a forced liquidation can close now."""
 
-    __slots__ = ("instrument", "lots", "opposite_ticks", "side")
+    __slots__ = ("closing_ticks", "instrument", "lots", "opposite_ticks", "side")
 
     def __init__(self, instrument: Instrument, side: PositionSide, own: Counter[Level] | None = None) -> None:
         """`own` counts the liquidation's resting orders per price level. They are not counterparties."""
@@ -57,6 +57,7 @@ class Holding:
         levels = (opposite.levels[key] for key in reversed(opposite.keys))
         best = next((level for level in levels if not own or level.count > own[level]), None)
         self.opposite_ticks = 0 if best is None else best.price_ticks  # 0: there is no counterparty
+        self.closing_ticks = 0  # the price at which an entrant's copy of the market takes any number of lots
 
     def after(self, lots: int) -> tuple[int, int]:
         """Return the margin that this position side would need, and the change in the account's balance, if `lots` were
@@ -190,6 +191,7 @@ def _groups(account: Account) -> tuple[list[Group], list[Instrument]]:
             holding = Holding(instrument, side, own)
             if private_orders.applies(account, instrument):
                 holding.opposite_ticks = private_orders.best_ticks(account, instrument, -side.direction, True)
+                holding.closing_ticks = private_orders.closing_ticks(instrument, -side.direction)
             elif instrument.played is not None and (worst := backstop(account, instrument, -side.direction)):
                 queues = instrument.played.side(side.direction).queues  # users' orders are no counterparty
                 holding.opposite_ticks = abs(max(queues)) if queues else worst
@@ -235,7 +237,7 @@ def _orders(holding: Holding, lots: int, towards_limit_ticks: int) -> list[Closi
     instrument, side = holding.instrument, holding.side
     direction = -side.direction
     limit = instrument.upper_limit_ticks if direction > 0 else instrument.lower_limit_ticks
-    price = (holding.opposite_ticks or instrument.last_ticks) + direction * towards_limit_ticks
+    price = holding.closing_ticks or (holding.opposite_ticks or instrument.last_ticks) + direction * towards_limit_ticks
     played = instrument.played
     if played is not None and played.mark_ticks and not holding.opposite_ticks:
         # The returning market would fill the order at any worse price.

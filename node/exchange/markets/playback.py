@@ -139,7 +139,7 @@ def play_moment(state: State, command: PlayMoment, raw: bytes, events: list[Even
         playback.until_ns = 0
     if playback.recorded_time:
         state.time_ns = max(state.time_ns + 1, command.time_ns)
-        timers.run_due(state, events, bool(command.snapshots))
+        timers.run_due(state, events, bool(command.snapshots) and not contest_market.has_private_round(state))
     for snapshot in command.snapshots:
         snapshot_orders.play(state, state.instrument(snapshot.instrument_id), snapshot, events)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from node.exchange.admin import contest_progress
+from node.exchange.admin import contest_market, contest_progress
 from node.exchange.commands import AdvanceClock
 from node.exchange.events import ClockAdvanced, Event
 from node.exchange.funds import closed_accounts, debtor_orders, liquidation, risk_monitor
@@ -42,6 +42,12 @@ def due_ns(state: State) -> int:
     return min(due, default=0)
 
 
+def closing_due_ns(state: State) -> int:
+    """Return the time at which conditional orders, risk checks or liquidations are next due, or 0 if none is."""
+    moments = triggers.due_ns(state), risk_monitor.due_ns(state), liquidation.due_ns(state)
+    return min([ns for ns in moments if ns], default=0)
+
+
 def _due_in_recorded_time(state: State) -> int:
     """Return the wall-clock time at which an AdvanceClock command is next needed, while the exchange's clock follows a
     replay of recorded market data.
@@ -52,7 +58,7 @@ def _due_in_recorded_time(state: State) -> int:
     for moment in (
         sessions.due_ns(state),
         settlement.due_ns(state),
-        triggers.due_ns(state),
+        closing_due_ns(state) if contest_market.has_private_round(state) else triggers.due_ns(state),
         contest_progress.due_ns(state),
         debtor_orders.due_ns(state),
     ):
@@ -69,7 +75,7 @@ def advance_clock(state: State, command: AdvanceClock, raw: bytes, events: list[
     recorded_time = state.playback.recorded_time
     if recorded_time and 0 < due_ns(state) <= state.real_ns:
         state.time_ns += 1
-    run_due(state, effects, not recorded_time)
+    run_due(state, effects, not recorded_time or contest_market.has_private_round(state))
     events.append(ClockAdvanced(state.trading_day))  # the response names the trading day after this work
     events += effects
 
@@ -79,6 +85,7 @@ def run_due(state: State, events: list[Event], checks_risk: bool) -> None:
 
     Risk checks and liquidations run only if `checks_risk` is set. While the exchange's clock follows recorded market
     data, they run only at the recording's timestamps, so that every replay liquidates accounts at the same times.
+    In a round with private fills they run between the snapshots instead, because they may take many commands.
     """
     settlement.advance(state, events)
     if state.settlements.running is None:  # everything else waits until the day is settled

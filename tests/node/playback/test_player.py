@@ -72,7 +72,7 @@ class Exchange:
         self._lost, self._rng = lost, random.Random(1)
         self._late: list[Sequence[bytes]] = []
         shared = SharedFiles(self.store, list, str, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
-        self.player = Player(self, self.machine, shared, directory)
+        self.player = Player(self, self.machine, shared, directory, self)
         self.do(*(commands.RaiseRules(rules.level) for rules in LEVELS[1:]))
 
     def leads(self) -> bool:
@@ -80,6 +80,9 @@ class Exchange:
 
     def status(self) -> Any:
         raise NotImplementedError
+
+    def wall_ns(self) -> int:
+        return MONDAY_NS + int(trio.current_time() * SECOND)
 
     async def submit(self, raws: Sequence[bytes], *, timeout_s: float | None = None) -> list[Any]:
         await trio.sleep(0.001)
@@ -92,8 +95,7 @@ class Exchange:
 
     def _apply(self, raws: Sequence[bytes]) -> list[list[Event]]:
         machine = self.machine
-        real_ns = max(machine.real_ns + 1, MONDAY_NS + int(trio.current_time() * SECOND))
-        results = machine.apply(machine.index + 1, real_ns, raws)
+        results = machine.apply(machine.index + 1, max(machine.real_ns + 1, self.wall_ns()), raws)
         self.events += [event for events in results for event in events]
         self.player.entry_applied()
         return results
