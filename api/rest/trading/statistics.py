@@ -35,19 +35,25 @@ ALL: Final = any_of(P.VIEW_STATISTICS)
 _FOUR_DECIMALS: Final = Decimal("0.0001")
 _HOUR: Final = 3_600 * 10**9
 # Every fill, and every position that expired with its instrument, with its profit since opening. Rows written before
-# rules level 3 have only the profit since the last settlement.
+# rules level 3 have only the profit since the last settlement. `opened` is negative for lots that were closed. It
+# counts expired lots by their position, because older rules wrote no fill for them.
 _CLOSINGS: Final = f"""(
     SELECT trading_day, timestamp, instrument_id, 1 AS trades, volume, turnover, fee,
-        COALESCE(close_profit_by_trade, close_profit) AS earned FROM {without_busts("fills")} AS kept
+        COALESCE(close_profit_by_trade, close_profit) AS earned,
+        CASE WHEN "offset" = 'OPEN' THEN volume WHEN source = 'EXPIRY' THEN 0 ELSE -volume END AS opened,
+        ("offset" = 'OPEN') = (direction = 'BUY') AS is_long FROM {without_busts("fills")} AS kept
     UNION ALL
     SELECT trading_day, timestamp, instrument_id, 0 AS trades, 0 AS volume, 0 AS turnover, 0 AS fee,
-        COALESCE(position_profit_by_trade, position_profit) AS earned FROM positions WHERE expired)"""
+        COALESCE(position_profit_by_trade, position_profit) AS earned,
+        -volume AS opened, side = 'LONG' AS is_long FROM positions WHERE expired)"""
 _SUMS: Final = """SUM(trades) AS trades, SUM(volume) AS volume, SUM(turnover) AS turnover, SUM(fee) AS fee,
     SUM(earned) AS profit,
     SUM(CASE WHEN earned > 0 THEN 1 ELSE 0 END) AS wins,
     SUM(CASE WHEN earned < 0 THEN 1 ELSE 0 END) AS losses,
     SUM(CASE WHEN earned > 0 THEN earned ELSE 0 END) AS won,
     SUM(CASE WHEN earned < 0 THEN earned ELSE 0 END) AS lost,
+    SUM(CASE WHEN is_long THEN opened ELSE 0 END) AS long_change,
+    SUM(CASE WHEN is_long THEN 0 ELSE opened END) AS short_change,
     MAX(earned) AS best, MIN(earned) AS worst"""
 
 
@@ -128,7 +134,8 @@ async def trades(call: Call) -> Result:
 
 
 def _nothing() -> Row:
-    return dict.fromkeys(("trades", "volume", "turnover", "fee", "profit", "wins", "losses", "won", "lost"), 0)
+    sums = ("trades", "volume", "turnover", "fee", "profit", "wins", "losses", "won", "lost")
+    return dict.fromkeys((*sums, "long_change", "short_change"), 0)
 
 
 def _add(total: Row, row: Row) -> None:
@@ -149,6 +156,8 @@ async def _grouped(rows: list[Row], name: str, key: Callable[[Row], Any]) -> lis
             "turnover": total["turnover"],
             "commission": total["fee"],
             "profit": total["profit"],
+            "long_change": total["long_change"],
+            "short_change": total["short_change"],
         }
 
     return await render_in_chunks(sorted(totals, key=str), body)

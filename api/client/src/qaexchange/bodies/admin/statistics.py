@@ -17,6 +17,8 @@ class TradeSums(msgspec.Struct, kw_only=True):
     turnover: Decimal
     commission: Decimal
     profit: Decimal
+    long_change: int = 0  # long lots opened, minus those closed or expired
+    short_change: int = 0  # the same for short lots
 
 
 class PeriodSums(TradeSums, kw_only=True):
