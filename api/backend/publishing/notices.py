@@ -156,15 +156,24 @@ def _funds(event: RiskAlerted | LiquidationStarted | LiquidationEnded) -> tuple[
     return f"{text}, margin ratio {ratio:.2%}", f"{text_zh}，风险度 {ratio:.2%}"
 
 
-def _risk(_machine: Machine, event: RiskAlerted) -> Description:
+def _in_contest(machine: Machine, account_id: str) -> bool:
+    """Return True for a contest entrant's account, which takes no deposits."""
+    account = machine.accounts.get(account_id)
+    return account is not None and account.entrant is not None
+
+
+def _risk(machine: Machine, event: RiskAlerted) -> Description:
     funds, funds_zh = _funds(event)
     if event.level < RiskLevel.HIGH:
         return Description("margin_call_ended", "info", f"Margin call ended: {funds}.", f"追保已解除：{funds_zh}。")
+    advice, advice_zh = (
+        ("Reduce", "减仓") if _in_contest(machine, event.account_id) else ("Deposit funds or reduce", "入金或减仓")
+    )
     return Description(
         "margin_call",
         "warning" if event.level == RiskLevel.HIGH else "critical",
-        f"Margin call: {funds}. Deposit funds or reduce your positions to avoid liquidation.",
-        f"追加保证金通知：{funds_zh}。请及时入金或减仓，以免被强行平仓。",
+        f"Margin call: {funds}. {advice} your positions to avoid liquidation.",
+        f"追加保证金通知：{funds_zh}。请及时{advice_zh}，以免被强行平仓。",
     )
 
 
@@ -184,9 +193,11 @@ _OUTCOMES: Final = {
 }
 
 
-def _liquidation_ended(_machine: Machine, event: LiquidationEnded) -> Description:
+def _liquidation_ended(machine: Machine, event: LiquidationEnded) -> Description:
     funds, funds_zh = _funds(event)
     outcome, outcome_zh = _OUTCOMES.get(event.state, ("", ""))
+    if event.state == LiquidationState.DEFICIT and _in_contest(machine, event.account_id):
+        outcome, outcome_zh = " Your equity is negative.", "账户已穿仓。"
     return Description(
         "liquidation_ended",
         "critical" if outcome else "warning",
@@ -372,7 +383,8 @@ def _locked_day(_machine: Machine, event: LockedDayNotified) -> Description:
     )
 
 
-# Each event needs an `account_id`. A describer may run long after its event, so it reads only state that never changes.
+# Each event needs an `account_id`. A describer may run long after its event, so it reads only state that never changes
+# while the account is open.
 DESCRIBERS: Final[dict[type, Callable[[Machine, Any], Description]]] = {
     RiskAlerted: _risk,
     LiquidationStarted: _liquidation_started,

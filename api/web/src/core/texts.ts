@@ -338,6 +338,7 @@ export const TEXTS = {
   short: ['空', 'short'],
   today: ['今仓', 'Today’s'],
   entryPrice: ['开仓均价', 'Avg. entry price'],
+  noticeAt: ['截至 {0}（北京时间）· {1}', 'As of {0} (UTC+8) · {1}'],
   floatProfit: ['浮动盈亏', 'Unrealized P&L'],
   closeProfit: ['平仓盈亏', 'Realized P&L'],
   positionProfit: ['持仓盯市盈亏', 'MTM P&L'],

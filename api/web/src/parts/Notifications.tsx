@@ -85,13 +85,13 @@ export function Bell() {
   )
 }
 
-/** Stays while the selected account has a margin call or is being liquidated. */
+/** Stays while the selected account has a margin call or is being liquidated. Its figures are those of its time. */
 export function RiskBanner() {
   const notice = riskNotices.value[account.value?.account_id ?? '']
   if (!notice || (notice.kind !== 'margin_call' && notice.kind !== 'liquidation_started')) return null
   return (
     <p class="news high" id="risk" role="alert">
-      {inLanguage([notice.message_zh, notice.message])}
+      {t('noticeAt', formatTime(notice.time_ns, 'moment'), inLanguage([notice.message_zh, notice.message]))}
     </p>
   )
 }

@@ -8,9 +8,19 @@ from pathlib import Path
 import pytest
 
 from api.backend.publishing import notices
-from node.exchange.commands import AdvanceClock, Deposit, ForceLiquidate, PlaceConditional, PlaceOrder, SetSchedule
-from node.exchange.events import PositionExpired
+from node.exchange.commands import (
+    AddEntrant,
+    AdvanceClock,
+    CreateContest,
+    Deposit,
+    ForceLiquidate,
+    PlaceConditional,
+    PlaceOrder,
+    SetSchedule,
+)
+from node.exchange.events import LiquidationEnded, PositionExpired, RiskAlerted
 from node.exchange.funds.risk_monitor import ROUND_NS
+from node.exchange.types import LiquidationState, RiskLevel
 from qaexchange import NoticeEvent
 from tests.api.client.websocket.test_socket import socket
 from tests.api.diff.client import Client
@@ -52,6 +62,23 @@ async def test_a_margin_call_and_its_end_reach_only_the_owner(node: Node) -> Non
         assert (await owner.hear("notice"))["kind"] == "margin_call_ended"
         await other.ask(type="ping")
         assert not other.taken("notice")
+
+
+async def test_a_contest_entrant_is_not_told_to_deposit(node: Node) -> None:
+    alice, own = await node.add_trader("alice")
+    await node.apply(CreateContest("cup", 100_000 * YUAN, by=alice), AddEntrant(1, alice, "Alice", "007"))
+    entered = node.machine.contests.by_id[1].entrants[alice].account.account_id
+    kept = node.hub.changes.notices
+    for index, account in enumerate((own, entered)):
+        call = RiskAlerted(1, account, RiskLevel.HIGH, RiskLevel.NORMAL, 90 * YUAN, 100 * YUAN)
+        kept.observe(index, [call, LiquidationEnded(1, account, LiquidationState.DEFICIT, 0, -YUAN, 0)])
+    found = kept.recent(alice)
+    assert [(one.message.partition(". ")[2], one.message_zh.partition("。")[2]) for one in found] == [
+        ("Deposit funds or reduce your positions to avoid liquidation.", "请及时入金或减仓，以免被强行平仓。"),
+        ("Your equity is negative; deposit funds.", "账户已穿仓，请入金补足。"),
+        ("Reduce your positions to avoid liquidation.", "请及时减仓，以免被强行平仓。"),
+        ("Your equity is negative.", "账户已穿仓。"),
+    ]
 
 
 async def test_a_holder_hears_of_scheduled_terms_and_clients_see_them(node: Node) -> None:
