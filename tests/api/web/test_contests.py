@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 import trio
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Page, Request, expect
 
 from node.local.cluster import LocalCluster
 from tests.api.web.conftest import COPPER, Market, OpenPage, call, order
@@ -41,10 +41,15 @@ def correct(page: Page) -> None:
     expect(page.get_by_text("The correction was made")).to_be_visible()
 
 
+def is_second(request: Request) -> bool:
+    """Return True for the request that enters the roster's second student."""
+    return request.url.endswith(ENTRANTS) and '"008"' in (request.post_data or "")
+
+
 def test_a_class_from_roster_to_result(open_page: OpenPage, market: Market, tools: Path) -> None:
     admin = market.admin()
     page = open_page("admin/contests", admin)
-    page.on("dialog", lambda dialog: dialog.accept("copied"))
+    page.on("dialog", lambda dialog: dialog.accept("copied a classmate's orders"))
     page.evaluate((tools / "axe-core" / "axe.min.js").read_text("utf-8"))
     page.get_by_label("Name", exact=True).fill("Finance 101")
     page.get_by_label("Contracts or products").fill("cu")
@@ -53,7 +58,18 @@ def test_a_class_from_roster_to_result(open_page: OpenPage, market: Market, tool
     expect(page.get_by_role("alert")).to_contain_text("also on line 1")
     roster = "学号,姓名,班级\r\n007,张 伟,1班\r\n008,=<b>Li</b>,2班\r\n".encode("gbk")
     page.get_by_label("Choose a CSV file").set_input_files({"name": "a.csv", "mimeType": "text/csv", "buffer": roster})
-    page.get_by_role("button", name="Enter 2 people").click()
+    held = []
+    page.route(
+        f"**{ENTRANTS}",
+        lambda route: held.append(route) if is_second(route.request) and not held else route.continue_(),
+    )
+    with page.expect_request(is_second):
+        page.get_by_role("button", name="Enter 2 people").click()
+    expect(page.get_by_role("button", name="Print slips")).to_be_disabled()
+    while not held:
+        page.evaluate("0")  # lets Playwright run the route's handler
+    held[0].continue_()
+    expect(page.get_by_role("button", name="Print slips")).to_be_enabled()
     expect(page.locator(".slips li b")).to_have_text(["张伟", "=<b>Li</b>"])
     check(page, "entrants", "main")
     slips = [slip.locator("dd").all_text_contents()[1:] for slip in page.locator(".slips li").all()]
@@ -117,7 +133,11 @@ def test_a_class_from_roster_to_result(open_page: OpenPage, market: Market, tool
     page.get_by_role("button", name="Entrants").click()
     page.get_by_role("row", name="张伟").get_by_role("button", name="Disqualify").click()
     expect(projector.get_by_role("listitem")).to_contain_text(["1=<b>Li</b>", "张伟 disqualified"])
-    expect(student.locator("tbody tr").last).to_contain_text("张伟 (disqualified: copied)")
+    expect(student.locator("tbody tr").last).to_contain_text("张伟 (disqualified: copied a classmate's orders)")
+    expect(student.locator("tbody tr").last.get_by_role("cell", name="+482.50")).to_be_in_viewport(ratio=0.99)
+    page.evaluate(f"location.hash = '#/admin/contests/K1?view=report&account={li}'")
+    expect(page.locator(".pairs").first).to_contain_text("Rank1 / 1")
+    page.go_back()
     page.get_by_role("button", name="Reinstate").click()
     expect(projector.get_by_role("listitem").first).to_contain_text("1张伟")
     page.get_by_role("row", name="008").get_by_role("button", name="Adjust").click()
@@ -126,14 +146,21 @@ def test_a_class_from_roster_to_result(open_page: OpenPage, market: Market, tool
     expect(projector.get_by_role("listitem").first).to_contain_text("1=<b>Li</b> 2班+0.14")
     projector.close()
 
-    student.get_by_role("link", name="My report").click()
-    expect(student.locator(".pairs")).to_contain_text("Rank2 / 2")
+    order(buyer, zhang, "SELL", 1, 70_300, offset="CLOSE")  # after the finish, so the reports leave it out
+    order(seller, li, "BUY", 1, 70_300, offset="CLOSE")
+    with student.expect_request(re.compile(r"/kline/.*end_ns=")) as bars:
+        student.get_by_role("link", name="My report").click()
+    finished_ns = call(admin, "GET", "/api/contests/K1/leaderboard")["finished_ns"]
+    assert abs(int(bars.value.url.rpartition("=")[2]) - finished_ns) < 2_000_000  # the chart ends at the finish
+    expect(student.locator(".pairs").first).to_contain_text("Rank2 / 2")
+    expect(student.locator(".report")).to_contain_text(f"Open at the finish: {COPPER} long 1 lot")
     expect(student.get_by_role("img", name=f"Chart {COPPER}").locator("canvas").first).to_be_visible()
     expect(student.locator(".chart .cover")).to_have_count(0)  # it has bars
     assert student.evaluate("document.documentElement.scrollWidth") <= 390
     page.evaluate("location.hash = '#/admin/contests/K1'")
     page.get_by_role("row", name="008").get_by_role("link", name="Report").click()
-    expect(page.locator(".pairs")).to_contain_text("+2,000.00")
+    parts = "Realized P&L0.00Fees-17.50Unrealized P&L-500.00Adjustment+2,000.00P&L+1,482.50"
+    expect(page.locator(".report")).to_contain_text(f"{parts}Open at the finish: {COPPER} short 1 lot")
     expect(page.locator("tbody tr")).to_contain_text(["(busted)", "Sell to open70000"])
     check(page, "report", "main")
     page.get_by_role("button", name="Leaderboard").click()

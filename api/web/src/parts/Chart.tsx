@@ -14,6 +14,7 @@ import type { Scale } from './OrderLines'
 export { Intraday } from './Intraday'
 
 const ON_PRICES = new Set<string>(['MA', 'EMA', 'BOLL'])
+const RANGE_GAP = 20 // pixels after the last bar of a range
 const TICKS_MIN = 6 // of the price axis, so that a flat market has labels too
 
 registerIndicator({
@@ -164,7 +165,7 @@ export function Chart(props: Props) {
         if (range) {
           const bars = (await feed.page(range[1])).filter((bar) => bar.timestamp >= range[0])
           if (!feed.isOpen()) return
-          chart.setOffsetRightDistance(20)
+          chart.setOffsetRightDistance(RANGE_GAP)
           chart.setBarSpace(Math.max(1, Math.min(20, (place.clientWidth - 110) / (bars.length + 1))))
           callback(bars, false)
           return setState(bars.length ? 'drawn' : 'noBars')
@@ -192,7 +193,10 @@ export function Chart(props: Props) {
       points: [{ value: 0 }],
       extendData: (now: Scale) => setScale((old) => (JSON.stringify(old) === JSON.stringify(now) ? old : now)),
     })
-    const size = new ResizeObserver(() => chart.resize())
+    const size = new ResizeObserver(() => {
+      chart.resize()
+      if (range) chart.setOffsetRightDistance(RANGE_GAP) // a very narrow chart scrolls its last bars out of view
+    })
     size.observe(place)
     const themeObserver = new MutationObserver(() => chart.setStyles(styles())) // a canvas does not follow CSS
     themeObserver.observe(document.documentElement, { attributeFilter: ['data-theme', 'data-up'] })

@@ -7,7 +7,7 @@ import { call } from '../../core/session'
 import { t } from '../../core/words'
 import { List } from '../../parts/List'
 import { Roster } from './Roster'
-import { addSlip, slipPassword, Slips } from './Slips'
+import { addSlip, makeSlips, slipPassword, Slips } from './Slips'
 
 export function Entrants({ contest, changed }: { contest: Contest; changed: () => void }) {
   const path = `/admin/contests/${contest.contest_id}/entrants`
@@ -18,14 +18,16 @@ export function Entrants({ contest, changed }: { contest: Contest; changed: () =
   }
   const renew = (people: Entrant[]) =>
     confirm(t('confirmNewSlips', people.length === 1 ? people[0]!.name : t('people', people.length))) &&
-    runAction(async () => {
-      for (const one of people) {
-        const password = slipPassword()
-        await call('POST', `/admin/users/${one.user_id}/reset-password`, { new_password: password })
-        addSlip({ ...one, contest_id: contest.contest_id, password })
-      }
-      scrollTo(0, 0)
-    })
+    runAction(() =>
+      makeSlips(async () => {
+        for (const one of people) {
+          const password = slipPassword()
+          await call('POST', `/admin/users/${one.user_id}/reset-password`, { new_password: password })
+          addSlip({ ...one, contest_id: contest.contest_id, password })
+        }
+        scrollTo(0, 0)
+      }),
+    )
   const remove = (one: Entrant) =>
     confirm(t('confirmRemove', one.name)) &&
     runAction(async () => {

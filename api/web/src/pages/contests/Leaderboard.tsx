@@ -40,7 +40,7 @@ export function Leaderboard({ contest, organiser }: { contest: Contest; organise
       title: 'personName',
       of: (o) => o.name,
       show: (o) => (
-        <b>
+        <b class="entrant">
           {nameOf(o)}
           {o.disqualified && ` (${t('disqualified')}${o.reason ? `: ${o.reason}` : ''})`}
           {own(o) && ` (${t('you')})`}

@@ -6,7 +6,7 @@ import { base64, describe } from '../../core/tables'
 import { t, type Word } from '../../core/words'
 import { Panel } from '../../parts/Layout'
 import { List } from '../../parts/List'
-import { addSlip, slipPassword } from './Slips'
+import { addSlip, makeSlips, slipPassword } from './Slips'
 
 type Source = { text: string } | { file: string }
 
@@ -104,7 +104,12 @@ export function Roster({ contest, entered }: { contest: Contest; entered: () => 
       )}
       <div class="tools">
         {rows.length > 0 && (
-          <button type="button" class="main" disabled={busy || (existing > 0 && !same)} onClick={enterAll}>
+          <button
+            type="button"
+            class="main"
+            disabled={busy || (existing > 0 && !same)}
+            onClick={() => makeSlips(enterAll)}
+          >
             {busy ? t('enteringPeople', done, rows.length) : t('enterPeople', rows.length)}
           </button>
         )}

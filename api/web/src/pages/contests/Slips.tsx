@@ -24,6 +24,18 @@ export const addSlip = (slip: Slip): void => {
   slips.value = [...slips.value.filter((one) => one.username !== slip.username), slip]
 }
 
+const batches = signal(0)
+
+/** Run work that adds slips. Until it ends, the slips cannot be printed or saved, because some would be missing. */
+export async function makeSlips(work: () => Promise<void>): Promise<void> {
+  batches.value++
+  try {
+    await work()
+  } finally {
+    batches.value--
+  }
+}
+
 /** Return a random password that is easy to type, such as k7mq-w2xd-9hfa (59 bits). */
 export function slipPassword(): string {
   const letters = Array.from(
@@ -34,6 +46,7 @@ export function slipPassword(): string {
 }
 
 export function Slips({ contest }: { contest: Contest }) {
+  const busy = batches.value > 0
   const [address, setAddress] = useState(BASE)
   const own = slips.value.filter((one) => one.contest_id === contest.contest_id)
   if (!own.length) return null
@@ -50,10 +63,10 @@ export function Slips({ contest }: { contest: Contest }) {
       <h2>{t('slips')}</h2>
       <p class="high">{t('aboutSlips')}</p>
       <div class="tools">
-        <button type="button" class="main" onClick={() => print()}>
+        <button type="button" class="main" disabled={busy} onClick={() => print()}>
           {t('printSlips')}
         </button>
-        <button type="button" onClick={table}>
+        <button type="button" disabled={busy} onClick={table}>
           {t('downloadSlips')}
         </button>
         <label class="address">
@@ -62,6 +75,7 @@ export function Slips({ contest }: { contest: Contest }) {
         <button
           type="button"
           class="quiet"
+          disabled={busy}
           onClick={() => {
             slips.value = slips.value.filter((one) => !own.includes(one))
           }}

@@ -29,7 +29,7 @@ export function Totals({ contest, organiser }: { contest: Contest; organiser: bo
     {
       title: 'personName',
       of: (o) => o.name,
-      show: (o) => <b>{own(o) ? `${nameOf(o)} (${t('you')})` : nameOf(o)}</b>,
+      show: (o) => <b class="entrant">{own(o) ? `${nameOf(o)} (${t('you')})` : nameOf(o)}</b>,
       tone: (o) => (own(o) ? 'main' : ''),
     },
     !!rows?.some((o) => o.group) && { title: 'entrantGroup', of: (o) => o.group },
