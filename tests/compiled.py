@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -26,7 +27,7 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
     """Add each costly test that has passed to the file QAEXCHANGE_PASSED, for `--leave-out`."""
     path = os.environ.get("QAEXCHANGE_PASSED")
     if path and report.when == "call" and report.passed and "integration" in report.keywords:
-        with open(path, "a", encoding="utf-8") as file:
+        with Path(path).open("a", encoding="utf-8") as file:
             print(report.nodeid, file=file)
 
 

@@ -39,6 +39,7 @@ from qaexchange.bodies.admin.live import LiveSnapshot
 log = logging.getLogger(__name__)
 
 POLL_S: Final = 1.0
+CONTEST_WAIT_S: Final = 4.0  # less than the timeout of a source's request
 TITLE: Final = "实时行情中断 Live prices have stopped"
 TEXT: Final = (
     "行情源没有数据，其报价已撤回。委托和持仓不变，可以撤单。行情恢复后报价自动恢复。\n"
@@ -69,7 +70,7 @@ class LivePrices:
         return bool(self._alarms())
 
     async def play(self, request: PlayLive, by: str) -> dict[str, str]:
-        await finish_due_work(self._replica, self._machine, self._clock)
+        await finish_due_work(self._replica, self._machine, self._clock, CONTEST_WAIT_S)
         machine, now_ns = self._machine, self._clock.wall_ns()
         self._silence_s, self._any_time = request.silence_s, request.any_time
         self._follow(request.instruments)

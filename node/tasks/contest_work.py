@@ -22,11 +22,11 @@ WAIT_S: Final = 10.0  # the market then goes on, so that nobody can stop it with
 SOON_S: Final = 0.05  # an AdvanceClock that is already queued could begin such work just before the snapshot
 
 
-async def finish_due_work(replica: Proposer, machine: Machine, clock: Clock) -> None:
+async def finish_due_work(replica: Proposer, machine: Machine, clock: Clock, limit_s: float = WAIT_S) -> None:
     """Run the stops, risk checks and liquidations that are due, if a round has private fills. Call this just before
     proposing a snapshot. Raises ConsensusError.
     """
-    deadline = trio.current_time() + WAIT_S
+    deadline = trio.current_time() + limit_s
     while trio.current_time() < deadline and replica.leads() and contest_market.has_private_round(machine):
         is_recorded, due_ns = machine.playback.recorded_time, timers.closing_due_ns(machine)
         wait_s = (due_ns - (machine.time_ns if is_recorded else max(clock.wall_ns(), machine.real_ns))) / 1e9

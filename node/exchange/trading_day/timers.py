@@ -92,7 +92,9 @@ def run_due(state: State, events: list[Event], checks_risk: bool) -> None:
         sessions.advance(state, events)
         contest_progress.advance(state, events)
         triggers.advance(state, events)
-        if checks_risk:
+        # An entrant whose stop is still queued must not be liquidated instead.
+        stops_wait = contest_market.has_private_round(state) and 0 < triggers.due_ns(state) <= state.time_ns
+        if checks_risk and not stops_wait:
             risk_monitor.advance(state, events)
             liquidation.advance(state, events)
         debtor_orders.advance(state, events)

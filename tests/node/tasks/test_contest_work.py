@@ -49,10 +49,10 @@ class Exchange(test_player.Exchange):
         self.do(copper(), commands.AdvanceClock())
 
 
-def falling_rubber(path: Path) -> Path:
+def rubber(path: Path, ticks_down) -> Path:
     opening, rows = datetime(2021, 3, 9, 21), []
     for step in range(1, 160):
-        time, bid = opening + timedelta(milliseconds=500 * step), 14_000 - 5 * step
+        time, bid = opening + timedelta(milliseconds=500 * step), 14_000 - 5 * ticks_down(step)
         rows.append(
             f"20210310,ru2105,{bid},14000,14000,14000,{bid},{step},{step * bid * 10},1000,,14880,13125,"
             f"{time:%H:%M:%S},{time.microsecond // 1_000},{bid},2,{bid + 5},500,20210309"
@@ -70,13 +70,14 @@ async def follow_a_falling_feed(exchange: Exchange) -> None:
 
 def start_market(exchange: Exchange, source: str, folder: Path):
     """Return the instrument's id, and the task that plays it."""
-    if source == "recorded time":
-        exchange.start(exchange.pack(falling_rubber(folder)), 1_000)
+    path = rubber(folder, lambda step: 20 * (step > 10) if source == "gap" else step)
+    if source in ("recorded time", "gap"):
+        exchange.start(exchange.pack(path), 1_000)
         return ticks.RUBBER, exchange.player.run
     exchange.list_copper()
     if source == "recording":
         targets = {ticks.RUBBER: Target(CU, 7_000 - 2_800)}
-        exchange.start(exchange.pack(falling_rubber(folder), recorded_time=False, targets=targets), 1_000)
+        exchange.start(exchange.pack(path, recorded_time=False, targets=targets), 1_000)
         return CU, exchange.player.run
     if source == "live":
         return CU, partial(follow_a_falling_feed, exchange)
@@ -84,8 +85,9 @@ def start_market(exchange: Exchange, source: str, folder: Path):
     return CU, MarketGenerator(exchange, exchange.machine, exchange, lambda: True, DemoConfig(), str).run
 
 
-@pytest.mark.parametrize("source", ["recorded time", "recording", "generator", "live"])
+@pytest.mark.parametrize("source", ["recorded time", "gap", "recording", "generator", "live"])
 async def test_identical_entrants_get_identical_stops_and_liquidations(source, tmp_path, virtual_time) -> None:
+    """A gap triggers the stops and uses up the margins at once."""
     exchange = Exchange(tmp_path)
     machine, do = exchange.machine, exchange.do
     admin = do(commands.RegisterUser("root", "hash", 0x80))[0].user_id
