@@ -35,6 +35,7 @@ from node.exchange.commands import OpenFixSession
 
 log = logging.getLogger(__name__)
 
+STEPS_PER_SLICE: Final = 16  # each handles one message, or a run of plain orders
 LOGOUT_S: Final = 2.0  # time to send the messages queued before a Logout
 RESEND_PATIENCE_S: Final = 5.0  # wait before repeating an unanswered ResendRequest
 TEST_REQUEST_AFTER: Final = 1.2  # heartbeat intervals of silence
@@ -273,8 +274,13 @@ class Session:
         orders, now_ns = self._orders, self._context.clock.wall_ns()
         self._streams.counts["received"] += len(bodies)
         now_s, may_place = now_ns // 10**9, self._gateway.may_place(self._caller)
-        index = 0
+        index, steps, replica = 0, 0, self._context.replica
         while index < len(bodies):
+            steps += 1
+            if steps % STEPS_PER_SLICE == 0 and not replica.turn_at_once():  # a read can hold hundreds of messages
+                orders.flush(self._next_in)
+                await replica.turn()
+                self._alive()
             is_order = may_place and bodies[index].startswith("35=D\x01")
             plain = orders.take_plain(bodies, index, self._next_in, now_s) if is_order else 0
             if plain or await self._handle(parse(bodies[index]), now_ns):

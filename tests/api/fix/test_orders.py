@@ -436,6 +436,20 @@ async def test_one_read_answers_each_accepted_and_rejected_order_once(node: Node
     await alice.expect_nothing()
 
 
+async def test_a_long_read_gives_way_to_consensus_and_loses_no_order(node: Node) -> None:
+    alice = await Peer.trader(node)
+    await node.apply(Deposit(alice.account_id, 10**13))
+    orders = (alice.order_fields(f"o{number}", *([(40, 3), (99, 1)] if number % 5 else [])) for number in range(200))
+    with (
+        mock.patch.object(node.replica, "turn_at_once", return_value=False),
+        mock.patch.object(node.replica, "turn", wraps=node.replica.turn) as turn,
+    ):
+        await alice.stream.send_all(b"".join(alice.message("D", *fields) for fields in orders))
+        answers = {one[11]: one[150] for one in [await alice.expect("8") for _ in range(200)]}
+    assert answers == {f"o{number}": "8" if number % 5 else "0" for number in range(200)}
+    assert turn.await_count >= 10
+
+
 async def test_a_position_that_expires_is_reported_as_a_closing_trade(node: Node) -> None:
     await node.apply(AdvanceClock())
     alice, (_, bob) = await Peer.trader(node), await node.add_trader("bob")
