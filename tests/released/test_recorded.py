@@ -19,6 +19,7 @@ from tests.released.record import Recorded, replay, vocabulary
 
 RELEASES = sorted(path.parent for path in Path(__file__).parent.glob("*/vocabulary.json"))
 LOGS = sorted(Path(__file__).parent.glob("*/log-*.msgpack.xz"))
+DEFAULT_LOGS = ("log-1.msgpack.xz", "log-own-0.msgpack.xz")  # of each release; CI replays all
 RELEASED_LEVELS = [rules for rules in LEVELS if any(release.name == rules.release for release in RELEASES)]
 PREVIOUS, LAST = RELEASED_LEVELS[-2:]
 CHANGED_RULES = [
@@ -46,7 +47,7 @@ def own_logs(rules: Rules) -> list[Path]:
 
 
 @pytest.fixture(
-    params=[pytest.param(path, marks=[pytest.mark.integration] if "large" in path.name else []) for path in LOGS],
+    params=[pytest.param(path, marks=[] if path.name in DEFAULT_LOGS else [pytest.mark.integration]) for path in LOGS],
     ids=name_of,
 )
 def recorded(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Recorded:

@@ -18,6 +18,8 @@ from qaexchange.strategy import Bar, DayPrices, Fill, Order, Strategy, StrategyE
 from tests.node.playback import ticks
 from tests.node.playback.ticks import HEADER, RUBBER
 
+pytestmark = pytest.mark.integration
+
 
 def write(path: Path, *days: list[int], lots: int = 10) -> Path:
     """Write rubber with a snapshot every 30 s from 09:00:10, given its bids. Each trades 100 lots at the bid."""

@@ -11,6 +11,8 @@ from tests.api.exchange import COPPER, YUAN, client
 from tests.api.rest.admin.test_previews import data
 from tests.api.rest.admin.test_trade_corrections import BUST, SETTLEMENT, bust, node, office, trade
 
+pytestmark = pytest.mark.integration
+
 __all__ = ["node", "office"]
 CLOSED = ("Open Date", "Lots", "Pos. Open Price", "Prev. Sttl", "Trans. Price", "Realized P/L")
 HELD = ("Open Date", "Position", "Pos. Open Price", "Settlement Price", "Accum. P/L", "MTM P/L", "Margin")
@@ -91,7 +93,6 @@ async def test_a_statement_follows_a_bust_and_a_corrected_price(node, office):
     assert (amount(text, "Realized P/L"), amount(text, "MTM P/L")) == ("2000.00", "6000.00")
 
 
-@pytest.mark.integration
 async def test_a_full_list_of_lots_adds_up_and_a_new_tick_changes_nothing(node, office):
     await node.apply(Deposit(office.hers, 10**7 * YUAN), Deposit(office.his, 10**7 * YUAN))
     for number in range(POSITION_LOTS_MAX):
@@ -125,7 +126,6 @@ async def test_a_preview_of_the_settlement_follows_the_schedule(node, office):
     assert (shown["balance"] * YUAN, shown["margin"]) == (account.balance(), 3 * 70_000)
 
 
-@pytest.mark.integration
 async def test_a_long_table_is_cut_and_says_so(node, office, monkeypatch):
     monkeypatch.setattr("api.render.statement_text.ROWS_MAX", 2)
     _, second, _ = await two_days(node, office)
