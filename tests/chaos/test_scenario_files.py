@@ -50,7 +50,13 @@ def test_the_guides_file_is_read_with_a_byte_order_mark_and_crlf(tmp_path: Path)
 
 @pytest.mark.parametrize(
     ("line", "words"),
-    [("client", "add `-- COMMAND`"), ("S02 --wait 3", "apply to"), ("S10 -- true", "S10"), ("-- ./none", "./none")],
+    [
+        ("client", "add `-- COMMAND`"),
+        ("S02 --wait 3", "apply to"),
+        ("S10 -- true", "S10"),
+        ("-- ./none", "./none"),
+        ("--distinct-orders --max-duplicates 1 -- true", "remove it or --max-duplicates"),
+    ],
 )
 @pytest.mark.integration
 def test_a_wrong_command_line_is_rejected(line, words, capsys) -> None:
