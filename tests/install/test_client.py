@@ -35,7 +35,8 @@ OLD_NAMES = """
 import importlib, re, sys
 for line in open(sys.argv[1]):
     module, *names = line.split()
-    if module.startswith(("api.client", "api.bodies", "qaexchange")) and not re.search(r"vnpy|backtest|[.]_", module):
+    needs_more = re.search(r"vnpy|backtest|[.]live$|[.]_", module)  # these need vn.py or the whole exchange
+    if module.startswith(("api.client", "api.bodies", "qaexchange")) and not needs_more:
         loaded = importlib.import_module(module)
         print(*(f"{module}:{name}" for name in names if not hasattr(loaded, name)), end="")
 """
