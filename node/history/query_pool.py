@@ -40,6 +40,14 @@ ROWS_PER_FRAME: Final = 1_000
 RECEIVE_BYTES: Final = 256 * 1024
 PIECE_BYTES_MAX: Final = 16 * 1024 * 1024  # limit for rows read for a peer; the worker stops well before it
 ANONYMOUS: Final = Requester()
+EMPTY_JOB: Final = [  # a worker rejects it as soon as it has started
+    jobs.frame(
+        jobs.encode(
+            Job(request=b"", scope={}, form="rows", rows_max=0, bytes_max=0, directory="", tables=[], archived={})
+        )
+    ),
+    jobs.END,
+]
 WORD: Final = re.compile(rb"[A-Za-z_]+")
 ESCAPE: Final = re.compile(rb"\\(?:u(00[0-7][0-9A-Fa-f])|u[0-9A-Fa-f]{4}|.)")
 UNIONS: Final = {  # the tables that a name reads, including those that correct it (`storage.queries.corrections`)
@@ -271,6 +279,17 @@ class QueryPool:
 
     async def _ask_process(self, question: list[bytes], bytes_max: int) -> tuple[Header, list[bytes]]:
         """Run a job in a query worker process. Raises QueryRefused or QueryDamageError if the job fails there."""
+        if not self._idle:
+            # A cancelled query kills its worker. Let a new worker finish starting first, or a client whose attempts are
+            # shorter than that start would never get an answer.
+            with trio.move_on_after(self.limits.seconds, shield=True):
+                await self._send_job(EMPTY_JOB, 0)
+            await trio.lowlevel.checkpoint_if_cancelled()
+        header, body = await self._send_job(question, bytes_max)
+        return _raise_for_error(header), body
+
+    async def _send_job(self, question: list[bytes], bytes_max: int) -> tuple[Header, list[bytes]]:
+        """Send a job to an idle or a new worker, and keep that worker if it answers. Raises QueryRefused if it dies."""
         process = self._idle.pop() if self._idle else await QueryProcess.start(self.limits)
         try:
             header, body = await process.ask(question, bytes_max)
@@ -286,7 +305,7 @@ class QueryPool:
             self._idle.append(process)
         else:
             await process.kill()
-        return _raise_for_error(header), body
+        return header, body
 
     async def rows(
         self, piece: RowRange, archived: dict[str, dict[int, File | None]], view: View

@@ -141,13 +141,25 @@ async def test_concurrent_queries_are_limited(tmp_path: Path) -> None:
         assert refusals == ["busy", "busy"]
 
 
-async def test_a_cancelled_query_leaves_no_process_and_no_view(tmp_path: Path) -> None:
+async def test_a_query_cancelled_while_its_worker_starts_releases_its_view_and_leaves_the_worker_for_a_retry(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    started, attempt = [], trio.CancelScope()
+
+    async def start_and_give_up(limits: QueryLimits) -> QueryProcess:
+        started.append(await start_worker(limits))
+        attempt.cancel()
+        return started[-1]
+
+    monkeypatch.setattr(QueryProcess, "start", start_and_give_up)
     async with site(tmp_path) as built:
         built.write(1, 10)
-        with trio.move_on_after(0.01):
+        with attempt:
             await built.count()
+        assert attempt.cancelled_caught
         assert built.history.lsm.stats().views == 0
         assert await built.count() == (100, 10)
+        assert len(started) == 1
 
 
 async def test_results_report_gaps_in_the_history(tmp_path: Path) -> None:

@@ -164,7 +164,7 @@ class TradingCalls:
     def statement(self, account_id: str, trading_day: str) -> m.Statement:
         """Return an account's statement for a settled trading day (YYYY-MM-DD)."""
 
-    @get("/api/account/<account_id>/statement/<trading_day>/text")
+    @get("/api/account/<account_id>/statement/<trading_day>/text", share=QUESTION)
     def statement_text(self, account_id: str, trading_day: str) -> m.StatementText:
         """Return that statement as the text that brokers send (结算单), with the day's trades and lots."""
 
