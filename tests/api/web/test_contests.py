@@ -109,6 +109,14 @@ def test_a_class_from_roster_to_result(open_page: OpenPage, market: Market, tool
     page.get_by_label("Standings").select_option(index=1)
     expect(page.locator("tbody tr").last).to_contain_text("-0.05")
     check(page, "leaderboard", "main")
+    clock = call(admin, "GET", "/api/time")
+    clock["state_time_ns"] += 3_600 * 10**9  # as on a recording's dates, where it differs from the node's clock
+    student.route("**/api/time", lambda route: route.fulfill(json={"success": True, "data": clock}))
+    with student.expect_request(re.compile(r"/kline/.*end_ns=")) as bars:
+        student.get_by_role("link", name="My report").click()
+    assert abs(int(bars.value.url.rpartition("=")[2]) - clock["state_time_ns"]) < 2_000_000
+    student.unroute("**/api/time")
+    student.get_by_role("button", name="Leaderboard").click()
 
     page.get_by_role("button", name="Trades with each other").click()
     page.get_by_role("link", name="张伟").click()
@@ -148,9 +156,13 @@ def test_a_class_from_roster_to_result(open_page: OpenPage, market: Market, tool
 
     order(buyer, zhang, "SELL", 1, 70_300, offset="CLOSE")  # after the finish, so the reports leave it out
     order(seller, li, "BUY", 1, 70_300, offset="CLOSE")
-    with student.expect_request(re.compile(r"/kline/.*end_ns=")) as bars:
+    with (
+        student.expect_request(re.compile(r"/kline/.*end_ns=")) as bars,
+        student.expect_request(re.compile(r"/statistics/trades\?")) as parts_of_profit,
+    ):
         student.get_by_role("link", name="My report").click()
     finished_ns = call(admin, "GET", "/api/contests/K1/leaderboard")["finished_ns"]
+    assert parts_of_profit.value.url.endswith(f"&end_ns={finished_ns}")  # on a recording, commands are 1 ns apart
     assert abs(int(bars.value.url.rpartition("=")[2]) - finished_ns) < 2_000_000  # the chart ends at the finish
     expect(student.locator(".pairs").first).to_contain_text("Rank2 / 2")
     expect(student.locator(".report")).to_contain_text(f"Open at the finish: {COPPER} long 1 lot")

@@ -6,7 +6,7 @@ import type { Length, Period } from '../../core/periods'
 import { usePages, useQuery } from '../../core/queries'
 import { filter, route } from '../../core/route'
 import { retryImport } from '../../core/session'
-import { clockSkewMs, instruments } from '../../core/state'
+import { instruments } from '../../core/state'
 import { theme } from '../../core/theme'
 import { t, type Word } from '../../core/words'
 import { TRADES } from '../../parts/AccountTables'
@@ -33,7 +33,7 @@ const NO_INDICATORS = [] as const
 const NO_PARAMETERS = {}
 
 const amount = (name: Word, value: number): Pair => [name, signed(money(value), value), trend(value)]
-const endingAt = (time_ns: number | null) => (time_ns ? `&end_ns=${BigInt(time_ns)}` : '')
+const endingAt = (time_ns: string | null) => (time_ns ? `&end_ns=${time_ns}` : '')
 
 /** Print in the light theme, because a canvas does not follow the style sheet for printing. */
 async function printReport(): Promise<void> {
@@ -86,15 +86,15 @@ export function Report({ contest }: { contest: Contest }) {
       <Page title="entrantReport" about={about} tools={tools}>
         <Pairs of={figures.filter((pair) => pair !== false)} />
         {one.disqualified && <p class="wrong">{`${t('disqualified')}: ${one.reason}`}</p>}
-        <ProfitParts standing={one} until={board.finished_ns} />
-        <Trades key={one.account_id} account_id={one.account_id!} until={board.finished_ns} />
+        <ProfitParts standing={one} until={board.finished_ns_text} />
+        <Trades key={one.account_id} account_id={one.account_id!} until={board.finished_ns_text} />
       </Page>
     </div>
   )
 }
 
 /** The parts that add up to an entrant's profit, and the lots that were open at the end of the round. */
-function ProfitParts({ standing, until }: { standing: Standing; until: number | null }) {
+function ProfitParts({ standing, until }: { standing: Standing; until: string | null }) {
   const { data, error } = useQuery<TradeStatistics>(
     `/api/data/statistics/trades?account_id=${standing.account_id}${endingAt(until)}`,
   )
@@ -124,12 +124,14 @@ function ProfitParts({ standing, until }: { standing: Standing; until: number | 
 }
 
 /** An account's trades until the end of the round. Later ones only close its positions, and do not count. */
-function Trades({ account_id, until }: { account_id: string; until: number | null }) {
+function Trades({ account_id, until }: { account_id: string; until: string | null }) {
   const { rows, total, error, more } = usePages<Trade>(
     `/api/trades/account/${account_id}?past=true${endingAt(until)}`,
     'trades',
   )
-  const [now] = useState(() => Date.now() - clockSkewMs.peek())
+  // On a recording's own dates, the exchange's time is not today's.
+  const clock = useQuery<{ state_time_ns: number }>(until ? undefined : '/api/time')
+  const end_ns = until ? Number(until) : clock.data?.state_time_ns
   const loading = !rows || (!!more && rows.length < TRADES_MAX)
   useEffect(() => {
     if (loading) more?.()
@@ -139,12 +141,12 @@ function Trades({ account_id, until }: { account_id: string; until: number | nul
     const ids = [...new Set(valid.map((one) => one.instrument_id))]
     return ids.map((id) => valid.filter((one) => one.instrument_id === id))
   }, [rows])
-  if (loading) return <Loading error={error} />
+  if (loading || end_ns === undefined) return <Loading error={error || clock.error} />
   return (
     <>
       {more && <p class="high">{t('newestTradesOnly', rows.length, total)}</p>}
       {charted.map((trades) => (
-        <TradeChart key={trades[0]!.instrument_id} trades={trades} end={until ? until / 1e6 : now} />
+        <TradeChart key={trades[0]!.instrument_id} trades={trades} end={end_ns / 1e6} />
       ))}
       <List
         small
