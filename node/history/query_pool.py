@@ -282,7 +282,8 @@ class QueryPool:
         if not self._idle:
             # A cancelled query kills its worker. Let a new worker finish starting first, or a client whose attempts are
             # shorter than that start would never get an answer.
-            with trio.move_on_after(self.limits.seconds, shield=True):
+            deadline = min(trio.current_effective_deadline(), trio.current_time() + self.limits.seconds)
+            with trio.CancelScope(deadline=deadline, shield=True):
                 await self._send_job(EMPTY_JOB, 0)
             await trio.lowlevel.checkpoint_if_cancelled()
         header, body = await self._send_job(question, bytes_max)
