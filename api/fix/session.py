@@ -277,7 +277,7 @@ class Session:
         index, steps, replica = 0, 0, self._context.replica
         while index < len(bodies):
             steps += 1
-            if steps % STEPS_PER_SLICE == 0 and not replica.turn_at_once():  # a read can hold hundreds of messages
+            if steps % STEPS_PER_SLICE == 0 and not replica.turn_at_once():  # a read can hold over 100 messages
                 orders.flush(self._next_in)
                 await replica.turn()
                 self._alive()
