@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from importlib import import_module
-from itertools import islice
+from itertools import groupby, islice
 from pathlib import Path
 from typing import Any
 
@@ -178,14 +178,14 @@ def deselect(config: pytest.Config, items: list[pytest.Item], unwanted: set[pyte
 
 def long_ones_first(items: list[pytest.Item], workers: int) -> list[pytest.Item]:
     """Reorder tests so that each worker starts with the longest ones, and no long test is left to run alone at the
-    end.
+    end. The long tests of one file go to one worker, which then builds their fixtures once.
     """
-    long = [item for item in items if _may_be_long(item)]
+    files = [list(long) for _, long in groupby(filter(_may_be_long, items), key=lambda item: item.path)]
     others = iter([item for item in items if not _may_be_long(item)])
     ordered: list[pytest.Item] = []
     for number in range(workers):
         size = (len(items) - len(ordered)) // (workers - number)  # matches how xdist's worksteal splits the list
-        heads = long[number::workers]
+        heads = [item for long in files[number::workers] for item in long]
         ordered += [*heads, *islice(others, max(0, size - len(heads)))]
     return ordered
 
