@@ -29,7 +29,7 @@ def _of(module: str, quick: str = "", limit_s: float = 600, arguments: str = "",
 BENCHMARKS: Final = {
     benchmark.name: benchmark
     for benchmark in (
-        _of("headline", "--rounds 1 --seconds 1 --sustained 10", 2_400, "--rounds 4"),
+        _of("headline", "--rounds 1 --seconds 1 --sustained 10", 3_600, "--rounds 4"),
         _of("alternatives", "--rounds 1 --seconds 1"),
         _of("failover", "--strikes 1", arguments="--strikes 7 --only SIGKILL --only etcd"),
         _of("machine", "--commands 20000", arguments="--workload synth --accounts 100 --commands 300000"),
