@@ -1,6 +1,6 @@
 """Run benchmarks, each in its own process, and write benchmarks/RESULTS.md.
 
-    python -m benchmarks                       # those on the results page: about 40 minutes, on an idle machine
+    python -m benchmarks                       # those on the results page: 30 to 50 minutes, on an idle machine
     python -m benchmarks --only headline       # update this one and keep the other results
     python -m benchmarks --quick --only ...    # check that they work
     python -m benchmarks --page                # only rewrite the page from the saved runs

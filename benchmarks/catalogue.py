@@ -111,7 +111,7 @@ OTHERS: Final = (
     Row("A recorded contract at full speed, three nodes", "market", "one contract at full speed.*"),
     Row("Generator statistics within the range of real days", "market", "generator, fitted profile.*"),
     Row("The README's first command, from a fresh clone to a quoted market", "first_command", "from a fresh clone.*"),
-    Row("`up` until the charts are full", "market", "up: until all.*"),
+    Row("`up` until five products trade and a chart is full", "market", "up: until .*"),
     Row("`up` without users: time to a quoted market", "unused_up", "time to a quoted market"),
     Row("`up` without users: CPU", "unused_up", "CPU"),
     Row("`up` without users: memory", "unused_up", "memory"),

@@ -63,8 +63,15 @@ class Results:
         values = {key: number(figure.value) for key, figure in found.items() if figure is not None}
         if len(values) < len(found):
             return {}
-        cores = self.runs["headline"].machine.partition(" ")[0]
-        return {name: text.format(cores=cores, **values) for name, text in _SUMMARIES.items()}
+        texts = {
+            name: text.format(machine=self.runs["headline"].machine, **values) for name, text in _SUMMARIES.items()
+        }
+        ours, etcd = (self.figure("alternatives", f"{side}: throughput") for side in ("cluster", "etcd"))
+        if ours and etcd:
+            return {
+                name: text + _ETCD_LINES[name].format(_ratio(ours.value, etcd.value)) for name, text in texts.items()
+            }
+        return texts
 
     def figure(self, benchmark: str, name: str) -> Figure | None:
         """Return the first figure of a benchmark's saved run whose name matches the regular expression."""
@@ -172,17 +179,21 @@ _SUMMARY_FIGURES: Final = {
 }
 _SUMMARIES: Final = {
     "README.md": (
-        "With three nodes and the client on one machine with {cores} cores ([all results](benchmarks/RESULTS.md)):\n\n"
+        "With three nodes and the client on one machine, {machine} ([all results](benchmarks/RESULTS.md)):\n\n"
         "* {batches} durable orders and cancels per second in batches, over three minutes; {alone} on a single node.\n"
         "* {singles} per second as single requests on 50 sockets.\n"
         "* {latency} ms median latency for one order at a time.\n"
     ),
     "README.zh.md": (
-        "三个节点和客户端同在一台 {cores} 核机器上（[全部结果](benchmarks/RESULTS.md)）：\n\n"
+        "三个节点和客户端同在一台机器上（{machine}，[全部结果](benchmarks/RESULTS.md)）：\n\n"
         "* 批量下单和撤单每秒持久化 {batches} 笔，持续三分钟；单节点每秒 {alone} 笔。\n"
         "* 50 个连接逐笔发送，每秒 {singles} 笔。\n"
         "* 一次只发一笔委托时，延迟中位数为 {latency} 毫秒。\n"
     ),
+}
+_ETCD_LINES: Final = {
+    "README.md": "* {} times as many single requests per second as three etcd nodes in the same test.\n",
+    "README.zh.md": "* 在同一测试中，逐笔请求的吞吐量是三节点 etcd 的 {} 倍。\n",
 }
 _ALL: Final = ("", "measured", "compared with")
 _MINUTES: Final = (1, 2, 5, 10, 20, 30, 40, 50, 60)

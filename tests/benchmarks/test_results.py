@@ -64,6 +64,14 @@ def test_the_page_shows_todays_figures_once_and_the_saved_run_keeps_the_targets(
     assert len(ElementTree.parse(tmp_path / CHART).findall("{*}polyline")) == 1
 
 
+def test_the_readmes_name_the_machine_and_the_ratio_to_etcd(tmp_path: Path) -> None:
+    results = Results(tmp_path)
+    results.save(headline())
+    figures = [Figure("cluster: throughput", 4_500, "per s"), Figure("etcd: throughput", 3_000, "per s")]
+    results.save(made("alternatives", Report("", figures)))
+    assert [("2 × CPU" in text, " 1.50 " in text) for text in results.summaries().values()] == [(True, True)] * 2
+
+
 def test_the_page_names_the_build_and_shows_an_hour_by_minute(tmp_path: Path) -> None:
     report = Report("", [Figure("mean rate", 30_000, "per s")], {"memory": [*range(101, 121)]}, "interpreted")
     Results(tmp_path).save(made("hour", report))
