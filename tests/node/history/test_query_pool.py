@@ -162,6 +162,22 @@ async def test_a_query_cancelled_while_its_worker_starts_releases_its_view_and_l
         assert len(started) == 1
 
 
+async def test_the_start_of_a_worker_keeps_the_callers_deadline(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    deadlines, ask = [], QueryProcess.ask
+
+    async def note_deadline(*arguments: Any) -> Any:
+        deadlines.append(trio.current_effective_deadline())
+        return await ask(*arguments)
+
+    monkeypatch.setattr(QueryProcess, "ask", note_deadline)
+    async with site(tmp_path, seconds=600.0) as built:
+        with trio.fail_after(200) as attempt:
+            await built.count()
+    assert deadlines == [attempt.deadline] * 2  # the start, then the query
+
+
 async def test_results_report_gaps_in_the_history(tmp_path: Path) -> None:
     async with site(tmp_path) as built:
         built.write(1, 2)
