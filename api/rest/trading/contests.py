@@ -89,7 +89,6 @@ def _leaderboard(call: Call) -> bodies.Leaderboard:
         kind, day = "live", machine.trading_day
         rows = [(standing, one.equity_before(day)) for standing, one in zip(found.live(day), entrants, strict=True)]
     request_cost.count(len(rows))
-    finished_ns = found.finished_ns[number - 1] if kind == "final" else None
     return bodies.Leaderboard(
         contest_id=public_id(found.contest_id),
         name=found.name,
@@ -97,8 +96,7 @@ def _leaderboard(call: Call) -> bodies.Leaderboard:
         scoring=views.SCORINGS[found.scoring],
         kind=kind,
         trading_day=render.day(day),
-        finished_ns=finished_ns,
-        finished_ns_text=None if finished_ns is None else str(finished_ns),
+        finished_ns=found.finished_ns[number - 1] if kind == "final" else None,
         days=[str(render.day(one)) for one in days],
         standings=views.standings(machine, found, rows, _viewer(call)),
         provisional=kind == "final" and number == found.round and found.provisional,

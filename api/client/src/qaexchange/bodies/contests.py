@@ -109,7 +109,6 @@ class Leaderboard(msgspec.Struct, kw_only=True):
     days: list[str]  # the settled days of the current round, which `day` may name
     standings: list[Standing]
     provisional: bool = False  # the kind is final, but the organiser can still correct the result
-    finished_ns_text: str | None = None  # `finished_ns` for JavaScript, whose numbers would round it
 
 
 class Total(msgspec.Struct, kw_only=True):

@@ -32,6 +32,9 @@ const COLUMNS = TRADES.filter((one) => one.rank !== 3).map((one) =>
 const NO_INDICATORS = [] as const
 const NO_PARAMETERS = {}
 
+// On a recording, commands are 1 ns apart. A number would round the finish, and so drop or add trades.
+type ExactLeaderboard = Omit<Leaderboard, 'finished_ns'> & { finished_ns: string | null }
+
 const amount = (name: Word, value: number): Pair => [name, signed(money(value), value), trend(value)]
 const endingAt = (time_ns: string | null) => (time_ns ? `&end_ns=${time_ns}` : '')
 
@@ -48,7 +51,9 @@ async function printReport(): Promise<void> {
 export function Report({ contest }: { contest: Contest }) {
   const { query } = route.value
   const round = Number(query.get('round')) || contest.round
-  const { data: board, error } = useQuery<Leaderboard>(`/api/contests/${contest.contest_id}/leaderboard?round=${round}`)
+  const { data: board, error } = useQuery<ExactLeaderboard>(
+    `/api/contests/${contest.contest_id}/leaderboard?round=${round}&big_integers=text`,
+  )
   const one = board?.standings.find((row) => row.account_id && row.account_id === query.get('account'))
   const tools = (
     <span class="tools">
@@ -86,8 +91,8 @@ export function Report({ contest }: { contest: Contest }) {
       <Page title="entrantReport" about={about} tools={tools}>
         <Pairs of={figures.filter((pair) => pair !== false)} />
         {one.disqualified && <p class="wrong">{`${t('disqualified')}: ${one.reason}`}</p>}
-        <ProfitParts standing={one} until={board.finished_ns_text} />
-        <Trades key={one.account_id} account_id={one.account_id!} until={board.finished_ns_text} />
+        <ProfitParts standing={one} until={board.finished_ns} />
+        <Trades key={one.account_id} account_id={one.account_id!} until={board.finished_ns} />
       </Page>
     </div>
   )
