@@ -9,11 +9,4 @@ class Declared(NamedTuple):
     before_upgrade: bool = False  # it shows as soon as the node runs this code, not only after `qaexchange upgrade`
 
 
-DECLARED: list[Declared] = [
-    Declared("fix_standby/repeat*/0/150/0", "FIX repeats", before_upgrade=True),
-    Declared("fix_standby/repeat*/0/37/0", "FIX repeats", before_upgrade=True),
-    Declared("settlement/statement text/data/text/*", "Statement text", before_upgrade=True),
-    Declared("stop_and_later_lots/position/data/positions/0/*", "Waiting stops"),
-    Declared("stop_moved_after_its_trigger/position/data/positions/0/*", "Waiting stops"),
-    Declared("stop_in_parts/stop/0/1", "A stop's volume"),
-]
+DECLARED: list[Declared] = []
