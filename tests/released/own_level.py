@@ -11,9 +11,11 @@ from node.exchange import commands
 from node.exchange.codec import encode_command
 from node.exchange.levels.rules import NEWEST
 from node.exchange.types import ORDER_MATCHES_MAX, InstrumentStatus
+from tests.node.exchange.admin.test_contest_market import PlayedCup
 from tests.node.exchange.contracts import test_added_contracts
-from tests.node.exchange.driver import ALL, BUY, IOC, OPEN, SELL, Driver, copper
+from tests.node.exchange.driver import ALL, BUY, CLOSETODAY, IOC, OPEN, SELL, Driver, copper, index_future
 from tests.node.exchange.levels.test_broken_invariants import band_outside_the_limits, holiday_during_an_auction
+from tests.node.exchange.markets.test_pauses import Market
 from tests.node.exchange.stream.mixed import run_seed
 from tests.node.exchange.stream.runner import Entries
 
@@ -27,7 +29,7 @@ def logs() -> dict[str, Entries]:
     found = {f"own-{seed}": run_seed(seed, COMMANDS).log for seed in SEEDS}
     scripts = (
         narrowed_limits, relisting, derived_price, large_book, narrowed_band, auction_holiday, added_contract,
-        large_listing,
+        large_listing, generated_settlement, feed_listing, listing_in_a_contest,
     )  # fmt: skip
     return found | {f"own-{script.__name__.replace('_', '-')}": script() for script in scripts}
 
@@ -104,6 +106,30 @@ def added_contract() -> Entries:
 def large_listing() -> Entries:
     """List more instruments than rules level 8 allows."""
     return _entries(Driver(), [copper(f"SHFE.cu{number}") for number in range(10_001)])
+
+
+def generated_settlement() -> Entries:
+    """Settle a generated day whose current price is far from its average."""
+    market = Market("generated")
+    market.quote(7_000, (7_000, 99, SELL))
+    market.quote(7_200, (7_200, 1, SELL))
+    market.settle()
+    return _entries(market)
+
+
+def feed_listing() -> Entries:
+    """Let a live feed list an administrator's unused contract again, at its own price."""
+    return _entries(Driver(copper()), [copper(pre_settlement_ticks=7_500, by="U00000001", origin=commands.ADDED)])
+
+
+def listing_in_a_contest() -> Entries:
+    """List a contract after the last entrant has left a contest's only played market, and open in another."""
+    cup, other = PlayedCup(), index_future()
+    cup.place(cup.ada, BUY, 1, 7_002)
+    cup.do(commands.ModifyContest(1, "cup", ["IF"], 0, 0))
+    cup.place(cup.ada, SELL, 1, 6_998, offset=CLOSETODAY)
+    order = commands.PlaceOrder(cup.ada, other.instrument_id, BUY, OPEN, 1, 0, other.pre_settlement_ticks)
+    return _entries(cup, [copper("SHFE.cu2702"), order])
 
 
 def _entries(exchange: Driver, *batches: list[commands.Command]) -> Entries:
