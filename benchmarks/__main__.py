@@ -1,7 +1,7 @@
 """Run benchmarks, each in its own process, and write benchmarks/RESULTS.md.
 
-    python -m benchmarks                       # those on the results page: 30 to 50 minutes, on an idle machine
-    python -m benchmarks --only headline       # update this one and keep the other results
+    python -m benchmarks                       # all that the results page has: two hours, on an idle machine
+    python -m benchmarks --only headline       # replace this one's results and keep the others
     python -m benchmarks --quick --only ...    # check that they work
     python -m benchmarks --page                # only rewrite the page from the saved runs
 
@@ -67,7 +67,7 @@ def main() -> int:
             parser.error(f"published results are those of compiled nodes; unset {native_loader.SWITCH}")
         if subprocess.run([sys.executable, "-m", "node", "compile"], check=False).returncode:
             return 1
-    names = options.only or [name for name, benchmark in BENCHMARKS.items() if benchmark.default]
+    names = options.only or list(Results().runs)
     return 0 if measure(names, options.quick) else 1
 
 

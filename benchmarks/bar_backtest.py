@@ -1,6 +1,6 @@
-"""The CPU time of backtests on bars: beside vn.py and NautilusTrader, beside earlier releases, and over ten years.
+"""The CPU time of backtests on bars: beside vn.py and NautilusTrader, and over ten years.
 
-    python -m benchmarks.bar_backtest [--only peers|conversion|products|years] [--rounds N] [--json]
+    python -m benchmarks.bar_backtest [--only peers|products|years] [--rounds N] [--json]
 
 It needs the RiceQuant and WonderTrader bars in $QAEXCHANGE_DATA/recordings, and `backtest_peers.txt`. Nothing of ours
 is compiled. Each figure is the median ratio of rounds in which the contenders take turns. Our time is a whole call of
@@ -31,9 +31,8 @@ from benchmarks.report import Figure, show
 from qaexchange.backtest import backtest
 from qaexchange.strategy import Bar, Contract, Strategy
 
-RELEASE: Final = "0.11.0"
 EXAMPLE: Final = Path(__file__).parents[1] / "examples/rolled_trend.py"
-PARTS: Final = ("peers", "conversion", "products", "years")
+PARTS: Final = ("peers", "products", "years")
 PRODUCTS: Final = "rb m TA cu al zn au ag ru i j jm y p c cs a SR CF MA FG RM jd"
 STOCK: Final = ("atr_rsi", "boll_channel", "double_ma", "dual_thrust", "king_keltner", "turtle_signal")
 PROGRAM: Final = """
@@ -76,7 +75,12 @@ def write_daily(source: Path, path: Path) -> Path:
 
 
 def ratio(
-    name: str, pairs: Sequence[Sequence[float]], gate: float, aim: float, unit: str = "s", more: str = ""
+    name: str,
+    pairs: Sequence[Sequence[float]],
+    gate: float | None = None,
+    aim: float | None = None,
+    unit: str = "s",
+    more: str = "",
 ) -> Figure:
     ratios = [own / other for own, other in pairs]
     own, other = map(median, zip(*pairs, strict=True))
@@ -136,35 +140,28 @@ def beside_peers(minutes: Path, daily: Path, rounds: int) -> Iterator[Figure]:
         yield race("a native crossover on minute bars, beside NautilusTrader", Crossover, minutes, peer, rounds, 1, 0.3)
 
 
-def in_process(build: builds.Build, cache: str, *paths: Path) -> tuple[float, float]:
+def in_process(cache: str, *paths: Path) -> tuple[float, float]:
     """Convert a market, and run a strategy if one is given. Return the CPU seconds and the peak memory in MiB."""
-    words, environ = [sys.executable, "-P", "-c", PROGRAM, *paths], build.environ | {"XDG_CACHE_HOME": cache}
+    words = [sys.executable, "-P", "-c", PROGRAM, *paths]
+    environ = builds.checkout(compiled=False).environ | {"XDG_CACHE_HOME": cache}
     seconds, kilobytes = subprocess.check_output(words, env=environ, cwd=cache, text=True).split()
     return float(seconds), int(kilobytes) / 1_024
 
 
-def conversion(minutes: Path, daily: Path, scratch: Path, rounds: int) -> Iterator[Figure]:
-    both = builds.checkout(compiled=False), builds.release(RELEASE, scratch, compiled=False)
-    for name, path in (("minute", minutes), ("daily", daily)):
-        pairs = [[in_process(one, tempfile.mkdtemp(dir=scratch), path)[0] for one in both] for _ in range(rounds)]
-        yield ratio(f"first conversion of {name} bars, beside {RELEASE}", pairs, 0.2, 0.05)
-
-
 def products(scratch: Path, rounds: int) -> Iterator[Figure]:
-    folder = bar_files.write(scratch / "products", PRODUCTS.split(), 10)
-    (unpacked := scratch / "release").mkdir()
-    both = builds.checkout(compiled=False), builds.release("0.12.0", unpacked, compiled=False)
-    found = [[in_process(one, tempfile.mkdtemp(dir=scratch), folder) for one in both] for _ in range(rounds)]
-    name = f"first conversion of ten years of all months of {len(PRODUCTS.split())} products, beside 0.12.0"
-    yield ratio(f"{name}: time", [(new[0], old[0]) for new, old in found], 0.25, 0.1)
-    yield ratio(f"{name}: memory", [(new[1], old[1]) for new, old in found], 1, 0.5, "MiB")
+    names = PRODUCTS.split()
+    folders = [bar_files.write(scratch / f"{len(some)} products", some, 10) for some in (names, names[:1])]
+    found = [[in_process(tempfile.mkdtemp(dir=scratch), folder) for folder in folders] for _ in range(rounds)]
+    name = f"first conversion of ten years of {len(names)} products, beside one product"
+    yield ratio(f"{name}: time", [(many[0], one[0]) for many, one in found])
+    yield ratio(f"{name}: memory", [(many[1], one[1]) for many, one in found], unit="MiB")
 
 
 def years(scratch: Path, rounds: int) -> Iterator[Figure]:
     folders = [bar_files.write(scratch / f"{count} years", ["rb"], count) for count in (10, 1)]
-    build, caches = builds.checkout(compiled=False), [tempfile.mkdtemp(dir=scratch) for _ in range(rounds)]
+    caches = [tempfile.mkdtemp(dir=scratch) for _ in range(rounds)]
     for run in ("first run", "cached"):
-        found = [[in_process(build, cache, folder, EXAMPLE) for folder in folders] for cache in caches]
+        found = [[in_process(cache, folder, EXAMPLE) for folder in folders] for cache in caches]
         name = f"ten years of all months, beside one year, {run}"
         yield ratio(f"{name}: time", [(ten[0], one[0]) for ten, one in found], 11, 10)
         yield ratio(f"{name}: memory", [(ten[1], one[1]) for ten, one in found], 2, 1.2, "MiB")
@@ -187,8 +184,6 @@ def main() -> None:
         os.environ["XDG_CACHE_HOME"], scratch = name, Path(name)
         (named := scratch / "IF0.csv.xz").symlink_to(index)
         daily = write_daily(named, scratch / "IF0.csv")
-        if "conversion" in options.only:
-            figures += conversion(minutes, daily, scratch, options.rounds)
         if "products" in options.only:
             figures += products(scratch, options.rounds)
         if "years" in options.only:

@@ -15,24 +15,24 @@ class Benchmark:
     arguments: tuple[str, ...]
     quick: tuple[str, ...]
     limit_s: float  # timeout
-    default: bool  # `python -m benchmarks` runs it
 
     def command(self, quick: bool) -> list[str]:
         """Return the arguments for `python -m`."""
         return [f"benchmarks.{self.module}", *self.arguments, *(self.quick if quick else ())]
 
 
-def _of(module: str, quick: str = "", limit_s: float = 600, arguments: str = "", default: bool = True) -> Benchmark:
-    return Benchmark(module, module, tuple(arguments.split()), tuple(quick.split()), limit_s, default)
+def _of(module: str, quick: str = "", limit_s: float = 600, arguments: str = "") -> Benchmark:
+    return Benchmark(module, module, tuple(arguments.split()), tuple(quick.split()), limit_s)
 
 
+_HEADLINE: Final = "--rounds 4 --no-release --only sustained alone singles offered one reads idle status"
 BENCHMARKS: Final = {
     benchmark.name: benchmark
     for benchmark in (
-        _of("headline", "--rounds 1 --seconds 1 --sustained 10", 3_600, "--rounds 4"),
+        _of("headline", "--rounds 1 --seconds 1 --sustained 10", 3_600, _HEADLINE),
         _of("alternatives", "--rounds 1 --seconds 1"),
         _of("failover", "--strikes 1", arguments="--strikes 7 --only SIGKILL --only etcd"),
-        _of("hung_disk", "--strikes 1", default=False),
+        _of("hung_disk", "--strikes 1"),
         _of("machine", "--commands 20000", arguments="--workload synth --accounts 100 --commands 300000"),
         _of("history", "--rows 20000"),
         _of("settlement", "--accounts 500"),
@@ -40,24 +40,23 @@ BENCHMARKS: Final = {
         _of("fix", "--rounds 1 --orders 2000", arguments="--rounds 15 --orders 8000"),
         _of("storage", "--rows 20000", arguments="--rows 300000"),
         _of("overload", "--seconds 6", arguments="--seconds 30"),
-        Benchmark("market", "recorded_market", (), ("--only", "speed", "--seconds", "600"), 900, default=False),
-        _of("free_money", "--only bars", 1_200, default=False),
-        _of("backtest", "--only speed --rounds 1", 2_400, default=False),
-        _of("bar_backtest", "--only peers years --rounds 1", 1_200, default=False),
-        _of("hour", "--minutes 1", 4_500, default=False),
-        _of("users", "--users 1000 --rounds 1 --seconds 1 --only latency etcd", 1_200, default=False),
-        _of("workers", "--rounds 1 --seconds 1", 1_200, default=False),
-        _of("fast_paths", "--rounds 1 --seconds 1", 1_800, default=False),
-        _of("fixture", "--rounds 1", default=False),
-        _of("first_command", default=False),
-        _of("year", "--days 60 --orders 120000 --accounts 20 --daily-orders 20", 3_600, default=False),
-        _of("greedy", "--seconds 15", default=False),
-        _of("shared_memory", "--seconds 1", default=False),
-        _of("ctp", "--rounds 1 --orders 20 --programs 3 --seconds 1", arguments="--rounds 25", default=False),
-        _of("live", "--contracts 10 20 --seconds 1 --rounds 1", 1_200, default=False),
-        _of("whole_market", "--years 1 --entrants 5 --rounds 1", 1_800, default=False),
-        _of("class_reports", "--students 5", default=False),
-        _of("peers", "--workload synth --commands 20000", default=False),
+        Benchmark("market", "recorded_market", (), ("--only", "speed", "--seconds", "600"), 900),
+        _of("free_money", "--only bars", 1_200),
+        _of("backtest", "--only speed --rounds 1", 2_400),
+        _of("bar_backtest", "--only peers years --rounds 1", 1_200),
+        _of("hour", "--minutes 1", 4_500),
+        _of("users", "--users 1000 --rounds 1 --seconds 1 --only latency etcd", 1_200, "--only latency etcd idle"),
+        _of("workers", "--rounds 1 --seconds 1", 1_200),
+        _of("fixture", "--rounds 1"),
+        _of("first_command"),
+        _of("year", "--days 60 --orders 120000 --accounts 20 --daily-orders 20", 3_600),
+        _of("greedy", "--seconds 15"),
+        _of("shared_memory", "--seconds 1"),
+        _of("ctp", "--rounds 1 --orders 20 --programs 3 --seconds 1", arguments="--rounds 25"),
+        _of("live", "--contracts 10 20 --seconds 1 --rounds 1", 1_200),
+        _of("whole_market", "--years 1 --entrants 5 --rounds 1", 1_800),
+        _of("class_reports", "--students 5"),
+        _of("peers", "--workload synth --commands 20000"),
     )
 }
 

@@ -82,20 +82,23 @@ class Results:
         wanted += [(row.benchmark, row.beside) for row in BESIDE_ETCD]
         return [name for source, name in wanted if source == benchmark and self.figure(source, name) is None]
 
+    def origins(self) -> list[str]:
+        """Return each commit and machine on which a saved run was measured. The published page has only one."""
+        return sorted({f"commit {run.commit} on {run.machine}, with Python {run.python}" for run in self.runs.values()})
+
     def page(self) -> str:
+        whole_market = *self._all("live", "Live prices, "), *self._all("whole_market")
         parts = [
             "# Benchmark results",
-            "The nodes and their clients share one machine, whose speed varies: read "
-            "[how precise these figures are](README.md#reading-the-results). [The last table](#how-they-were-measured) "
-            "gives the hardware and the command of each run.",
+            f"These figures are of {' and '.join(self.origins())}. The nodes and their clients share the machine, "
+            "whose speed varies: read [how precise the figures are](README.md#reading-the-results).",
             *_section("Beside etcd", self._beside_etcd(), ("", "qaexchange", "etcd", "ratio"), _ETCD),
             *self._headline(),
-            *_section("The whole market", self._whole_market(), _ALL, _WHOLE_MARKET),
+            *_section("The whole market", whole_market, _ALL, _WHOLE_MARKET),
             *_section("Beside qaexchange-rs", self._beside_claims(), ("", "measured here", "its claim"), _CLAIMS),
             *self._users(),
             *self._hour(),
             *_section("Worker processes", self._all("workers"), _ALL, _WORKERS),
-            *_section("Fast paths", self._all("fast_paths"), _ALL, _FAST_PATHS),
             *_section("Backtests on bars", self._all("bar_backtest"), _ALL, _BARS),
             *_section("Other figures", self._others(), _ALL),
             *_section("How they were measured", self._conditions(), _RUN_COLUMNS, _RUNS),
@@ -105,21 +108,20 @@ class Results:
     def _conditions(self) -> Iterator[Sequence[str]]:
         for name in filter(self.runs.__contains__, BENCHMARKS):
             run = self.runs[name]
-            machine = ", ".join(filter(None, (run.machine, f"Python {run.python}", run.report.build)))
-            yield f"[{name}](results/{name}.json)", f"`{run.command}`", machine, f"{run.began:%Y-%m-%d}", run.commit
+            yield f"[{name}](results/{name}.json)", f"`{run.command}`", run.report.build, f"{run.began:%Y-%m-%d}"
 
     def _headline(self) -> Iterator[str]:
         if "headline" not in self.runs:
             return
         report = self.runs["headline"].report
-        figures = [figure for figure in report.figures if figure.gate is not None]
+        figures = [figure for figure in report.figures if not _DETAIL.search(figure.name)]
         claims = {row.figure: row.beside for row in BESIDE_CLAIMS if row.benchmark == "headline"}
         rows = [(_capital(one.name), _value(one), claims.get(one.name, "")) for one in figures]
         head = "", "measured", "[qaexchange-rs claims](#beside-qaexchange-rs)"
         yield from _section("Throughput and latency", rows, head, _HEADLINE)
         if report.timelines:
             yield f"![Orders per second over time]({CHART})"
-        notes = [f"* {_capital(figure.name)}: {figure.note}." for figure in report.figures if figure.note]
+        notes = [f"* {_capital(figure.name)}: {figure.note}." for figure in figures if figure.note]
         if notes:
             yield "\n".join(notes)
 
@@ -138,16 +140,11 @@ class Results:
         rows = [(name, *(number(values[one - 1]) for one in minutes)) for name, values in timelines.items()]
         yield _table(("minute", *map(str, minutes)), rows)
 
-    def _all(self, benchmark: str) -> Iterator[Sequence[str]]:
+    def _all(self, benchmark: str, prefix: str = "") -> Iterator[Sequence[str]]:
         for figure in self.runs[benchmark].report.figures if benchmark in self.runs else ():
-            if not _RELEASE.search(figure.name):
-                yield _capital(figure.name), _value(figure), "" if _RELEASE.match(figure.peer) else _compared(figure)
-
-    def _whole_market(self) -> Iterator[Sequence[str]]:
-        for name, prefix in (("live", "Live prices, "), ("whole_market", "")):
-            for figure in self.runs[name].report.figures if name in self.runs else ():
-                if not figure.name.startswith("this disk"):
-                    yield _capital(prefix + figure.name), _value(figure), figure.beside
+            if not (_RELEASE.search(figure.name) or figure.name.startswith("this disk")):
+                compared = "" if _RELEASE.match(figure.peer) else figure.beside or figure.note
+                yield _capital(prefix + figure.name), _value(figure), compared
 
     def _beside_etcd(self) -> Iterator[Sequence[str]]:
         for row in BESIDE_ETCD:
@@ -163,7 +160,7 @@ class Results:
     def _others(self) -> Iterator[Sequence[str]]:
         for row in OTHERS:
             if ours := self.figure(row.benchmark, row.figure):
-                yield row.label, _value(ours), "" if row.benchmark == "headline" else ours.beside
+                yield row.label, _value(ours), ours.beside
 
 
 _HEADLINE: Final = (
@@ -171,11 +168,12 @@ _HEADLINE: Final = (
     "spread, and all of them follow their fills and close positions. Rates count orders and cancels that a majority "
     "has synced to disk."
 )
+_DETAIL: Final = re.compile("p99|CPU per request|SQL counts|200 users")  # these stay in the saved run
 _RUNS: Final = (
     "`python -m benchmarks` writes this page, from full runs on a quiet machine only. Each link has all figures of a "
     "run, with its targets and any comparison with an earlier release, including those that it missed."
 )
-_RUN_COLUMNS: Final = ("run", "command", "machine", "date", "commit")
+_RUN_COLUMNS: Final = ("run", "command", "build", "date")
 _SUMMARY: Final = re.compile(r"(?<=<!-- begin performance -->\n).*?(?=<!-- end performance -->)", re.DOTALL)
 _SUMMARY_FIGURES: Final = {
     "batches": "batches of 100",
@@ -222,7 +220,6 @@ _WHOLE_MARKET: Final = (
 )
 _RELEASE: Final = re.compile(r"\d+\.\d+\.\d+")  # comparisons with releases stay in the saved runs
 _WORKERS: Final = "CPU time of one node's matching thread per request or book change."
-_FAST_PATHS: Final = "CPU time of one node's matching thread per request, in batches of 100."
 _BARS: Final = (
     "CPU time without a compiled build, so less is better. The minute bars are four months of rebar, the daily ones "
     "six years of an index future, and the ten years are random daily bars of twelve months at a time."
@@ -234,7 +231,7 @@ _ETCD: Final = (
 _CLAIMS: Final = (
     "The Rust system that this project follows publishes these targets for a 16-core Ryzen 9 5950X. We could not build "
     "it, so they are its claims and not our measurements, and its workloads may differ. It also claims a failover in "
-    "under 0.5 s; ours is in the table above."
+    "under 0.5 s; ours is in the first table."
 )
 
 
@@ -244,10 +241,6 @@ def _capital(text: str) -> str:
 
 def _value(figure: Figure) -> str:
     return f"{number(figure.value)} {'per s' if figure.unit in ('1/s', 'requests/s') else figure.unit}".strip()
-
-
-def _compared(figure: Figure) -> str:
-    return figure.beside or figure.note
 
 
 def _ratio(ours: float, theirs: float) -> str:

@@ -12,7 +12,6 @@ from xml.etree import ElementTree
 import pytest
 
 from benchmarks import __main__ as runner
-from benchmarks import fast_paths
 from benchmarks.catalogue import BENCHMARKS, BESIDE_ETCD
 from benchmarks.headline import summary
 from benchmarks.headline.load import Sample
@@ -64,6 +63,15 @@ def test_the_page_shows_todays_figures_once_and_the_saved_run_keeps_the_targets(
     assert len(ElementTree.parse(tmp_path / CHART).findall("{*}polyline")) == 1
 
 
+def test_the_page_has_the_same_headline_figures_without_a_release(tmp_path: Path) -> None:
+    pages = []
+    for theirs in (None, measured([10_000] * 60, 2)):
+        figures = list(summary.figures(measured([30_000] * 60, 1), theirs, "0.9.0"))
+        Results(tmp_path).save(made("headline", Report("", figures)))
+        pages.append((tmp_path / PAGE).read_text("utf-8"))
+    assert pages[0] == pages[1] and "| Single orders on 50 sockets | 30,000 per s |" in pages[0]
+
+
 def test_the_readmes_lead_with_the_ratios_to_etcd_and_name_the_machine(tmp_path: Path) -> None:
     results = Results(tmp_path)
     results.save(headline())
@@ -78,14 +86,9 @@ def test_the_page_names_the_build_and_shows_an_hour_by_minute(tmp_path: Path) ->
     report = Report("", [Figure("mean rate", 30_000, "per s")], {"memory": [*range(101, 121)]}, "interpreted")
     Results(tmp_path).save(made("hour", report))
     page = (tmp_path / PAGE).read_text("utf-8")
-    assert "| `python -m benchmarks.hour` | 2 × CPU, Python 3.11.7, interpreted |" in page
+    assert "commit abc1234 on 2 × CPU, with Python 3.11.7" in page
+    assert "| `python -m benchmarks.hour` | interpreted |" in page
     assert "| minute | 1 | 2 | 5 | 10 | 20 |" in page and "| memory | 101 | 102 | 105 | 110 | 120 |" in page
-
-
-@pytest.mark.parametrize("name", fast_paths.EDITS)
-def test_the_switch_of_each_fast_path_fits_the_source(name: str) -> None:
-    edited = fast_paths.with_switch(name, (HERE.parent / fast_paths.EDITS[name][0]).read_text("utf-8"))
-    assert "_OFF" in compile(edited, name, "exec").co_names and edited.count("_OFF") > 1
 
 
 def test_the_latency_by_subscribers_is_plotted_and_not_listed(tmp_path: Path) -> None:
