@@ -5,8 +5,8 @@
 Three local nodes run the workload and checkers of `chaos`. A gap is the longest time without any acknowledgement after
 a fault. An invalid or failed run exits with an error and no results.
 
-`etcd` measures SIGKILL of an etcd leader in the same way, with our timeouts and as many writers. It is skipped with a
-message if etcd is not on PATH.
+`etcd` measures SIGKILL of an etcd leader in the same way, with our election timeouts and as many writers, which try
+another node after 50 ms. It is skipped with a message if etcd is not on PATH.
 """
 
 from __future__ import annotations

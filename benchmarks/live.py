@@ -147,7 +147,7 @@ def main() -> None:
     parser.add_argument("--contracts", type=int, nargs="+", default=[100, most])
     parser.add_argument("--seconds", type=int, default=12, help="of each feed in a round; bars close every three")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--release", default=builds.LAST_RELEASE, help="release number or git revision")
+    parser.add_argument("--release", default="0.12.0", help="a release or git revision; the targets assume the default")
     parser.add_argument("--interpreted", action="store_true")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()

@@ -166,7 +166,7 @@ class Results:
 _HEADLINE: Final = (
     "Three nodes and the Python client share the machine. Market makers rest and cancel orders, takers cross the "
     "spread, and all of them follow their fills and close positions. Rates count orders and cancels that a majority "
-    "has synced to disk."
+    "has synced to disk. The client's own work is included, so these figures differ from those beside etcd."
 )
 _DETAIL: Final = re.compile("p99|CPU per request|SQL counts|200 users")  # these stay in the saved run
 _RUNS: Final = (
@@ -183,13 +183,13 @@ _SUMMARY_FIGURES: Final = {
 }
 _SUMMARIES: Final = {
     "README.md": (
-        "With three nodes and the client on one machine, {machine} ([all results](benchmarks/RESULTS.md)):\n\n"
+        "With three nodes and the Python client on one machine, {machine} ([all results](benchmarks/RESULTS.md)):\n\n"
         "* {batches} durable orders and cancels per second in batches, over three minutes; {alone} on a single node.\n"
         "* {singles} per second as single requests on 50 sockets.\n"
         "* {latency} ms median latency for one order at a time.\n"
     ),
     "README.zh.md": (
-        "三个节点和客户端同在一台机器上（{machine}，[全部结果](benchmarks/RESULTS.md)）：\n\n"
+        "三个节点和 Python 客户端同在一台机器上（{machine}，[全部结果](benchmarks/RESULTS.md)）：\n\n"
         "* 批量下单和撤单每秒持久化 {batches} 笔，持续三分钟；单节点每秒 {alone} 笔。\n"
         "* 50 个连接逐笔发送，每秒 {singles} 笔。\n"
         "* 一次只发一笔委托时，延迟中位数为 {latency} 毫秒。\n"
@@ -197,12 +197,13 @@ _SUMMARIES: Final = {
 }
 _BESIDE_ETCD: Final = {  # the arguments are the ratios of BESIDE_ETCD
     "README.md": (
-        "Three nodes take {0} times as many single orders per second as three etcd nodes take puts. One order at a "
-        "time takes {2} times as long as a put, and the outage after the leader is killed is {4} times etcd's.\n\n"
+        "Through raw sockets, three nodes take {0} times as many single orders per second as three etcd nodes take "
+        "puts, and one order at a time takes {2} times as long as a put. The outage after the leader is killed is {4} "
+        "times etcd's.\n\n"
     ),
     "README.zh.md": (
-        "三个节点每秒处理的逐笔委托是三节点 etcd 写入量的 {0} 倍。一次只发一笔时，耗时是 etcd 写入的 {2} 倍；"
-        "主节点被强制终止后，中断时间是 etcd 的 {4} 倍。\n\n"
+        "使用原始套接字时，三个节点每秒处理的逐笔委托是三节点 etcd 写入量的 {0} 倍。"
+        "一次只发一笔时，耗时是 etcd 写入的 {2} 倍；主节点被强制终止后，中断时间是 etcd 的 {4} 倍。\n\n"
     ),
 }
 _ALL: Final = ("", "measured", "compared with")
@@ -226,7 +227,8 @@ _BARS: Final = (
 )
 _ETCD: Final = (
     "Three durable nodes each, loaded through raw sockets. qaexchange checks risk, matches and clears each order; etcd "
-    "stores the same bytes with a gRPC put."
+    "stores the same bytes with a gRPC put. Both have the same election timeouts. For the outage, etcd's writers try "
+    "another node after 50 ms."
 )
 _CLAIMS: Final = (
     "The Rust system that this project follows publishes these targets for a 16-core Ryzen 9 5950X. We could not build "

@@ -14,7 +14,7 @@ from chaos import released
 from node.native import loader as native_loader
 
 CHECKOUT: Final = released.CHECKOUT
-LAST_RELEASE: Final = "0.12.0"
+LAST_RELEASE: Final = released.versions()[-1]
 
 
 @dataclass(frozen=True, slots=True)
