@@ -31,7 +31,7 @@ from node.exchange.levels import rules_upgrade
 from node.exchange.levels.rules import LEVELS, Rules
 from node.exchange.limits import budget_checks, idempotency_eviction
 from node.exchange.limits.work_budget import FREE_EVENTS
-from node.exchange.markets import generator, history_import, live_prices, playback, snapshot_orders
+from node.exchange.markets import generator, history_import, live_prices, pauses, playback, snapshot_orders
 from node.exchange.rejects import Refused
 from node.exchange.snapshots import snapshot
 from node.exchange.state import Handlers, State
@@ -147,6 +147,8 @@ class Machine(State):
         try:
             if self.settlements.running is not None:
                 settlement.check_halted(self, command)
+            elif self.generator.running:
+                pauses.check_order(self, command)
             if self.work.over:
                 budget_checks.check_work(self, command)
             HANDLERS[type(command)](self, command, raw, events)

@@ -819,6 +819,10 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         ),
         "保证金规则 {rule} 与品种 {product} 的其他合约不一致，同一品种须使用相同的规则",
     ),
+    "market_reopening": (
+        "{instrument_id} has no quotes yet after the settlement or a break",
+        "合约 {instrument_id} 在结算或休市后尚无报价",
+    ),
     "market_volume_below_min": (
         "market_volume_max {volume} must not be less than volume_min {least}",
         "市价单最大手数 {volume} 不能小于最小手数 {least}",

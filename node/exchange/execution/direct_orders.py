@@ -22,6 +22,7 @@ from node.exchange.funds import clearing
 from node.exchange.funds.ledger import Account
 from node.exchange.limits import quotas
 from node.exchange.limits.idempotency import OrderOutcome
+from node.exchange.markets.pauses import is_paused
 from node.exchange.rejects import Refused
 from node.exchange.state import State
 from node.exchange.types import (
@@ -36,7 +37,7 @@ _traded: Final[Any] = TradeExecuted
 _crc32: Final[Any] = crc32
 
 
-def _is_ordinary(account: Account, instrument: Instrument) -> bool:
+def _is_ordinary(state: State, account: Account, instrument: Instrument) -> bool:
     """Return True if a new order may take the fast path, because no special status or limit applies to its account or
     instrument.
     """
@@ -44,6 +45,7 @@ def _is_ordinary(account: Account, instrument: Instrument) -> bool:
     return instrument.phase == CONTINUOUS and not (
         instrument.band_rate
         or (instrument.private_fills and account.entrant is not None)
+        or is_paused(state, instrument)
         or account.freeze
         or account.closed
         or account.order_volume_max
@@ -107,7 +109,7 @@ class DirectOrders:
     def _place(self, command: PlainReader, raw: bytes, events: list[Event]) -> bool:
         state = self._state
         account, instrument = state.accounts.get(command.account_id), state.instruments.get(command.instrument_id)
-        if account is None or instrument is None or not _is_ordinary(account, instrument):
+        if account is None or instrument is None or not _is_ordinary(state, account, instrument):
             return False
         if instrument is not self._limited:
             self._read_limits(instrument)

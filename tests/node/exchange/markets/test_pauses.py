@@ -117,6 +117,32 @@ def test_once_the_source_has_ended_a_liquidation_trades_with_users(end):
     assert fills(market.let_pass(1)) == [(6_990, 1)]
 
 
+@pytest.mark.parametrize("kind", ["market", "limit", "modified"])
+def test_no_order_trades_before_the_generated_market_has_reopened(kind):
+    market = Market("generated")
+    market.quote(7_000, (7_000, 5, SELL))
+    market.place(market.bob, SELL, 1, 7_280, time_condition=TimeCondition.GTC)
+    market.settle()
+    waiting = market.order_id(market.place(market.ada, BUY, 1, 6_900))
+    order = {
+        "market": commands.PlaceOrder(market.ada, CU, BUY, Offset.OPEN, 1, PriceType.MARKET, 0),
+        "limit": commands.PlaceOrder(market.ada, CU, BUY, Offset.OPEN, 1, PriceType.LIMIT, 7_280),
+        "modified": commands.ModifyOrder(market.ada, waiting, 7_280),
+    }[kind]
+    assert code(market.do(order)) == rejects.SETTLEMENT_IN_PROGRESS.code
+    market.quote(7_000, (7_000, 1, SELL))
+    assert fills(market.do(order)) == [(7_001, 1)]
+
+
+def test_a_retry_of_a_filled_order_gets_its_result_while_the_generated_market_reopens():
+    market = Market("generated")
+    market.quote(7_000, (7_000, 5, SELL))
+    order = commands.PlaceOrder(market.ada, CU, BUY, Offset.OPEN, 1, PriceType.MARKET, 0, client_order_id="one")
+    first = market.order_id(market.do(order))
+    market.settle()
+    assert market.do(order)[0].order_id == first
+
+
 def test_a_holiday_does_not_end_a_feed():
     market = Market("live")
     market.quote(7_000, (7_000, 5, SELL))
