@@ -70,6 +70,7 @@ async def test_rest_calls_return_typed_exact_results(tmp_path):
         assert by_client_id.order_id == placed.order_id
         assert (await client.orders(account.account_id, alive=True)).total == 1
         assert [(each.price, each.volume) for each in (await client.orderbook(CU)).bids] == [(69_000, 3)]
+        assert [one.bids[0].price for one in await client.quotes([CU, CU])] == [69_000] * 2
         good, bad = await client.submit_many([order(account.account_id), order(account.account_id, lots=0)])
         assert good.status == "Accepted" and isinstance(bad, Rejected)
         cancelled = await client.cancel(account.account_id, placed.order_id)

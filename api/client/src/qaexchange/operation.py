@@ -204,7 +204,7 @@ class Endpoint:
         body = None
         query: dict[str, Any] = {}
         if self.method in ("GET", "DELETE"):
-            query = {name: str(value).lower() if type(value) is bool else value for name, value in rest.items()}
+            query = {name: _query_text(value) for name, value in rest.items()}
         else:
             body = encode(rest)
         if level != "leader" and not self.mutating:
@@ -240,3 +240,9 @@ class Endpoint:
         if hasattr(result, "receipt"):
             result.receipt = done.receipt
         return result
+
+
+def _query_text(value: object) -> str:
+    if isinstance(value, list | tuple):
+        return ",".join(value)
+    return str(value).lower() if type(value) is bool else str(value)

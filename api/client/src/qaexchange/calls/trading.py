@@ -393,8 +393,8 @@ class TradingCalls:
         """Return an instrument's best bid and ask and its daily statistics."""
 
     @get("/api/market/quotes", part="quotes")
-    def quotes(self, instruments: str, *, depth: int = 5) -> list[m.Quote]:
-        """Return the ticks and best levels of up to 100 instruments, whose names are separated by commas."""
+    def quotes(self, instruments: str | list[str] | tuple[str, ...], *, depth: int = 5) -> list[m.Quote]:
+        """Return the ticks and best levels of up to 100 instruments: a list, or names separated by commas."""
 
     @get("/api/market/auction/<instrument_id>")
     def auction(self, instrument_id: str) -> m.Auction:
