@@ -112,8 +112,7 @@ def rehearse(source: Source) -> Rehearsal:
     steps = replay(source, source.last, whole=True)
     machine = next(steps).rebuilt.machine
     second = Machine.restore(machine.snapshot())
-    corrects = [text for rules in second.levels[machine.rules.level :] for text in rules.corrects]
-    found = Rehearsal(source.cluster, machine.index, source.last, machine.rules.level, NEWEST.level, corrects)
+    found = Rehearsal(source.cluster, machine.index, source.last, machine.rules.level, NEWEST.level, [])
     numbers = _IdMap()
     for step in steps:
         if second.rules is not NEWEST and second.settlements.running is None:
@@ -121,6 +120,7 @@ def rehearse(source: Source) -> Rehearsal:
         if step.entry is not None and step.results:
             _apply(step, second, numbers, found)
     found.level = machine.rules.level
+    found.corrects = [text for rules in second.levels[found.level :] for text in rules.corrects]
     _compare_orders(machine, second, numbers, found)
     _compare_accounts(machine, second, found)
     return found

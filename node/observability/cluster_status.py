@@ -477,7 +477,10 @@ def newer_rules(overview: Overview) -> str:
         return f"{rules} of {newest.rules.known}; {old}: install {newest.release} there, then run `qaexchange upgrade`"
     runs = " and ".join(sorted({view.release for view in views}, key=release_order))
     if _level(views) < newest.rules.known:
-        return f"qaexchange {runs}; {rules} of {newest.rules.known}: run `qaexchange upgrade`"
+        absent = [one.node.name for one in overview.results if one.view is None]
+        absent = [name for name in absent if name not in overview.non_members]
+        first = f"start {', '.join(absent)} with {newest.release}, then " if absent else ""
+        return f"qaexchange {runs}; {rules} of {newest.rules.known}: {first}run `qaexchange upgrade`"
     return ""
 
 

@@ -91,6 +91,13 @@ def test_nothing_differs_if_no_corrected_rule_applies(
     assert "None of the stored results would differ." in capsys.readouterr().out
 
 
+def test_only_the_levels_above_the_current_one_are_listed(tmp_path: Path) -> None:
+    """A new exchange's log begins at level 1."""
+    exchange = Driver(level=NEWEST.level - 1)
+    log = [(index, time_ns, [raw]) for index, time_ns, raw in exchange.log]
+    assert rehearse(open_source(written(tmp_path, log))).corrects == list(NEWEST.corrects)
+
+
 @pytest.mark.integration
 @pytest.mark.parametrize("path", LOGS[:2], ids=name_of)
 def test_any_log_can_be_rehearsed(path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -199,7 +199,7 @@ def test_status_warnings_become_findings(cluster: Path) -> None:
         ("n2: ", "is 9,000 log entries behind"),
         ("n3: ", "`qaexchange serve --node n3`"),
         ("n4: ", "has no [[nodes]] table"),
-        (": ", "run `qaexchange upgrade`"),
+        (": ", f"start n3 with {LEADER.release}, then run `qaexchange upgrade`"),
     ):
         assert [line for line in found if line.startswith(start) and part in line], (part, found)
     well = replace(LEADER, members=members[:1] + members[2:3])
