@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from node.exchange.admin.contests import Status
 from node.exchange.commands import ListInstrument, PlaySnapshot
 from node.exchange.contracts.instruments import Instrument
-from node.exchange.markets import generator, snapshot_orders
+from node.exchange.markets import generator, pauses, snapshot_orders
 from node.exchange.markets.generator_state import LIMIT_UP, SCALE, TREND, VOLATILITY, Scenario
 from node.exchange.state import State
 from node.exchange.types import RATE_SCALE
@@ -103,7 +103,8 @@ class GeneratedMarket:
         product = self._products.get(generator.product_of(instrument))
         if product is None or (month := product.months.get(name)) is None:
             return False
-        applied = name in self.unapplied or (played is not None and played.number >= month.number)
+        is_shown = played is not None and played.number >= month.number and not pauses.is_paused(state, instrument)
+        applied = name in self.unapplied or is_shown
         return applied and month.quoted == (product.moment.step, state.trading_day, instrument.version)
 
     def refresh(self, state: State) -> None:

@@ -109,12 +109,12 @@ def large_listing() -> Entries:
 
 
 def generated_settlement() -> Entries:
-    """Settle a generated day whose current price is far from its average."""
+    """Settle a generated day whose current price is far from its average, and order before the next quotes."""
     market = Market("generated")
     market.quote(7_000, (7_000, 99, SELL))
     market.quote(7_200, (7_200, 1, SELL))
     market.settle()
-    return _entries(market)
+    return _entries(market, [commands.PlaceOrder(market.ada, CU, BUY, OPEN, 1, 0, 7_300, IOC)])
 
 
 def feed_listing() -> Entries:

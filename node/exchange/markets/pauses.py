@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from node.exchange import rejects
-from node.exchange.codes import BUY, CONTINUOUS, LIMIT, SELL
+from node.exchange.codes import CONTINUOUS, IOC, LIMIT
 from node.exchange.commands import Command, ModifyOrder, PlaceOrder
 from node.exchange.contracts.instruments import Instrument
+from node.exchange.execution.matching import crosses
+from node.exchange.execution.orders import Order
 from node.exchange.limits.budget_checks import is_duplicate
+from node.exchange.markets import generator
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import State
@@ -33,20 +36,33 @@ def check_order(state: State, command: Command) -> None:
     The leader quotes an instrument ahead of each order, so this meets only orders that it proposed while the settlement
     or the break was ending. A retry finds quotes.
     """
+    if not state.rules.reopens_at_market:
+        return
     if isinstance(command, PlaceOrder):
-        instrument, direction = state.instruments.get(command.instrument_id), command.direction
-        price, is_limit = command.price_ticks, command.price_type == LIMIT
-    elif isinstance(command, ModifyOrder) and (order := state.orders.get(command.order_id)) is not None:
-        instrument, direction = order.instrument, order.direction
-        price, is_limit = command.price_ticks or order.price_ticks, True
+        instrument, direction, price = state.resolve(command.instrument_id), command.direction, command.price_ticks
+        can_rest = command.price_type == LIMIT and command.time_condition != IOC
+    elif isinstance(command, ModifyOrder) and (order := _modified_order(state, command)) is not None:
+        instrument, direction, price = order.instrument, order.direction, command.price_ticks or order.price_ticks
+        can_rest = True
     else:
         return
-    if instrument is None or instrument.played is None or not instrument.played.generated:
+    if instrument is None or not _awaits_generator(state, instrument) or is_duplicate(state, command):
         return
-    if instrument.phase != CONTINUOUS or not is_paused(state, instrument) or is_duplicate(state, command):
-        return
-    best = instrument.book.best(SELL if direction == BUY else BUY)
-    if not is_limit or (best is not None and direction * (price - best.price_ticks) >= 0):
-        raise Refused(
-            rejects.SETTLEMENT_IN_PROGRESS, Message("market_reopening", instrument_id=instrument.instrument_id)
-        )
+    if not can_rest or crosses(instrument.book, direction, price):
+        reason = Message("market_reopening", instrument_id=instrument.instrument_id)
+        raise Refused(rejects.SETTLEMENT_IN_PROGRESS, reason)
+
+
+def _awaits_generator(state: State, instrument: Instrument) -> bool:
+    played = instrument.played
+    if played is None or not played.generated or instrument.phase != CONTINUOUS:
+        return False
+    return is_paused(state, instrument) and generator.simulates(state, instrument)
+
+
+def _modified_order(state: State, command: ModifyOrder) -> Order | None:
+    account = state.accounts.get(command.account_id)
+    if account is None:
+        return None
+    first = account.client_orders.get(command.client_order_id) if command.client_order_id else None
+    return account.live.get(command.order_id if first is None else first.order_id)

@@ -404,3 +404,11 @@ async def test_an_order_does_not_meet_quotes_that_a_related_product_has_left_beh
     await exchange.play(6)
     assert coil.played.number == number and abs(moved := rebar.last_ticks - before[0]) > 10
     assert (exchange.buy(names[1])[0] - before[1]) * moved > 25
+
+
+async def test_an_unused_month_that_lost_its_quotes_gets_new_ones_before_an_order() -> None:
+    exchange = await Exchange(20270105).start()
+    name = exchange.main("DCE.jd")
+    assert exchange.buy(name)
+    exchange.do(commands.PlaySnapshot(name, exchange.machine.instruments[name].played.number + 1, [], [], []))
+    assert exchange.buy(name)

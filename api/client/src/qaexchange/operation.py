@@ -244,5 +244,5 @@ class Endpoint:
 
 def _query_text(value: object) -> str:
     if isinstance(value, list | tuple):
-        return ",".join(value)
+        return ",".join(map(str, value))
     return str(value).lower() if type(value) is bool else str(value)

@@ -117,21 +117,34 @@ def test_once_the_source_has_ended_a_liquidation_trades_with_users(end):
     assert fills(market.let_pass(1)) == [(6_990, 1)]
 
 
-@pytest.mark.parametrize("kind", ["market", "limit", "modified"])
+@pytest.mark.parametrize("kind", ["market", "limit", "IOC", "by code", "modified", "modified by client id"])
 def test_no_order_trades_before_the_generated_market_has_reopened(kind):
     market = Market("generated")
     market.quote(7_000, (7_000, 5, SELL))
     market.place(market.bob, SELL, 1, 7_280, time_condition=TimeCondition.GTC)
     market.settle()
-    waiting = market.order_id(market.place(market.ada, BUY, 1, 6_900))
+    waiting = market.order_id(market.place(market.ada, BUY, 1, 6_900, client_order_id="bid"))
     order = {
         "market": commands.PlaceOrder(market.ada, CU, BUY, Offset.OPEN, 1, PriceType.MARKET, 0),
         "limit": commands.PlaceOrder(market.ada, CU, BUY, Offset.OPEN, 1, PriceType.LIMIT, 7_280),
+        "IOC": commands.PlaceOrder(market.ada, CU, BUY, Offset.OPEN, 1, PriceType.LIMIT, 7_010, TimeCondition.IOC),
+        "by code": commands.PlaceOrder(market.ada, market.cu.code, BUY, Offset.OPEN, 1, PriceType.LIMIT, 7_280),
         "modified": commands.ModifyOrder(market.ada, waiting, 7_280),
+        "modified by client id": commands.ModifyOrder(market.ada, 0, 7_280, 0, "bid"),
     }[kind]
     assert code(market.do(order)) == rejects.SETTLEMENT_IN_PROGRESS.code
     market.quote(7_000, (7_000, 1, SELL))
     assert fills(market.do(order)) == [(7_001, 1)]
+
+
+def test_users_trade_while_a_recording_that_replaced_the_generator_has_no_quotes():
+    market = Market("generated")
+    market.quote(7_000, (7_000, 5, SELL))
+    market.settle()
+    now = market.machine.time_ns
+    market.do(commands.StartPlayback("a" * 64, "r", [CU], now, now + 10**13, False, 1_000, False))
+    market.place(market.bob, SELL, 1, 7_000)
+    assert fills(market.place(market.ada, BUY, 1, 7_000)) == [(7_000, 1)]
 
 
 def test_a_retry_of_a_filled_order_gets_its_result_while_the_generated_market_reopens():
