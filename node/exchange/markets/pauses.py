@@ -9,7 +9,6 @@ from node.exchange.contracts.instruments import Instrument
 from node.exchange.execution.matching import crosses
 from node.exchange.execution.orders import Order
 from node.exchange.limits.budget_checks import is_duplicate
-from node.exchange.markets import generator
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import State
@@ -57,7 +56,7 @@ def _awaits_generator(state: State, instrument: Instrument) -> bool:
     played = instrument.played
     if played is None or not played.generated or instrument.phase != CONTINUOUS:
         return False
-    return is_paused(state, instrument) and generator.simulates(state, instrument)
+    return is_paused(state, instrument) and not state.playback.plays(instrument.instrument_id)
 
 
 def _modified_order(state: State, command: ModifyOrder) -> Order | None:
