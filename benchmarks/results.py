@@ -166,7 +166,7 @@ class Results:
 _HEADLINE: Final = (
     "Three nodes and the Python client share the machine. Market makers rest and cancel orders, takers cross the "
     "spread, and all of them follow their fills and close positions. Rates count orders and cancels that a majority "
-    "has synced to disk. The client's own work is included, so these figures differ from those beside etcd."
+    "has synced to disk. The 50 sockets have 400 requests in flight, so more share a log entry than beside etcd."
 )
 _DETAIL: Final = re.compile("p99|CPU per request|SQL counts|200 users")  # these stay in the saved run
 _RUNS: Final = (
@@ -185,13 +185,13 @@ _SUMMARIES: Final = {
     "README.md": (
         "With three nodes and the Python client on one machine, {machine} ([all results](benchmarks/RESULTS.md)):\n\n"
         "* {batches} durable orders and cancels per second in batches, over three minutes; {alone} on a single node.\n"
-        "* {singles} per second as single requests on 50 sockets.\n"
+        "* {singles} per second as single requests on 50 sockets, with eight in flight on each.\n"
         "* {latency} ms median latency for one order at a time.\n"
     ),
     "README.zh.md": (
         "三个节点和 Python 客户端同在一台机器上（{machine}，[全部结果](benchmarks/RESULTS.md)）：\n\n"
         "* 批量下单和撤单每秒持久化 {batches} 笔，持续三分钟；单节点每秒 {alone} 笔。\n"
-        "* 50 个连接逐笔发送，每秒 {singles} 笔。\n"
+        "* 50 个连接逐笔发送，每个连接最多 8 笔在途，每秒 {singles} 笔。\n"
         "* 一次只发一笔委托时，延迟中位数为 {latency} 毫秒。\n"
     ),
 }
@@ -223,7 +223,7 @@ _RELEASE: Final = re.compile(r"\d+\.\d+\.\d+")  # comparisons with releases stay
 _WORKERS: Final = "CPU time of one node's matching thread per request or book change."
 _BARS: Final = (
     "CPU time without a compiled build, so less is better. The minute bars are four months of rebar, the daily ones "
-    "six years of an index future, and the ten years are random daily bars of twelve months at a time."
+    "six years of an index future, and the ten years are random daily bars of twelve months of a product at a time."
 )
 _ETCD: Final = (
     "Three durable nodes each, loaded through raw sockets. qaexchange checks risk, matches and clears each order; etcd "

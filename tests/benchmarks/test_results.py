@@ -124,6 +124,10 @@ def test_the_page_is_generated_from_the_saved_runs() -> None:
     assert (HERE / PAGE).read_text("utf-8") == Results().page(), "run `python -m benchmarks --page`"
 
 
+def test_the_published_results_are_of_one_commit_on_one_machine() -> None:
+    assert len(Results().origins()) == 1, "run `python -m benchmarks`, and do not commit until it ends"
+
+
 def test_slow_benchmark_is_stopped() -> None:
     endless = replace(BENCHMARKS["settlement"], arguments=("--accounts", "90000"), limit_s=0.5)
     with pytest.raises(BenchmarkFailed, match=r"longer than 0\.5 s"):
