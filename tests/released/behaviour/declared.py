@@ -18,19 +18,4 @@ class Declared(NamedTuple):
     shows: Shows = Shows.AFTER_UPGRADE
 
 
-DECLARED: list[Declared] = [
-    Declared("product_codes/TqSdk's futures/SIM.GOOG", "leave out other exchanges than China's six", Shows.AT_ONCE),
-    Declared("recorder/ws tick orderbook trades", "every channel of all instruments", Shows.AT_ONCE),
-    *(
-        Declared(f"{table}/{product}[0-9]*/{fee}", "CY, lg, si and ec have corrected fees", Shows.ON_NEW_EXCHANGE)
-        for table in ("market_data/instruments/data/instruments", "settlement/commission/data/rates")
-        for product, fee in (
-            ("CZCE.CY", "open_amount"),
-            ("CZCE.CY", "close*_amount"),
-            ("DCE.lg", "open_rate"),
-            ("DCE.lg", "close*_rate"),
-            ("GFEX.si", "close_today_rate"),
-            ("INE.ec", "close_today_rate"),
-        )
-    ),
-]
+DECLARED: list[Declared] = []
