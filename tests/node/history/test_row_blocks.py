@@ -26,7 +26,7 @@ from tests.node.exchange.stream import Entries, Stream
 from tests.node.history.test_rows import Recording, recorded
 
 TABLES = (ORDERS, FILLS, TRADES)
-SEED = 11
+SEED = 13
 BURST = 3 * ROWS_PER_KEY_MAX
 
 
