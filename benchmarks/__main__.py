@@ -1,6 +1,6 @@
 """Run benchmarks, each in its own process, and write benchmarks/RESULTS.md.
 
-    python -m benchmarks                       # all that the results page has: two hours, on an idle machine
+    python -m benchmarks                       # all that the results page has: 50 minutes, on an idle machine
     python -m benchmarks --only headline       # replace this one's results and keep the others
     python -m benchmarks --quick --only ...    # check that they work
     python -m benchmarks --page                # only rewrite the page from the saved runs
