@@ -25,6 +25,7 @@ from node.exchange.events import CommandRejected, Event
 from node.exchange.machine import Machine
 from node.exchange.markets.live_prices import INSTRUMENTS_MAX
 from node.exchange.markets.snapshot_orders import next_number, takes_auction_result
+from node.exchange.markets.sources import Source, source_of
 from node.exchange.trading_day.calendar import SECOND_NS
 from node.exchange.types import AnnouncementKind, AnnouncementPriority
 from node.generator.market import is_quoted
@@ -178,11 +179,13 @@ class LivePrices:
                 self._heard_ns.setdefault(name, now_ns)
 
     def _was_followed(self, instrument: Instrument) -> bool:
-        played = instrument.played
-        if played is not None and played.is_live:
+        """Return True if an earlier leader played a feed in a contract. Below rules level 10, only quotes show it."""
+        if source_of(self._machine, instrument) is Source.LIVE:
             return instrument.status not in ENDED
-        is_live = played and not played.generated and instrument.instrument_id not in self._machine.playback.instruments
-        return bool(is_live) and is_quoted(instrument)
+        played = instrument.played
+        if played is None or played.generated or instrument.instrument_id in self._machine.playback.instruments:
+            return False
+        return is_quoted(instrument)
 
     def _was_played_and_is_free(self, name: str) -> bool:
         instrument = self._machine.instruments.get(name)

@@ -37,7 +37,7 @@ MODULES: Final = (
     "execution.trading", "funds.clearing", "funds.ledger", "funds.margin", "funds.open_lots", "funds.positions",
     "identity.users", "limits.idempotency", "limits.idempotency_eviction", "limits.packed_results", "limits.quotas",
     "limits.sequenced_keys", "limits.work_budget", "machine", "markets.market_account", "markets.snapshot_orders",
-    "queries", "state", "types",
+    "markets.sources", "queries", "state", "types",
 )  # fmt: skip
 # Loops over every order or event outside the exchange. The compiler sees the types of `node.exchange` and of these
 # modules, and treats all other imports as untyped. It checks annotated types at run time, and it drops the annotations

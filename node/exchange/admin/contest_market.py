@@ -23,6 +23,7 @@ from node.exchange.events import (
     SnapshotPlayed,
 )
 from node.exchange.markets import generator
+from node.exchange.markets.sources import Source, source_of
 from node.exchange.state import State
 
 OF_ALL: Final = (ContestChanged, GeneratorChanged, PlaybackChanged, RulesRaised)
@@ -83,14 +84,17 @@ def _has_source(state: State, instrument: Instrument) -> bool:
     """Return True if a market is played in an instrument, or is about to be. Users can empty its book, so what counts
     is that the source goes on.
     """
-    if state.playback.plays(instrument.instrument_id):
+    source = source_of(state, instrument)
+    if source is Source.RECORDED:
         return True
-    if state.generator.running and generator.simulates(state, instrument):
+    if source is Source.GENERATED and generator.simulates(state, instrument):
         return True
     played = instrument.played
     if played is None:
         return False
-    return state.generator.running if played.generated else bool(played.bid_ticks or played.ask_ticks)
+    if played.generated:  # a stopped generator's last quotes do not count
+        return source is Source.GENERATED
+    return bool(played.bid_ticks or played.ask_ticks)  # unlike in `pauses`, a feed counts only while it quotes
 
 
 def _contests(state: State, instrument: Instrument) -> list[Contest]:

@@ -9,6 +9,7 @@ from node.exchange.contracts.instruments import Instrument
 from node.exchange.execution.matching import crosses
 from node.exchange.execution.orders import Order
 from node.exchange.limits.budget_checks import is_duplicate
+from node.exchange.markets.sources import Source, source_of
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import State
@@ -19,9 +20,10 @@ def is_paused(state: State, instrument: Instrument) -> bool:
     played = instrument.played
     if played is None or played.is_quoting or not state.rules.reopens_at_market:
         return False
-    if played.is_live or (played.generated and state.generator.running):
-        return True
-    return state.playback.plays(instrument.instrument_id)
+    source = source_of(state, instrument)
+    if source is Source.GENERATED:  # it may never quote an instrument that an ended recording has left
+        return played.generated or played.is_live
+    return source is not Source.NONE
 
 
 def is_trading(state: State, instrument: Instrument) -> bool:
@@ -56,7 +58,7 @@ def _awaits_generator(state: State, instrument: Instrument) -> bool:
     played = instrument.played
     if played is None or not played.generated or instrument.phase != CONTINUOUS:
         return False
-    return is_paused(state, instrument) and not state.playback.plays(instrument.instrument_id)
+    return is_paused(state, instrument) and source_of(state, instrument) is Source.GENERATED
 
 
 def _modified_order(state: State, command: ModifyOrder) -> Order | None:

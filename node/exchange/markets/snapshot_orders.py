@@ -21,6 +21,7 @@ from node.exchange.execution.matching import crosses, record_market_trade
 from node.exchange.funds import risk_monitor
 from node.exchange.identity.logins import check_known
 from node.exchange.markets.market_account import DEPOSIT_UNITS, Levels, MarketSide, Played, clear_orders
+from node.exchange.markets.sources import Source, source_of
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
@@ -178,7 +179,7 @@ def _reopen(
     """
     lower, upper = instrument.lower_limit_ticks, instrument.upper_limit_ticks
     trades = snapshot.trades
-    if trades and not instrument.market_volume and not _is_generated(state, instrument):
+    if trades and not instrument.market_volume and source_of(state, instrument) is not Source.GENERATED:
         price, lots, direction = trades[0]
         trades = trades[1:]
         if lower <= price <= upper:
@@ -202,19 +203,15 @@ def _count(state: State, played: Played, price: int, lots: int) -> None:
         played.count(price, lots)
 
 
-def _is_generated(state: State, instrument: Instrument) -> bool:
-    return state.generator.running and not state.playback.plays(instrument.instrument_id)
-
-
 def _note_source(state: State, instrument: Instrument, played: Played, snapshot: PlaySnapshot) -> None:
     """Record whether a snapshot had prices within the limits, and where they came from."""
     lower, upper = instrument.lower_limit_ticks, instrument.upper_limit_ticks
     has_quotes = bool(played.bid_ticks or played.ask_ticks or played.bids.queues or played.asks.queues)
     played.is_quoting = has_quotes or any(lower <= price <= upper for price, _, _ in snapshot.trades)
     if played.is_quoting:
-        played.is_generated_day = _is_generated(state, instrument)
-        if played.is_live and (state.generator.running or state.playback.plays(instrument.instrument_id)):
-            played.is_live = False
+        source = source_of(state, instrument)
+        played.is_generated_day = source is Source.GENERATED
+        played.is_live = source is Source.LIVE  # another source's prices end a feed
 
 
 def _completed(levels: Levels, direction: int, snapshot: PlaySnapshot) -> Levels:
