@@ -183,6 +183,9 @@ class Rules(NamedTuple):
     leaves_dying_months: bool = False  # a main contract that leads in neither figure is replaced; RollMainContracts
     has_products: bool = False  # ModifyProduct and SetProductStatus
     checks_changed_instruments: bool = False  # contests check only the instruments that a command changed
+    auctions_at_source: bool = False  # a played market's call auction keeps to the source's prices (`auction`)
+    follows_source_limits: bool = False  # orders move to a price limit that a source narrows (`source_limits`)
+    spares_hedges: bool = False  # a liquidation keeps the lots that hedge others which cannot trade now
 
 
 ONE: Final = Rules(1, "0.1.0", (), close_takes=_closes_history, least_to_close=_as_to_open, words=AS_STORED)
@@ -440,8 +443,20 @@ TEN: Final = NINE._replace(
     has_products=True,
     checks_changed_instruments=True,
 )
+ELEVEN: Final = TEN._replace(
+    level=11,
+    release="0.14.0",
+    corrects=(
+        "a played market's auction matches at its source's price (a large order could set the price to its own limit)",
+        "an order moves to a price limit that a live feed or a recording narrows (it was cancelled)",
+        "a liquidation keeps one side of a hedge while the other cannot trade (it closed all of that side)",
+    ),
+    auctions_at_source=True,
+    follows_source_limits=True,
+    spares_hedges=True,
+)
 
-LEVELS: Final = (ONE, TWO, THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE, TEN)
+LEVELS: Final = (ONE, TWO, THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE, TEN, ELEVEN)
 FIRST: Final = LEVELS[0]
 NEWEST: Final = LEVELS[-1]
 

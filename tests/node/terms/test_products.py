@@ -6,6 +6,7 @@ import re
 from decimal import Decimal
 from pathlib import Path
 
+import holidays
 import msgspec
 import pytest
 from hatchling.builders.wheel import WheelBuilder
@@ -255,3 +256,11 @@ def test_unknown_sessions_are_rejected_with_the_valid_choices(instrument_id, pro
     with pytest.raises(TermError) as caught:
         entry.command()
     assert str(caught.value).startswith(expected)
+
+
+def test_the_holidays_agree_with_an_independent_list():
+    ours = shipped().holidays
+    years = range(ours[0].year, ours[-1].year + 1)
+    closed = holidays.financial_holidays("XSHG", years=years)  # Shanghai's stock exchange closes on the same days
+    assert list(ours) == sorted(day for day in closed if day.weekday() < 5)
+    assert 2027 in years
