@@ -271,6 +271,7 @@ def is_median(command: Command) -> bool:
 
 
 ADDED: Final = "[products]"  # the `origin` of the terms of a contract month that this table of cluster.toml added
+SOURCE_LIMITS: Final = "[market data]"  # the `origin` of a change that sets a live feed's or a recording's price limits
 
 
 def is_added(terms: Terms) -> bool:

@@ -12,6 +12,7 @@ from msgspec.structs import asdict, replace
 from node.exchange.admin import settlement_correction
 from node.exchange.commands import (
     ADDED,
+    SOURCE_LIMITS,
     AddMissedTrades,
     Command,
     CorrectSettlement,
@@ -117,7 +118,7 @@ def limits(machine: Machine, snapshots: Sequence[LiveSnapshot], by: str) -> list
         except Refused:
             continue
         if (result.limit_down_rate, result.limit_up_rate) != (terms.limit_down_rate, terms.limit_up_rate):
-            commands.append(command)
+            commands.append(replace(command, origin=SOURCE_LIMITS))
     return commands
 
 

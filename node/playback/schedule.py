@@ -14,6 +14,7 @@ from typing import Final
 from msgspec.structs import asdict, replace
 
 from node.exchange.commands import (
+    SOURCE_LIMITS,
     Command,
     ListInstrument,
     ListMedianInstrument,
@@ -40,6 +41,7 @@ LEAD_NS: Final = 300 * SECOND_NS  # this much of an open market is played before
 BREAK_NS: Final = 60 * SECOND_NS  # in the exchange's own time, a longer gap between two snapshots is skipped
 CLOCK_TICKS_PER_S: Final = 4  # clock updates without snapshots per second of real time, at high speeds
 WIDENING: Final = RATE_SCALE // 20  # a limit that the recorded prices pass moves out to a multiple of this rate
+RATE_STEP: Final = RATE_SCALE // 200  # the exchanges set their limits in steps of 0.5%
 UP_RATE_MAX: Final = RATE_SCALE * LIMIT_MULTIPLE
 AUCTION_PHASES: Final = (Phase.AUCTION_ORDER, Phase.AUCTION_NO_CANCEL)
 OPEN_PHASES: Final = (*AUCTION_PHASES, Phase.CONTINUOUS)
@@ -276,7 +278,7 @@ def _modification(instrument: Instrument, calendar: str, down: int, up: int) -> 
         return None
     fields = asdict(replace(terms, calendar=calendar, limit_down_rate=down, limit_up_rate=up))
     kind = ModifyMedianInstrument if instrument.median else ModifyInstrument
-    return kind(**{name: fields[name] for name in Terms.__struct_fields__})
+    return kind(**{name: fields[name] for name in Terms.__struct_fields__}, origin=SOURCE_LIMITS)
 
 
 def limit_rates(instrument: Instrument, prices: DayPrices) -> tuple[int, int]:
@@ -293,5 +295,15 @@ def limit_rates(instrument: Instrument, prices: DayPrices) -> tuple[int, int]:
 def _rate(ticks: int, reference: int, rounds_out: bool) -> int:
     """Return the rate (a fraction of the reference price) that puts a daily price limit exactly `ticks` away from that
     price. `rounds_out` says whether the exchange rounds the limit away from the reference price.
+
+    Many rates do that. A multiple of RATE_STEP is probably the real one, which also gives the next day's limit.
     """
-    return max(1, ticks * RATE_SCALE // reference if rounds_out else -(-ticks * RATE_SCALE // reference))
+    if rounds_out:
+        exact = ticks * RATE_SCALE // reference
+        rounded = exact // RATE_STEP * RATE_STEP
+        rounded_ticks = -(-reference * rounded // RATE_SCALE)
+    else:
+        exact = -(-ticks * RATE_SCALE // reference)
+        rounded = -(-exact // RATE_STEP) * RATE_STEP
+        rounded_ticks = reference * rounded // RATE_SCALE
+    return max(1, rounded if rounded_ticks == ticks and rounded < RATE_SCALE else exact)

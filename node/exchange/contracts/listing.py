@@ -12,12 +12,14 @@ from node.exchange.codes import (
     AUCTION_NO_CANCEL,
     AUCTION_ORDER,
     BRACKET_TRIGGERED,
+    LIQUIDATION,
     NO_LONGER_RESERVED,
     OPEN,
     OUTSIDE_LIMITS,
 )
 from node.exchange.commands import (
     ADDED,
+    SOURCE_LIMITS,
     DelistInstrument,
     ListInstrument,
     ModifyInstrument,
@@ -28,6 +30,7 @@ from node.exchange.commands import (
     is_added,
     is_median,
 )
+from node.exchange.contracts import source_limits
 from node.exchange.contracts.instruments import Instrument, Venue, day_limits, find_fault
 from node.exchange.contracts.product_changes import NO_CHANGES
 from node.exchange.contracts.schedule import after_change, in_force, scheduled_event, values_of
@@ -190,11 +193,20 @@ def modify_instrument(state: State, command: ModifyInstrument, raw: bytes, event
         if values_of(terms) != values_of(command):
             events.append(scheduled_event(terms))
     events += cleared
+    if command.origin == SOURCE_LIMITS and state.rules.follows_source_limits:
+        _move_to_limits(state, instrument, limits, events)
     if charges(old) != charges(terms) or limits != (instrument.lower_limit_ticks, instrument.upper_limit_ticks):
         follow_terms(state, instrument, events)
     if AUCTION_ORDER <= instrument.phase <= AUCTION_NO_CANCEL:
         auction.review(instrument, events)
     sessions.refresh(state, instrument, events)
+
+
+def _move_to_limits(state: State, instrument: Instrument, old_limits: tuple[int, int], events: list[Event]) -> None:
+    for order in _resting(instrument):
+        if order.source != LIQUIDATION and not _is_queued_stop(state, order):  # those are sent again
+            source_limits.move_order(state, order, events)
+    source_limits.move_conditionals(state, instrument, old_limits, events)
 
 
 def check_trade_price(terms: Terms, state: State) -> None:

@@ -13,6 +13,8 @@ below. B falls and A rises with p, so:
   smallest imbalance is zero in the gap between the two or, without a gap, lies at one of two adjacent ticks.
 
 The candidates are therefore always consecutive ticks, and finding them costs O(crossed levels).
+
+A played market shows too little of its book for that rule, so its own prices come first (RULES.md, played-auctions).
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ from typing import Final
 
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import AuctionIndicated, Event
-from node.exchange.execution.book import Book
+from node.exchange.execution.book import Book, Side
 from node.exchange.types import AuctionRule
 
 MIDDLE: Final = int(AuctionRule.MIDDLE)
@@ -118,7 +120,24 @@ def withdraw(instrument: Instrument, events: list[Event]) -> None:
 
 def matches_at(instrument: Instrument) -> tuple[int, int, int]:
     """Return the (price in ticks, volume, surplus) at which an instrument's call auction would match now."""
-    return clearing_price(instrument.book, instrument.terms.auction_rule, instrument.pre_settlement_ticks)
+    book, played = instrument.book, instrument.played
+    price, volume, surplus = clearing_price(book, instrument.terms.auction_rule, instrument.pre_settlement_ticks)
+    if played is None or not volume or not instrument.rules.auctions_at_source:
+        return price, volume, surplus
+    source_price = played.auction_ticks(price)
+    if source_price == price:
+        return price, volume, surplus
+    bid_lots = _lots_from(book.bids, source_price)
+    ask_lots = _lots_from(book.asks, -source_price)
+    return source_price, min(bid_lots, ask_lots), bid_lots - ask_lots
+
+
+def _lots_from(side: Side, least_key: int) -> int:
+    """Return the lots of one side at a price and at all better ones."""
+    total = 0
+    for key in side.keys[bisect_left(side.keys, least_key) :]:
+        total += side.levels[key].volume
+    return total
 
 
 def _publish(instrument: Instrument, where: tuple[int, int, int], events: list[Event]) -> None:

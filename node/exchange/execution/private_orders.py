@@ -139,7 +139,12 @@ def trade_or_rest(matcher: Matcher, order: Order, time_ns: int, events: list[Eve
     elif order.time_condition == IOC:
         matcher.cancel(order, IOC_REMAINDER, time_ns, events)
     else:
-        _book(order).orders.enter(order)
+        rest(order)
+
+
+def rest(order: Order) -> None:
+    """Insert an order into its entrant's own book."""
+    _book(order).orders.enter(order)
 
 
 def _fill(matcher: Matcher, order: Order, taker_direction: int, time_ns: int, events: list[Event]) -> None:

@@ -375,7 +375,9 @@ def _close(state: State, liquidation: Liquidation, events: list[Event]) -> list[
     account_id = account.account_id
     paused = {one.instrument: None for one in account.positions.values() if is_paused(state, one.instrument)}
     everything, retries = liquidation.everything, liquidation.retries
-    closings, halted = liquidation_plan.closings(state.risk, account, everything, retries, paused)
+    closings, halted = liquidation_plan.closings(
+        state.risk, account, everything, retries, paused, spares_hedges=state.rules.spares_hedges
+    )
     for instrument in halted:
         liquidations.waiting.setdefault(instrument.instrument_id, {})[account_id] = None
     ordered: dict[tuple[str, int, int], list[Order]] = {}

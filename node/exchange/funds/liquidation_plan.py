@@ -2,7 +2,8 @@
 
 Positions that share a margin are evaluated together. Where only the larger side counts, closing the smaller side frees
 nothing, and closing the larger frees margin only down to the other side. Both sides are therefore cut to the same
-margin, which preserves the hedge. Where the sum counts, the sides are closed one after the other.
+margin, which preserves the hedge. Where the sum counts, the sides are closed one after the other. While some lots
+cannot trade, the other side is cut no further than to their margin.
 
 The volume is found by simulating the account: margins as clearing computes them, fills at the best opposite price, fees
 included. The next step re-evaluates the actual fills.
@@ -86,11 +87,18 @@ class Group:
     charged, the set holds both sides; otherwise it holds one.
     """
 
-    __slots__ = ("holdings", "totals")
+    __slots__ = ("holdings", "least", "totals")
 
     def __init__(self, totals: Sequence[int]) -> None:
         self.totals = totals  # margin of each side, including positions that cannot be closed now
         self.holdings: list[list[Holding]] = [[] for _ in totals]
+        self.least = 0  # the margin below which no side is cut
+
+    def keep_hedge(self) -> None:
+        """Cut no side below the margin of the lots that cannot be closed now, because that would free nothing."""
+        for total, holdings in zip(self.totals, self.holdings, strict=True):
+            closable = sum(holding.side.margin for holding in holdings)
+            self.least = max(self.least, total - closable)
 
     @property
     def counted(self) -> int:
@@ -106,7 +114,7 @@ class Group:
 
         Return the lots to close, the group's resulting margin, and the change in the account's balance.
         """
-        most = -(-self.counted * (whole - part) // whole)
+        most = max(self.least, -(-self.counted * (whole - part) // whole))
         chosen: Chosen = []
         counted = change = 0
         for total, holdings in zip(self.totals, self.holdings, strict=True):
@@ -122,6 +130,12 @@ class Group:
             counted = max(counted, total)
         return chosen, counted, change
 
+    def all_lots(self) -> Chosen:
+        """Return all lots that may be closed now."""
+        if self.least:
+            return self.cut(1, 1)[0]
+        return [(holding, holding.lots) for holdings in self.holdings for holding in holdings]
+
 
 def holds_lots(account: Account) -> bool:
     return any(position.long.volume or position.short.volume for position in account.positions.values())
@@ -133,22 +147,31 @@ def released(parameters: RiskParameters, margin: int, balance: int) -> bool:
 
 
 def closings(
-    parameters: RiskParameters, account: Account, everything: bool, retries: int, paused: Collection[Instrument] = ()
+    parameters: RiskParameters,
+    account: Account,
+    everything: bool,
+    retries: int,
+    paused: Collection[Instrument] = (),
+    *,
+    spares_hedges: bool = False,
 ) -> tuple[list[Closing], list[Instrument]]:
     """Return the closing orders that an account's forced liquidation should place now, and the instruments that must
     wait because they are not in continuous trading, or are among `paused`.
 
     If `everything` is true, all positions are closed. The first attempt closes the largest margin first. Retries put
     positions without a counterparty last, so that a market locked at its price limit does not keep the account from
-    closing elsewhere.
+    closing elsewhere. With `spares_hedges`, an account that has equity left keeps the lots that hedge waiting ones.
     """
     groups, halted = _groups(account, paused)
     groups.sort(key=lambda group: (retries > 0 and not group.liquid, -group.counted))
+    if spares_hedges and halted and not everything and account.marked_balance() > 0:
+        for group in groups:
+            group.keep_hedge()
     chosen: Chosen = []
     if not everything:
         chosen, everything = _needed(parameters, account, groups)
     if everything:
-        chosen = [(holding, holding.lots) for group in groups for holdings in group.holdings for holding in holdings]
+        chosen = [closed for group in groups for closed in group.all_lots()]
     found: list[Closing] = []
     for holding, lots in chosen:
         played = holding.instrument.played

@@ -261,6 +261,29 @@ class Played:
             for key in [key for key in side.queues if not quote or key > side.direction * quote]:
                 self.remove(side, key, side.lots(key))
 
+    def auction_ticks(self, book_ticks: int) -> int:
+        """Return the price of a call auction whose orders alone would give `book_ticks`.
+
+        The source's own auction rests as a buy and a sell at its price. If there is none, the price goes no further
+        than the source's deepest quotes.
+        """
+        bids, asks = self.bids.queues, self.asks.queues
+        if self.price_ticks in bids and -self.price_ticks in asks:
+            return self.price_ticks
+        if asks and book_ticks > -min(asks):
+            return -min(asks)
+        if bids and book_ticks < min(bids):
+            return min(bids)
+        return book_ticks
+
+    def best_user_ticks(self, direction: int) -> int:
+        """Return the best price of the users' orders on one side of the shared book, or 0 if they have none."""
+        side, own = self.position.instrument.book.side(direction), self.side(direction)
+        for key in reversed(side.keys):
+            if side.levels[key].volume > own.lots(key):
+                return direction * key
+        return 0
+
     def note_taken(self, direction: int, price_ticks: int, lots: int) -> None:
         """Record that users traded against simulated liquidity at a price, so that the next market data snapshot does
         not immediately restore those lots.
@@ -332,6 +355,20 @@ def clear_orders(instrument: Instrument, events: list[Event], lower: int = 0, up
         played.is_quoting = False
     if removed:
         events.append(MarketOrdersCleared(instrument.instrument_id))
+
+
+def await_quotes(instrument: Instrument, played: Played, events: list[Event]) -> None:
+    """Take the market's orders out of the shared book, so that its next snapshot reopens the market.
+
+    A contest's entrants must not notice that. Their market fills resting orders at its quotes anyway.
+    """
+    if played.bids.queues or played.asks.queues:
+        events.append(MarketOrdersCleared(instrument.instrument_id))
+    for side in (played.bids, played.asks):
+        for key in list(side.queues):
+            played.remove(side, key, side.lots(key))
+    if not instrument.contested:
+        played.is_quoting = False
 
 
 def profit_units(instruments: dict[str, Instrument]) -> int:

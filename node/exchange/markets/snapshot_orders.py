@@ -351,15 +351,20 @@ def _join_auction(
     sell for the snapshot's traded volume at its last price, then its bids and asks.
     """
     clear_orders(instrument, events)
-    orders = [(1, price, lots) for price, lots in snapshot.bids] + [(-1, price, lots) for price, lots in snapshot.asks]
+    bids, asks = snapshot.bids, snapshot.asks
     lower, upper = instrument.lower_limit_ticks, instrument.upper_limit_ticks
     if snapshot.trades and lower <= snapshot.trades[-1][0] <= upper:
-        played.price_ticks = snapshot.trades[-1][0]
+        traded = played.price_ticks = snapshot.trades[-1][0]
         volume = sum(lots for _, lots, _ in snapshot.trades)
-        orders = [(1, played.price_ticks, volume), (-1, played.price_ticks, volume), *orders]
-    for direction, price, lots in orders:
-        if lower <= price <= upper:
-            played.add(direction, price, lots, state.time_ns)
+        played.add(1, traded, volume, state.time_ns)
+        played.add(-1, traded, volume, state.time_ns)
+        if state.rules.auctions_at_source:  # quotes that cross the auction's price are later than it
+            bids = [level for level in _completed(bids, 1, snapshot) if level[0] <= traded]
+            asks = [level for level in _completed(asks, -1, snapshot) if level[0] >= traded]
+    for direction, levels in ((1, bids), (-1, asks)):
+        for price, lots in levels:
+            if lower <= price <= upper:
+                played.add(direction, price, lots, state.time_ns)
     auction.review(instrument, events)
 
 

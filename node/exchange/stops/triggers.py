@@ -421,20 +421,29 @@ def _set_aside(state: State, instrument: Instrument) -> list[Conditional]:
     return sorted(found, key=placed)
 
 
+def pending_of(state: State, instrument: Instrument) -> list[Conditional]:
+    """Return an instrument's pending conditional orders, the triggered ones first. A bracket's legs are left out until
+    its entry order has filled.
+    """
+    triggers = state.triggers
+    pending = [conditional for conditional in triggers.fired.values() if conditional.instrument is instrument]
+    pending += triggers.halted.get(instrument.instrument_id, {}).values()
+    pending += _set_aside(state, instrument)
+    watch = triggers.watches.get(instrument.instrument_id)
+    if watch is not None:
+        for side in (watch.above, watch.below):
+            for key in side.keys:
+                pending += side.levels[key].values()
+    return pending
+
+
 def _end_instruments(state: State, events: list[Event]) -> None:
     """Cancel up to ENDED_PER_COMMAND pending conditional orders whose instruments were delisted or have expired."""
     triggers = state.triggers
     left = ENDED_PER_COMMAND
     while triggers.ending:
         instrument = triggers.ending[0]
-        waiting = [conditional for conditional in triggers.fired.values() if conditional.instrument is instrument]
-        waiting += triggers.halted.get(instrument.instrument_id, {}).values()
-        waiting += _set_aside(state, instrument)
-        watch = triggers.watches.get(instrument.instrument_id)
-        if watch is not None:
-            for side in (watch.above, watch.below):
-                for key in side.keys:
-                    waiting += side.levels[key].values()
+        waiting = pending_of(state, instrument)
         detail = state.rules.words.record(Message("no_longer_listed", instrument_id=instrument.instrument_id))
         for conditional in waiting[:left]:
             queues.withdraw(state, conditional, CANCELLED, rejects.INSTRUMENT_NOT_LISTED.code, detail, events)

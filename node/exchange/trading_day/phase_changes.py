@@ -16,6 +16,7 @@ from node.exchange.events import AuctionMatched, Event
 from node.exchange.execution import auction
 from node.exchange.execution.orders import Order
 from node.exchange.levels.shared_contests import serve_entrant
+from node.exchange.markets.market_account import Played, await_quotes
 from node.exchange.types import ENCODABLE_MAX, CancelReason
 
 if TYPE_CHECKING:
@@ -56,8 +57,46 @@ def match(state: State, instrument: Instrument, most: int, events: list[Event]) 
 
 
 def _trade(state: State, instrument: Instrument, price: int, most: int, events: list[Event]) -> int:
-    """Execute up to `most` trades of a call auction at its price. An AuctionMatched event with their total volume
-    precedes the trade events.
+    """Execute up to `most` trades of a call auction, and end the auction if none are left."""
+    most = _trade_at(state, instrument, price, most, events)
+    played = instrument.played
+    if played is not None and price and state.rules.auctions_at_source:
+        most = _finish_played(state, instrument, played, price, most, events)
+    track(state, instrument)
+    if instrument.matching_ticks:
+        return 0
+    if instrument.contested and played is not None:
+        played.keep_to_quotes()
+    if auction.crossed(instrument.book):  # orders that set the price were removed between two batches
+        return match(state, instrument, most, events)
+    return expire(state, instrument, GFA, most, events)
+
+
+def _finish_played(
+    state: State, instrument: Instrument, played: Played, price: int, most: int, events: list[Event]
+) -> int:
+    """Deal with the orders that a played market's auction was too small for. Return what is left of `most`.
+
+    They wait for the market's first quotes. But no book stays crossed, so an order that reaches another user's order
+    first trades its way there, one price level at a time.
+    """
+    while not instrument.matching_ticks:
+        bid, ask = played.best_user_ticks(1), played.best_user_ticks(-1)
+        if not 0 < ask <= bid:
+            has_waiting_buy = bid > min(price, played.ask_ticks or price)
+            has_waiting_sell = 0 < ask < max(price, played.bid_ticks)
+            if has_waiting_buy or has_waiting_sell:
+                await_quotes(instrument, played, events)
+            break
+        book = instrument.book
+        price = sorted((price, book.bids.keys[-1], -book.asks.keys[-1]))[1]
+        most = _trade_at(state, instrument, price, most, events)
+    return most
+
+
+def _trade_at(state: State, instrument: Instrument, price: int, most: int, events: list[Event]) -> int:
+    """Execute up to `most` trades at one price, and return what is left of `most`. An AuctionMatched event with their
+    total volume precedes the trade events.
     """
     index, volume = len(events), 0
     pair = _next_pair(instrument, price)
@@ -71,14 +110,7 @@ def _trade(state: State, instrument: Instrument, price: int, most: int, events: 
         pair = _next_pair(instrument, price)
     events.insert(index, AuctionMatched(instrument.instrument_id, price, volume))
     instrument.matching_ticks = 0 if pair is None else price
-    track(state, instrument)
-    if pair is not None:
-        return 0
-    if instrument.contested and instrument.played is not None:
-        instrument.played.keep_to_quotes()
-    if auction.crossed(instrument.book):  # orders that set the price were removed between two batches
-        return match(state, instrument, most, events)
-    return expire(state, instrument, GFA, most, events)
+    return most
 
 
 def _next_pair(instrument: Instrument, price: int) -> tuple[Order, Order] | None:
