@@ -7,6 +7,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
+from datetime import date
 from typing import Literal, NamedTuple, Protocol
 
 from api.schemas.live import PlayLive
@@ -249,6 +250,10 @@ class LivePort(Protocol):
 
     def is_silent(self) -> bool:
         """Return True while users are told that the live feed is lost."""
+        ...
+
+    def holidays(self) -> dict[str, list[date]]:
+        """Return `LiveStatus.holidays`."""
         ...
 
     async def play(self, request: PlayLive, by: str) -> dict[str, str]:

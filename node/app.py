@@ -43,7 +43,7 @@ from api.sockets.cork import CORK
 from api.supervisor import Supervisor
 from consensus.errors import ConsensusError, Fatal
 from consensus.ports import Member, Role
-from consensus.replica import Replica, ReplicaConfig
+from consensus.replica import ReplicaConfig
 from node import api_worker, mail
 from node.backup import log_shipping
 from node.backup.identity import exchange_of
@@ -60,6 +60,7 @@ from node.exchange.machine import Machine
 from node.exchange.snapshots import snapshot
 from node.history import pipeline as history_pipeline
 from node.history.archiver import Archiver
+from node.history.first_bar import first_bar_ns
 from node.history.query_pool import QueryPool
 from node.history.repair import HistoryRepairer
 from node.history.repair_source import RepairSource
@@ -97,7 +98,9 @@ from node.tasks.config_edits import ConfigEdits
 from node.tasks.daily_settlement import DailySettlement
 from node.tasks.disk_space import DiskMonitor
 from node.tasks.generator import MarketGenerator, demo_settings
+from node.tasks.held_orders import HoldingReplica
 from node.tasks.history_handover import HistoryHandover
+from node.tasks.long_pauses import LongPauses
 from node.tasks.member_versions import MemberVersions
 from node.tasks.rollover import Rollover
 from node.tasks.warnings import WarningLogger, lagging_members
@@ -281,7 +284,7 @@ class Node:
             tracer,
             self._faults,
         )
-        self.replica = Replica(
+        self.replica = HoldingReplica(
             ReplicaConfig(
                 node=name,
                 cluster=config.id,
@@ -310,6 +313,7 @@ class Node:
                 tls=self._credentials.files if self._credentials is not None else None,
             ),
             exchange,
+            self.machine,
             clock_ns=clock.wall_ns,
             rng=rng,
             pressed=self.history.overload,
@@ -355,7 +359,8 @@ class Node:
         log_clock = CorrectedClock(clock, self.replica.log_time_ns)
         self._player = Player(self.replica, self.machine, recordings, config.data_dir, log_clock)
         hub.on_published(self._player.entry_applied)
-        self._live = LivePrices(self.replica, self.machine, log_clock, config.contracts)
+        self._live = LivePrices(self.replica, self.machine, log_clock, config.contracts, config.holidays)
+        self._long_pauses = LongPauses(self.machine, self._live.expects_quotes)
         self.context = ApiContext(
             node=name,
             cluster=config.id,
@@ -392,6 +397,7 @@ class Node:
             settlement_overdue_s=lambda: self._settlement.overdue_s(),
             config_warnings=lambda: self._config_edits.warnings(),
             settlement_warning=lambda: self._settlement.warning(),
+            pause_warning=self._long_pauses.warning,
             margins_cover_a_day=config.market.margins_cover_a_day,
             holidays=config.holidays,
             disk=lambda: self._disk.now,
@@ -439,6 +445,7 @@ class Node:
             partial(demo_lock.current_run, config.data_dir),
             hub.market.subscribed,
             config.standing_months,
+            partial(first_bar_ns, self.context, candles),
         )
         self.replica.before_proposal = self._supervisor.guard("generator", self._generator.before_proposal)
         self._role_changed = trio.Event()
@@ -495,6 +502,7 @@ class Node:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._write_history, nursery.cancel_scope)
             await self._start_replica(nursery)
+            nursery.start_soon(self.replica.release)
             # Clients can resume only from retained events, so older ones need only be counted during replay. An
             # accepted order produces two events.
             older = self.replica.status().last_index - EVENTS_KEPT_MAX // 2
@@ -536,6 +544,7 @@ class Node:
             "recordings": self._player.keep_files,
             "generator": self._generator.run,
             "live_prices": self._live.run,
+            "long_pauses": self._long_pauses.run,
             "disk_space": self._disk.run,
             "history_handover": HistoryHandover(
                 self.replica, lambda: self.history.overload() is not None, self._member_versions.ask
@@ -639,8 +648,11 @@ class Node:
         """Yield the subject and text of each condition that needs an operator's attention."""
         if self._credentials is not None and (warning := self._credentials.warning(self._clock)):
             yield "peer certificate", warning
-        if self.replica.leads() and (warning := self._settlement.warning()):
-            yield "settlement", warning
+        if self.replica.leads() and self.replica.status().can_commit:  # not while it replays its log
+            if warning := self._settlement.warning():
+                yield "settlement", warning
+            if warning := self._long_pauses.warning():
+                yield "paused markets", warning
         if self._blocklist:
             yield "blocked commands", self._blocklist.warning()
         yield from lagging_members(self.replica.status())

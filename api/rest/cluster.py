@@ -173,6 +173,7 @@ async def cluster(call: Call) -> Result:
             "holiday_warning": context.holiday_warning() or None,
             "config_warnings": context.config_warnings(),
             "settlement_warning": context.settlement_warning() or None,
+            "pause_warning": context.pause_warning() or None,
             "risk_warning": call.services.warnings.text() or None,
             "refused_links": status.refused_links,
             "installs": [

@@ -1,4 +1,5 @@
 """Reopening checker: after a pause, a played market trades at its own first prices (RULES.md, market-pauses).
+`played_fills` checks the prices of its other fills.
 
 Pauses and sources are worked out from the commands and events. The replayed state gives only the instruments' phases
 and limits, and the stops' triggers.
@@ -10,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from chaos.checkers.base import Checker
+from chaos.checkers.played_fills import PlayedFills
 from chaos.checkers.private_fills import quotes_of
 from chaos.evidence import Begin, Step
 from node.exchange import commands, events
@@ -24,11 +26,13 @@ class Reopening(Checker):
     name = "reopening"
 
     def __init__(self, *, every_level: bool = False) -> None:
-        """Without `every_level`, entries below rules level 10 are not checked."""
+        """Without `every_level`, entries are checked only against the rules of their own level."""
         super().__init__()
         self.fills = 0  # of waiting orders, in the first snapshots after pauses
+        self.played = PlayedFills()
         self._every_level = every_level
         self._applies = False
+        self._checks_all_fills = False
         self._quoting: set[str] = set()
         self._open: set[str] = set()  # the instruments that took snapshots before the current entry
         self._is_generating = False
@@ -43,16 +47,20 @@ class Reopening(Checker):
     def begin(self, begin: Begin) -> None:
         self._quoting = {name for name, one in begin.machine.instruments.items() if one.played is not None}
         self._open = _open(begin.machine)
+        self.played.begin(begin.machine)
 
     def step(self, step: Step) -> None:
         is_open = _open(step.machine)
         self._open |= is_open
+        self.played.begin_entry(step.machine, len(step.commands))
         for command, result in zip(step.commands, step.results, strict=True):
             if not isinstance(result[0], events.CommandRejected):
                 self._follow_source(command, step.machine)
                 self._follow(command, result, step)
         self._open = is_open
         self._applies = self._every_level or step.machine.rules.reopens_at_market
+        self._checks_all_fills = self._every_level or step.machine.rules.auctions_at_source
+        self.played.end_entry(step.machine)
 
     def _follow_source(self, command: commands.Command, machine: Machine) -> None:
         match command:
@@ -78,15 +86,24 @@ class Reopening(Checker):
         first: dict[str, set[int]] = {}  # the prices at which the snapshots that end a pause may fill orders
         new_orders: set[int] = set()
         fired: list[tuple[str, int]] = []
+        matched: set[str] = set()
+        self.played.begin_command()
         for event in result:
+            if (wrong := self.played.follow(event, command, step.machine)) and self._checks_all_fills:
+                self._wrong(wrong, step)
             match event:
                 case events.SnapshotPlayed():
                     snapshot = next(snapshots)
                     assert isinstance(snapshot, PlaySnapshot)
+                    self.played.play(snapshot, step.machine)
                     if (prices := self._play(snapshot, step.machine)) is not None:
                         first[event.instrument_id] = prices
                 case events.AuctionMatched():
-                    first.pop(event.instrument_id, None)  # users' orders may set an auction's price
+                    first.pop(event.instrument_id, None)  # an auction has its own price
+                    matched.add(event.instrument_id)
+                case events.MarketOrdersCleared() if event.instrument_id in matched:  # an order waits for quotes
+                    if not step.machine.instruments[event.instrument_id].contested:
+                        self._quoting.discard(event.instrument_id)
                 case events.InstrumentSettled():
                     self._quoting.discard(event.instrument_id)
                     self._traded_today.discard(event.instrument_id)

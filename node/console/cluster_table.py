@@ -150,6 +150,8 @@ def notes(view: NodeView) -> list[str]:
         )
     if view.role == "leader" and view.settlement_warning:
         found.append(view.settlement_warning)
+    if view.role == "leader" and view.pause_warning:
+        found.append(view.pause_warning)
     if view.role == "leader" and view.holiday_warning:
         found.append(view.holiday_warning)
     if view.role == "leader" and view.risk_warning:

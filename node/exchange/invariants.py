@@ -400,7 +400,7 @@ def check_session(machine: Machine, instrument: Instrument) -> None:
     shown = (instrument.auction_price_ticks, instrument.auction_volume, instrument.auction_surplus)
     matches = (0, 0, 0)
     if Phase.AUCTION_ORDER <= phase <= Phase.AUCTION_NO_CANCEL:
-        matches = auction.clearing_price(book, instrument.terms.auction_rule, instrument.pre_settlement_ticks)
+        matches = auction.matches_at(instrument)
     _require(
         shown == matches, f"{name}: the published auction result is {shown}, but the auction would match {matches}"
     )

@@ -104,18 +104,22 @@ def due(state: State, now_ns: int, skipped: Collection[str] = (), listing: Listi
     return [backfill for _, backfill in sorted(found, key=itemgetter(0))][: max(0, room)]
 
 
-def requested(state: State, months: Months, instrument: Instrument, now_ns: int, start: Start | None) -> Backfill:
-    """Return the history of a contract whose chart somebody has asked for. It ends at the contract's first trade, which
-    is `start` if this node made it.
+def requested(
+    state: State, months: Months, instrument: Instrument, now_ns: int, start: Start | None, first_bar_ns: int | None
+) -> Backfill:
+    """Return the history of a contract whose chart somebody has asked for. It ends at the contract's first generated
+    trade, which is `start` if this node made it, and never after the start of its first real bar.
     """
     day = _first_day(state, instrument) or state.trading_day
     if start is not None and was_created_by_hand(instrument):
         start = start._replace(price_ticks=instrument.terms.pre_settlement_ticks)  # not that of the one it replaced
     elif start is None and instrument.played is None:
         start = Start(now_ns, _opening_ticks(state, months, instrument))
-    elif start is None:  # its first trade came after the previous weekday's close
+    elif start is None:  # unless a day was settled early, its first trade came after the previous weekday's close
         before = next(number for number in count(day_number(day) - 1, -1) if is_weekday(number))
         start = Start(min(now_ns, moment(before, CLOSE_S)), instrument.terms.pre_settlement_ticks)
+    if first_bar_ns is not None:
+        start = start._replace(time_ns=min(start.time_ns, first_bar_ns))
     return _until(state, months, instrument, day, start)
 
 

@@ -6,5 +6,5 @@
   `follower` sends them, and the `recorder` saves them. All that must outlast a failover is kept here.
 * On the leader: `leader` proposes the snapshots and watches for silence, and `day_terms` follows the feed's contracts,
   price limits and settlement prices.
-* `hours` tells both when the real market trades.
+* `hours` tells both when the real market trades, and `holidays` has the days that the exchange adds.
 """

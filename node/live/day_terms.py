@@ -5,7 +5,8 @@ Each function compares the feed with the state, so it returns nothing once they 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from datetime import date
 
 from msgspec.structs import asdict, replace
 
@@ -38,8 +39,16 @@ from node.terms.listings import state_day
 from qaexchange.bodies.admin.live import LiveSnapshot
 
 
-def listings(machine: Machine, snapshots: Sequence[LiveSnapshot], configured: Configured, by: str) -> list[Command]:
-    """List the contracts that the exchange lacks, with the configured terms or else those of the product table."""
+def listings(
+    machine: Machine,
+    snapshots: Sequence[LiveSnapshot],
+    configured: Configured,
+    holidays: Callable[[str], frozenset[date]],
+    by: str,
+) -> list[Command]:
+    """List the contracts that the exchange lacks, with the configured terms or else those of the product table.
+    `holidays` returns those of an exchange, such as SHFE.
+    """
     commands: list[Command] = []
     for one in snapshots:
         if one.instrument_id in machine.instruments:
@@ -53,7 +62,7 @@ def listings(machine: Machine, snapshots: Sequence[LiveSnapshot], configured: Co
             terms = replace(terms_of(contract, price, configured), by=by)
         except TermError:
             continue
-        month = month_of(contract, machine.trading_day, configured)
+        month = month_of(contract, machine.trading_day, configured, holidays(symbol.exchange))
         if month is not None and state_day(month.last_day) >= machine.trading_day:
             terms = replace(terms, expiry_day=state_day(month.last_day))
         key = f"{symbol.exchange}.{contract.product}"

@@ -66,6 +66,7 @@ class LiveMarket:
         self._changed = threading.Condition()  # guards the trackers' queues
         self._busy: dict[Tracker, None] = {}  # those with something to send, longest waiting first
         self._unused: dict[Tracker, int] = {}
+        self._volumes: dict[Tracker, int] = {}  # of the latest ticks
         self._warned: dict[str, str] = {}
         self._is_sending = self._is_closed = False
         self._error: Exception | None = None
@@ -91,12 +92,17 @@ class LiveMarket:
             self._check()
             if self._is_closed or (tracker := self._by_name.get(tick.contract)) is None:
                 return
+            tracker.holidays = self._holidays.get(tracker.instrument_id.partition(".")[0], frozenset())
             try:
                 is_used = tracker.accept(tick, time.time_ns() + self._offset_ns)
             except Unusable as error:
                 return self._warn(tracker.instrument_id, "off the grid", f"a tick is left out, because {error}")
+            is_repeat = self._volumes.get(tracker) == tick.volume  # CFFEX sends such rows long after its close
+            self._volumes[tracker] = tick.volume
             if not is_used:
-                return self._count_unused(tracker)
+                if not is_repeat:
+                    self._count_unused(tracker)
+                return
             if self._recorder is not None:
                 self._recorder.write(tracker.instrument_id, tick)
             if not self._busy:
@@ -269,6 +275,7 @@ class LiveMarket:
     def _note(self, status: LiveStatus) -> None:
         self._index = max(self._index, status.log_index)
         self._status, self._offset_ns = status, status.time_ns - time.time_ns()
+        self._holidays = {exchange: frozenset(days) for exchange, days in status.holidays.items()}
         self._day = int((status.trading_day or "0").replace("-", ""))
 
     def _maintain(self) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import date
 from functools import lru_cache
 from typing import Final
 
@@ -35,12 +36,14 @@ def trading_day(time_ns: int) -> int:
 
 
 @lru_cache(maxsize=CACHED)
-def real_hours(instrument_id: str, day: int) -> Hours | None:
-    """Return a contract's hours on a trading day, or None if the product table does not have them."""
+def real_hours(instrument_id: str, day: int, holidays: frozenset[date] = frozenset()) -> Hours | None:
+    """Return a contract's hours on a trading day, or None if the product table does not have them. `holidays` are
+    added to those of that table.
+    """
     symbol = contracts.identify(instrument_id)
     if symbol is None or (sessions := contracts.calendar(symbol, day, ReadOptions())) is None:
         return None
-    calendar = Calendar("", "", [], [], [state_day(one) for one in shipped().holidays])
+    calendar = Calendar("", "", [], [], sorted(map(state_day, holidays.union(shipped().holidays))))
     if not calendar.trades_on(day_number(day)):
         return Hours([], [])
     return contracts.hours(

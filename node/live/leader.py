@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Sequence
+from datetime import date
 from typing import Final
 
 import trio
@@ -30,9 +31,11 @@ from node.exchange.trading_day.calendar import SECOND_NS
 from node.exchange.types import AnnouncementKind, AnnouncementPriority
 from node.generator.market import is_quoted
 from node.live import day_terms
+from node.live.holidays import Holidays
 from node.live.hours import real_hours, trading_day, within
 from node.messages.render import english
 from node.playback.contracts import Configured
+from node.recordings.contracts import Hours
 from node.runtime.clock import Clock
 from node.runtime.logs import fields
 from node.tasks.advance_clock import Proposer
@@ -54,17 +57,28 @@ TEXT: Final = (
 class LivePrices:
     """Implements `api.ports.LivePort`. Keep `run` running in a task."""
 
-    def __init__(self, replica: Proposer, machine: Machine, clock: Clock, configured: Configured = ()) -> None:
+    def __init__(
+        self,
+        replica: Proposer,
+        machine: Machine,
+        clock: Clock,
+        configured: Configured = (),
+        holidays: frozenset[date] = frozenset(),
+    ) -> None:
+        """`holidays` are those of `cluster.toml`."""
         self._replica = replica
         self._machine = machine
         self._clock = clock
         self._configured = configured
+        self._holidays = Holidays(machine, holidays)
         self._heard_ns: dict[str, int] = {}  # the followed contracts, with the time of their last snapshot
         self._withdrawn: dict[str, tuple[int, int]] = {}  # a withdrawal's number, and the index of the snapshot before
         self._quiet_ns = 0  # since when there has been no snapshot in trading hours
         self._silence_s, self._any_time = SILENCE_S, False
         self._has_adopted = False  # it has looked for the quotes that an earlier leader played
         self._has_told = False  # of this silence
+        self._was_alarmed = False  # at the last check
+        self._is_given_up = False  # an administrator has withdrawn the alarm, and no tick has come since
 
     @property
     def is_following(self) -> bool:
@@ -73,18 +87,29 @@ class LivePrices:
     def is_silent(self) -> bool:
         return bool(self._alarms())
 
+    def holidays(self) -> dict[str, list[date]]:
+        return self._holidays.around(self._clock.wall_ns())
+
+    def expects_quotes(self, name: str) -> bool:
+        """Return False if a feed follows a contract whose real market is closed now."""
+        is_live = source_of(self._machine, self._machine.instruments[name]) is Source.LIVE
+        return not is_live or self._really_trades(name, self._clock.wall_ns())
+
     async def play(self, request: PlayLive, by: str) -> dict[str, str]:
         await finish_due_work(self._replica, self._machine, self._clock, CONTEST_WAIT_S)
         machine, now_ns = self._machine, self._clock.wall_ns()
         self._silence_s, self._any_time = request.silence_s, request.any_time
-        self._follow(request.instruments)
+        if request.snapshots:
+            self._is_given_up = False
+        followed = [] if self._is_given_up else request.instruments  # a source can outlive its feed
+        self._follow(followed)
         skipped = dict.fromkeys((one.instrument_id for one in request.snapshots), "")
         day = machine.trading_day
         if request.trading_day.replace("-", "") != str(day) or machine.settlements.running is not None:
             return skipped
         skipped |= {one.instrument_id: self._obstacle(one) for one in request.snapshots}
         snapshots = [one for one in request.snapshots if not skipped[one.instrument_id]]
-        await self._submit(day_terms.listings(machine, snapshots, self._configured, by))
+        await self._submit(day_terms.listings(machine, snapshots, self._configured, self._holidays.of, by))
         if not request.any_time:
             await self._submit(day_terms.corrections(machine, snapshots, by))
         await self._submit(day_terms.reference_prices(machine, snapshots, by))
@@ -102,11 +127,12 @@ class LivePrices:
             if instrument.phase == CONTINUOUS or (one.trades and takes_auction_result(instrument)):
                 plays.append(self._command(instrument, one, request.after_index))
                 earlier += day_terms.missed_trades(instrument, one)
-        named = [name for name in request.instruments if self._was_played_and_is_free(name)]
+        named = [name for name in followed if self._was_played_and_is_free(name)]
         others = self._live_changes([*(one.instrument_id for one in plays), *named], is_live=True)
         others += day_terms.settlement_prices(machine, request.settlements, by)
         if plays and (alarms := self._alarms()):
             log.info("live prices have resumed")
+            self._was_alarmed = False
             others += map(WithdrawAnnouncement, alarms)
         reasons = await self._submit([*earlier, *plays, *others])
         for command, reason in zip(plays, reasons[len(earlier) :], strict=False):
@@ -123,9 +149,12 @@ class LivePrices:
             self._heard_ns.pop(name, None)
         others = (self._machine.instruments.get(name) for name in self._heard_ns)
         if not any(one is not None and is_quoted(one) for one in others):  # a living source names its own again
-            ended = self._live_changes(self._heard_ns, is_live=False)
-            self._heard_ns, self._has_told = {}, False
-            await self._submit([*ended, *map(WithdrawAnnouncement, self._alarms())])
+            await self._leave_all()
+
+    async def _leave_all(self) -> None:
+        ended = self._live_changes(self._heard_ns, is_live=False)
+        await self._submit([*ended, *map(WithdrawAnnouncement, self._alarms())])
+        self._heard_ns, self._has_told, self._was_alarmed = {}, False, False
 
     async def run(self) -> None:
         """Watch for silence whenever this node is the leader, until cancelled."""
@@ -141,12 +170,20 @@ class LivePrices:
         machine, now_ns = self._machine, self._clock.wall_ns()
         if not self._replica.leads() or machine.generator.running:
             self._heard_ns, self._has_adopted, self._has_told = {}, False, False
+            self._was_alarmed = False
             return
         if not self._has_adopted and self._replica.status().can_commit:
             self._has_adopted = True
             self._follow(name for name, one in machine.instruments.items() if self._was_followed(one))
         if not self._heard_ns or machine.settlements.running is not None:
             return
+        if self._was_alarmed and not self._alarms() and self._quiet_since_alarm():
+            log.info("the alarm was withdrawn, so stops and liquidations no longer wait for live prices")
+            self._is_given_up = True
+            await self._leave_all()
+            return
+        self._was_alarmed = self.is_silent()
+        await self._submit(self._holiday_prices())
         since_ns = now_ns - self._silence_s * SECOND_NS
         names = [name for name in self._heard_ns if self._is_open(name)]
         closed = [name for name in names if not self._really_trades(name, now_ns)]
@@ -163,6 +200,23 @@ class LivePrices:
             )
         await self._submit(commands)
         self._has_told = self._quiet_ns <= since_ns
+        self._was_alarmed = self.is_silent()
+
+    def _quiet_since_alarm(self) -> bool:
+        """Return False if quotes have returned, which also withdraws the alarm."""
+        return not any(is_quoted(self._machine.instruments[name]) for name in self._heard_ns if self._is_open(name))
+
+    def _holiday_prices(self) -> list[Command]:
+        """Keep the previous settlement prices through a trading day on which the real market is closed."""
+        machine, prices = self._machine, []
+        if self._any_time:
+            return []
+        for name in self._heard_ns:
+            instrument, hours = machine.instruments[name], self._real_hours(name, machine.trading_day)
+            is_holiday = hours is not None and not hours.trading
+            if is_holiday and not (instrument.settlement_ticks or instrument.market_volume):
+                prices.append((name, instrument.pre_settlement_ticks))
+        return day_terms.settlement_prices(machine, prices, "")
 
     def _obstacle(self, snapshot: LiveSnapshot) -> str:
         instrument = self._machine.instruments.get(snapshot.instrument_id)
@@ -196,8 +250,11 @@ class LivePrices:
         return instrument is not None and instrument.phase == CONTINUOUS and not self._machine.playback.plays(name)
 
     def _really_trades(self, name: str, now_ns: int) -> bool:
-        hours = None if self._any_time else real_hours(name, trading_day(now_ns))
+        hours = None if self._any_time else self._real_hours(name, trading_day(now_ns))
         return hours is None or within(hours.trading, now_ns)
+
+    def _real_hours(self, name: str, day: int) -> Hours | None:
+        return real_hours(name, day, self._holidays.of(name.partition(".")[0]))
 
     def _command(self, instrument: Instrument, one: LiveSnapshot, after_index: int) -> PlaySnapshot:
         number, played = next_number(self._machine, one.instrument_id), instrument.played

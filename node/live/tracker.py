@@ -8,6 +8,7 @@ from __future__ import annotations
 import time
 from collections import Counter, deque
 from collections.abc import Sequence
+from datetime import date
 from statistics import median_low
 from typing import Final, NamedTuple
 
@@ -60,6 +61,7 @@ class Tracker:
         self.waiting: deque[Pending] = deque(maxlen=WAITING_MAX)
         self.settlement = (0, 0)  # a trading day and its price, until it has been sent
         self.price_tick, self.multiplier, self._any_time = price_tick, multiplier, any_time
+        self.holidays: frozenset[date] = frozenset()  # those that the exchange knows
         self._newest: Pending | None = None
         self._played: Pending | None = None
         self._opening: Pending | None = None  # a day's first tick with trades, if it is that of the opening
@@ -72,7 +74,7 @@ class Tracker:
     def accept(self, tick: LiveTick, now_ns: int) -> bool:
         """Queue a tick or its settlement price, and return False if it has neither. Raises Unusable."""
         day = trading_day(tick.time_ns)
-        hours = None if self._any_time else real_hours(self.instrument_id, day)
+        hours = None if self._any_time else real_hours(self.instrument_id, day, self.holidays)
         is_settled = False
         if not self._any_time and tick.time_ns > now_ns + SKEW_NS:  # a stale tick that was given today's date
             return False
@@ -192,7 +194,7 @@ class Tracker:
         return LiveDay(now.volume - 1, min(turnover - now.last, 2**53), first, high, low)
 
     def _is_opening(self, pending: Pending) -> bool:
-        hours = real_hours(self.instrument_id, pending.day)
+        hours = real_hours(self.instrument_id, pending.day, self.holidays)
         return bool(hours and hours.trading and pending.now.time_ns < hours.trading[0][0] + OPENING_NS)
 
     def _in_ticks(self, tick: LiveTick) -> Snapshot:

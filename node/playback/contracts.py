@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import date
 from decimal import Decimal
 from typing import Any, Final
 
@@ -51,13 +52,17 @@ def terms_of(contract: Contract, pre_settlement_ticks: int, configured: Configur
     return InstrumentConfig(**fields).command()
 
 
-def month_of(contract: Contract, trading_day: int, configured: Configured) -> Month | None:
-    """Return the month of a contract that traded on a day, or None if it has none or its last day is unknown."""
+def month_of(
+    contract: Contract, trading_day: int, configured: Configured, holidays: frozenset[date] = frozenset()
+) -> Month | None:
+    """Return the month of a contract that traded on a day, or None if it has none or its last day is unknown.
+    `holidays` are added to those of the product table.
+    """
     known = shipped().products.get(_product_key(contract))
     rule = getattr(_configured(contract, configured), "last_trading_day", None) or (known and known.last_trading_day)
     if not rule or (delivery := delivery_month(contract.instrument_id, trading_day)) is None:
         return None
-    return Month(*delivery, last_trading_day(rule, *delivery, frozenset(shipped().holidays)))
+    return Month(*delivery, last_trading_day(rule, *delivery, holidays.union(shipped().holidays)))
 
 
 def schedule_of(contract: Contract, trading_day: int, configured: Configured) -> SetSchedule | None:

@@ -14,7 +14,7 @@ import logging
 import re
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final, Protocol
@@ -23,13 +23,18 @@ import trio
 from msgspec import msgpack
 from msgspec.structs import replace
 
+from api.errors import ApiError
 from consensus.errors import ConsensusError
 from consensus.group_commit import Done
 from consensus.ticks import next_tick
 from node.config.schema import DemoConfig
 from node.exchange.codec import decode_command, encode_command
 from node.exchange.commands import (
+    AttachBracket,
     Command,
+    ForceLiquidate,
+    ModifyConditional,
+    ModifyConditionalOnce,
     ModifyOrder,
     PlaceConditional,
     PlaceOrder,
@@ -41,7 +46,7 @@ from node.exchange.commands import (
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import CommandRejected
 from node.exchange.machine import Machine
-from node.exchange.markets import generator, snapshot_orders
+from node.exchange.markets import generator, pauses, snapshot_orders
 from node.exchange.rejects import SETTLEMENT_IN_PROGRESS
 from node.generator import backfill
 from node.generator.market import GeneratedMarket, has_quotes, is_quoted
@@ -66,8 +71,16 @@ WITHDRAWALS_MAX: Final = 200  # per step
 ORDER_BYTES_MAX: Final = 1_024  # a longer command is no order
 # Finds the contract codes in encoded commands, which is many times faster than decoding them.
 _CODE: Final = re.compile(rb"\.([A-Za-z]{1,2}\d{3,4})")
-# The tags of the commands that change an order's price. A command's tag follows its first byte.
-_MODIFY: Final = tuple(msgpack.encode(kind.__struct_config__.tag) for kind in (ModifyOrder, ReplaceFixOrder))
+# The commands that can cause a trade in a contract that they need not name. A command's tag follows its first byte.
+INDIRECT: Final = (
+    ModifyOrder,
+    ReplaceFixOrder,
+    ModifyConditional,
+    ModifyConditionalOnce,
+    AttachBracket,
+    ForceLiquidate,
+)
+_INDIRECT_TAGS: Final = tuple(msgpack.encode(kind.__struct_config__.tag) for kind in INDIRECT)
 
 
 class Replica(Proposer, Protocol):
@@ -100,6 +113,7 @@ class MarketGenerator:
         demo_run: Callable[[], str],
         subscribed: Callable[[], Collection[str]] = tuple,
         standing_counts: StandingCounts | None = None,
+        first_bar_ns: Callable[[str], Awaitable[int | None]] | None = None,
     ) -> None:
         """Create the task that runs the simulated market.
 
@@ -108,6 +122,7 @@ class MarketGenerator:
         * `demo_run` returns the id of the `qaexchange up` process that requested the simulation, or "" if none did.
         * `subscribed` returns the ids of the instruments whose market data has subscribers.
         * `standing_counts` is described at `node.generator.months.Listing`.
+        * `first_bar_ns` returns the start of a contract's first real bar, or raises ApiError.
         """
         self._replica = replica
         self._machine = machine
@@ -117,6 +132,7 @@ class MarketGenerator:
         self._demo_run = demo_run
         self._subscribed = subscribed
         self._standing_counts = standing_counts
+        self._first_bar_ns = first_bar_ns
         self._market: GeneratedMarket | None = None
         self._read: dict[str, float] = {}  # until when each instrument counts as followed, on trio's clock
         self._applied = trio.Event()  # set and replaced whenever snapshots have an outcome
@@ -193,7 +209,7 @@ class MarketGenerator:
             self._histories = self._histories[1:]
 
     def before_proposal(self, commands: Sequence[bytes]) -> None:
-        """Quote the contracts in which these commands place or change an order, unless their quotes are current.
+        """Quote the contracts in which these commands can cause a trade, unless their quotes are current.
         The replica calls this before it queues any commands.
         """
         market = self._market or self._playing()
@@ -202,10 +218,9 @@ class MarketGenerator:
         named = {code: market.listing.trading.get(code) for code in dict.fromkeys(_CODE.findall(b"".join(commands)))}
         ordered = _ordered({code: one for code, one in named.items() if one and self._is_stale(market, one)}, commands)
         for raw in commands:
-            if raw.startswith(_MODIFY, 1) and isinstance(command := decode_command(raw), ModifyOrder):
-                order = self._machine.orders.get(command.order_id)
-                if order is not None and self._is_stale(market, order.instrument):
-                    ordered.append(order.instrument)
+            if raw.startswith(_INDIRECT_TAGS, 1):
+                affected = _affected(self._machine, decode_command(raw))
+                ordered += [instrument for instrument in affected if self._is_stale(market, instrument)]
         if ordered:
             self._wake(*ordered)
 
@@ -241,17 +256,18 @@ class MarketGenerator:
         if self._requested(instrument_id) is None:
             return True
         await self.prepare_quotes(instrument_id)
-        with trio.move_on_after(CHART_WAIT_S), suppress(ConsensusError):
+        with trio.move_on_after(CHART_WAIT_S), suppress(ConsensusError, ApiError):
             async with self._charts:
-                if (history := self._requested(instrument_id)) is not None:
+                first_bar_ns = await self._first_bar_ns(instrument_id) if self._first_bar_ns else None
+                if (history := self._requested(instrument_id, first_bar_ns)) is not None:
                     with trio.CancelScope(shield=True):  # half a history would never be completed
                         if not await self._submit(await _in_slices(history)):
                             return False
                     self._backfilled.add(instrument_id)
-                return self._replica.leads()
+                return self._replica.leads() and machine.settlements.running is None
         return False
 
-    def _requested(self, instrument_id: str) -> backfill.Backfill | None:
+    def _requested(self, instrument_id: str, first_bar_ns: int | None = None) -> backfill.Backfill | None:
         """Return the history that a request for a contract's chart must generate, if any."""
         machine, market = self._machine, self._playing()
         instrument = machine.instruments[instrument_id]
@@ -262,7 +278,8 @@ class MarketGenerator:
             return None
         if any(one.contract.instrument_id == instrument_id for one in self._histories):
             return None
-        return backfill.requested(machine, months, instrument, self._clock.wall_ns(), market.starts.get(instrument_id))
+        start = market.starts.get(instrument_id)
+        return backfill.requested(machine, months, instrument, self._clock.wall_ns(), start, first_bar_ns)
 
     def _playing(self) -> GeneratedMarket | None:
         """Return the generated market, if this node may propose its snapshots now."""
@@ -372,3 +389,26 @@ def _ordered(by_code: dict[bytes, Instrument], commands: Sequence[bytes]) -> lis
         if codes and isinstance(decode_command(raw), (PlaceOrder, PlaceConditional)):
             found += map(by_code.pop, sorted(codes))
     return found
+
+
+def _affected(machine: Machine, command: Command) -> list[Instrument]:
+    """Return the contracts in which one of the `INDIRECT` commands can cause a trade."""
+    account = machine.accounts.get(getattr(command, "account_id", ""))
+    if account is None:
+        return []
+    match command:
+        case ForceLiquidate():
+            return [position.instrument for position in account.positions.values() if not position.empty]
+        case ModifyConditional():
+            conditional = account.conditionals.get(command.conditional_id)
+            return [] if conditional is None else [conditional.instrument]
+        case AttachBracket(order_id=0):
+            instrument = machine.resolve(command.instrument_id)
+            return [] if instrument is None else [instrument]
+        case AttachBracket():
+            order = account.live.get(command.order_id)
+        case ModifyOrder():
+            order = pauses.modified_order(machine, command)
+        case _:
+            return []
+    return [] if order is None else [order.instrument]

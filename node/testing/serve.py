@@ -12,6 +12,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from copy import copy
 from dataclasses import replace
+from datetime import date
 from pathlib import Path
 from typing import Final
 from zlib import crc32
@@ -140,6 +141,9 @@ class _Quotes:
 
     def is_silent(self) -> bool:
         return False
+
+    def holidays(self) -> dict[str, list[date]]:
+        return self._live.holidays()
 
 
 def main() -> int:

@@ -180,8 +180,8 @@ class Root:
         self._strict = strict
 
     def multi_symbol_info(self, _info: Any, **wanted: Any) -> list[Node]:
-        """Resolve a GraphQL instrument search: return the instruments that match all the given filters. The list of
-        a whole class has only the contracts of China's exchanges.
+        """Resolve a GraphQL instrument search: return the instruments that match all the given filters. A search that
+        names no contract, product or exchange finds only the contracts of China's exchanges.
 
         Raises ValueError if the result is too large, or in strict mode if an `instrument_id` is unknown.
         """
@@ -190,7 +190,7 @@ class Root:
             if unknown := [str(name)[:64] for name in names if name not in known]:
                 raise ValueError(f"合约不存在 (no such contract): {', '.join(unknown[:UNKNOWN_NAMED_MAX])}")
         found = [one for one in self._nodes if all(_fits(one, name, value) for name, value in wanted.items())]
-        if wanted.get("class") and not any(wanted.get(name) for name in ("instrument_id", "exchange_id", "product_id")):
+        if not any(wanted.get(name) for name in ("instrument_id", "exchange_id", "product_id")):
             found = [one for one in found if _is_known_to_tqsdk(one)]
         if len(found) * self._fields > CELLS_MAX:
             raise ValueError(

@@ -33,7 +33,9 @@ def _live(call: Call) -> LivePort:
 def _status(call: Call, skipped: dict[str, str]) -> Result:
     machine = call.context.machine
     day, now_ns = render.day(machine.trading_day), call.context.replica.log_time_ns()
-    return Result(LiveStatus(trading_day=day, time_ns=now_ns, log_index=machine.index, skipped=skipped))
+    holidays = _live(call).holidays()
+    status = LiveStatus(trading_day=day, time_ns=now_ns, log_index=machine.index, skipped=skipped, holidays=holidays)
+    return Result(status)
 
 
 async def play(call: Call) -> Result:

@@ -1,4 +1,4 @@
-"""Moves orders to a price limit that a live feed or a recording has narrowed (RULES.md, source-limits).
+"""Moves orders to a price limit that a live feed or a recording has narrowed (RULES.md, live-prices).
 
 The exchange can only estimate a day's limits until the source gives them. A trader who orders at the estimate means
 "at any price". Only buys move down and sells up, so nobody trades at a worse price than they chose.

@@ -10,15 +10,15 @@ from __future__ import annotations
 from typing import Final
 
 from node.exchange import rejects
-from node.exchange.codes import CLOSE
+from node.exchange.codes import AUCTION_NO_CANCEL, AUCTION_ORDER, CLOSE
 from node.exchange.commands import RaiseRules
 from node.exchange.contracts import main_contracts
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import Event, RulesRaised
-from node.exchange.execution import limit_priority
+from node.exchange.execution import auction, limit_priority
 from node.exchange.funds import clearing, closed_accounts, debtor_orders, debts, open_lots, risk_monitor
 from node.exchange.funds.ledger import Account
-from node.exchange.levels.rules import EIGHT, LaterRelease, Rules, needs
+from node.exchange.levels.rules import EIGHT, ELEVEN, LaterRelease, Rules, needs
 from node.exchange.limits import idempotency_eviction
 from node.exchange.markets import history_import
 from node.exchange.messages import Message
@@ -46,6 +46,10 @@ def raise_rules(state: State, command: RaiseRules, raw: bytes, events: list[Even
     events.append(RulesRaised(following))
     debts.note_all(state, events)
     sessions.follow_calendars(state, events)
+    if following == ELEVEN.level:  # a running auction may now match at another price
+        for instrument in state.instruments.values():
+            if AUCTION_ORDER <= instrument.phase <= AUCTION_NO_CANCEL:
+                auction.review(instrument, events)
 
 
 def follow(state: State, rules: Rules) -> None:

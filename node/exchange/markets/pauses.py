@@ -42,7 +42,7 @@ def check_order(state: State, command: Command) -> None:
     if isinstance(command, PlaceOrder):
         instrument, direction, price = state.resolve(command.instrument_id), command.direction, command.price_ticks
         can_rest = command.price_type == LIMIT and command.time_condition != IOC
-    elif isinstance(command, ModifyOrder) and (order := _modified_order(state, command)) is not None:
+    elif isinstance(command, ModifyOrder) and (order := modified_order(state, command)) is not None:
         instrument, direction, price = order.instrument, order.direction, command.price_ticks or order.price_ticks
         can_rest = True
     else:
@@ -61,7 +61,8 @@ def _awaits_generator(state: State, instrument: Instrument) -> bool:
     return is_paused(state, instrument) and source_of(state, instrument) is Source.GENERATED
 
 
-def _modified_order(state: State, command: ModifyOrder) -> Order | None:
+def modified_order(state: State, command: ModifyOrder) -> Order | None:
+    """Return the live order that a command would change, if there is one."""
     account = state.accounts.get(command.account_id)
     if account is None:
         return None

@@ -171,6 +171,7 @@ async def test_status_contracts_and_limits_change_during_the_day(desk: Desk) -> 
         assert (await http.post(f"{path}/status", json={"status": "active"})).is_success
         assert await statuses(1) == {("cu2702", "2")}
         assert [row["InstrumentID"] for row in await ada.query("Instrument", ProductID="cu")] == ["cu2701", "cu2702"]
+        assert [row["ProductName"] for row in await ada.query("Product", ProductID="cu")] == ["沪铜"]
         quotes.call("SubscribeMarketData", ["cu2702"])
         await quotes.take("OnRtnDepthMarketData")
         assert (await http.put(path, json={"limit_up_rate": 0.2})).is_success

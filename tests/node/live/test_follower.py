@@ -17,16 +17,20 @@ from msgspec.structs import replace
 from node.exchange.commands import (
     ADDED,
     AdvanceClock,
+    PlaceOrder,
     PlaySnapshot,
     SetGenerator,
     SetPriceBand,
     SetSchedule,
     SettleDay,
+    WithdrawAnnouncement,
     modification,
 )
+from node.exchange.markets.pauses import is_paused
 from node.exchange.trading_day.calendar import DAY_SECONDS, day_of, local_second, moment
 from node.exchange.types import Role
 from node.live.hours import real_hours
+from node.terms.listings import date_of
 from node.terms.products import shipped
 from qaexchange import BadRequest, Forbidden, NewOrder, SyncClient, TrioClient
 from qaexchange.bodies.admin.live import LiveSnapshot
@@ -328,3 +332,89 @@ async def test_the_guides_program_plays_its_ticks(tmp_path: Path, monkeypatch: p
         monkeypatch.setattr("getpass.getpass", lambda *_: PASSWORD)
         await in_thread(exec, program.replace("http://127.0.0.1:8101", live.node.url), {})
     assert capsys.readouterr().out == printed
+
+
+async def enter_holiday(live: Live, day: int) -> None:
+    """Give the exchange a holiday that the release does not know."""
+    calendar = shipped().calendars["SHFE.01"]
+    await live.node.apply(replace(calendar, holidays=[day_of(day)]))
+
+
+async def test_the_morning_after_an_entered_holiday_opens_with_the_whole_auction(tmp_path: Path) -> None:
+    async with live_exchange(tmp_path) as live:
+        await enter_holiday(live, live.today + 1)
+        await live.follow()
+        await live.put(live.tick(1_000))
+        await live.move_to("15:20:00")
+        await live.node.apply(SettleDay(day_of(live.today)))
+        await live.move_to("21:10:00")
+        assert not await live.is_alarmed()
+        await live.move_to("34:00:00")
+        assert not await live.is_alarmed()
+        await live.move_to("56:56:00")
+        assert live.node.machine.trading_day == day_of(live.today + 2)
+        order = await live.ada.submit(NewOrder(live.account, COPPER, "BUY", "OPEN", 10, 74_000))
+        await live.move_to("56:59:00")
+        await live.put(live.tick(8_000, 69_500, asks=[(69_600, 1)]))
+        filled = await live.ada.order(order.order_id)
+        assert (filled.filled_volume, filled.average_price) == (10, 69_500)
+
+
+async def test_on_a_holiday_users_trades_do_not_set_the_settlement_price(tmp_path: Path) -> None:
+    async with live_exchange(tmp_path) as live:
+        live.node.context.live._holidays._configured = frozenset([date_of(day_of(live.today + 1))])
+        await live.follow()
+        await live.put(live.tick(1_000))
+        await live.move_to("15:20:00")
+        await live.node.apply(SettleDay(day_of(live.today)))
+        await live.move_to("34:00:00")
+        seller = (await live.node.add_trader("bob"))[1]
+        await live.node.apply(PlaceOrder(seller, COPPER, -1, 0, 1, 0, 6_700))
+        await live.ada.submit(NewOrder(live.account, COPPER, "BUY", "OPEN", 1, 67_000))
+        assert not await live.is_alarmed() and live.copper.last_ticks == 6_700
+        await live.node.apply(SettleDay(day_of(live.today + 1)))
+        assert live.copper.pre_settlement_ticks == 7_000
+
+
+@pytest.mark.parametrize("source_lives", [False, True])
+async def test_withdrawing_the_alarm_ends_the_pause_until_the_next_tick(tmp_path: Path, source_lives: bool) -> None:
+    async with live_exchange(tmp_path) as live:
+        machine = live.node.machine
+        await live.follow(silence_s=20)
+        await live.put(live.tick(1_000))
+        await live.move_to("10:00:21")
+        if not source_lives:
+            await in_thread(live.market._end)
+        assert await live.is_alarmed() and is_paused(machine, live.copper)
+        await live.node.apply(WithdrawAnnouncement(max(machine.announcements)))
+        assert not await live.is_alarmed()
+        live.set_clock("10:05:00")
+        if source_lives:
+            await live.move_to("10:05:01")
+        assert not await live.is_alarmed() and not is_paused(machine, live.copper)
+
+        if not source_lives:
+            await live.follow(silence_s=20)
+        await live.put(live.tick(1_010))
+        await live.move_to("10:06:00")
+        assert await live.is_alarmed() and is_paused(machine, live.copper)
+
+
+async def test_an_order_at_the_shown_limit_survives_the_feeds_first_tick(tmp_path: Path) -> None:
+    async with live_exchange(tmp_path) as live:
+        shown = await live.ada.instrument(COPPER)
+        order = await live.ada.submit(NewOrder(live.account, COPPER, "BUY", "OPEN", 2, shown.upper_limit))
+        await live.follow()
+        await live.put(live.tick(1_000))
+        filled = await live.ada.order(order.order_id)
+        assert (filled.filled_volume, filled.price, filled.average_price) == (2, 74_880, 70_000)
+
+
+async def test_only_new_volume_outside_trading_hours_causes_a_warning(tmp_path: Path, caplog: Any) -> None:
+    async with live_exchange(tmp_path) as live:
+        await live.follow()
+        await live.move_to("15:10:00")
+        await live.put(*[live.tick(1_000)] * 30)
+        assert "Check the exchange's clock" not in caplog.text
+        await live.put(*(live.tick(1_000 + lots) for lots in range(30)))
+        assert "Check the exchange's clock" in caplog.text

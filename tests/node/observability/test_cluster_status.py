@@ -251,3 +251,9 @@ def test_overdue_settlement_is_shown_once_from_the_leader():
     late = "the settlement of trading day 2027-01-05 is overdue"
     leader, follower = replace(LEADER, settlement_warning=late), view("n2", settlement_warning=late)
     assert plain_line(overview(leader, follower, view("n3")), "now", []).count(late) == 1
+
+
+def test_a_long_pause_is_shown_once_from_the_leader():
+    paused = "SHFE.rb2705: stops or liquidations have waited over 5 minutes for quotes"
+    leader, follower = replace(LEADER, pause_warning=paused), view("n2", pause_warning=paused)
+    assert plain_line(overview(leader, follower, view("n3")), "now", []).count(paused) == 1

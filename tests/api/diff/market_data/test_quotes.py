@@ -136,10 +136,15 @@ async def test_the_list_of_a_class_has_only_what_tqsdk_can_subscribe_to(node: No
     await node.add_trader("alice")
     await node.apply(copper("SIM.GOOG", product="GOOG"))
     async with Client.trader(node, "alice") as client:
-        for name, count in (("class: [FUTURE, CONT, INDEX]", 0), ('class: [FUTURE], exchange_id: ["SIM"]', 1)):
+        searches = (
+            ("class: [FUTURE, CONT, INDEX]", 0),
+            ("expired: false", 0),
+            ('class: [FUTURE], exchange_id: ["SIM"]', 1),
+        )
+        for number, (name, count) in enumerate(searches):
             query = f"{{ multi_symbol_info({name}) {{ ... on basic {{ instrument_id }} }} }}"
-            await client.send("ins_query", query_id=f"PYSDK_api_{count}", query=query)
-            answer = await client.until(lambda count=count: client.at("symbols", f"PYSDK_api_{count}"))
+            await client.send("ins_query", query_id=f"PYSDK_api_{number}", query=query)
+            answer = await client.until(lambda number=number: client.at("symbols", f"PYSDK_api_{number}"))
             found = [one["instrument_id"] for one in answer["result"]["multi_symbol_info"]]
             assert found and sum("SIM." in one for one in found) == count
 

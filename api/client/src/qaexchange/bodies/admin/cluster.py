@@ -173,6 +173,7 @@ class ClusterStatus(msgspec.Struct, metaclass=Wrappable):
     invariant_broken: bool = False  # in the last snapshot that this node wrote or loaded
     config_warnings: list[str] = []  # edits of this node's cluster.toml that had no effect
     forming: str | None = None  # why this node, which has no history, does not form a cluster
+    pause_warning: str | None = None  # stops or liquidations have waited long for a market's quotes
     blocked_commands: int = 0  # failed commands whose repeats this node rejects while it leads
     in_sync: int | None = None  # voters that could form the next majority; a follower repeats `reachable`
     sheds: bool = False  # this leader is healthy, but rejects writes for a moment while its history catches up

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import date
 from typing import Annotated
 
 import msgspec
@@ -46,3 +47,4 @@ class LiveStatus(msgspec.Struct, kw_only=True):
     time_ns: int
     log_index: int  # the next request's `after_index`
     skipped: dict[str, str]  # the contracts whose snapshot was not played, with the reason; empty if it is just closed
+    holidays: dict[str, list[date]] = {}  # the weekday holidays within a month of today, by exchange, such as SHFE

@@ -1,0 +1,17 @@
+"""Finds the start of a contract's real bars, before which its invented history must end."""
+
+from __future__ import annotations
+
+from api.context import ApiContext
+from api.queries.history_pages import rows_of, run_select
+from node.market.candles import Candles
+
+
+async def first_bar_ns(context: ApiContext, candles: Candles, instrument_id: str) -> int | None:
+    """Return the start of a listed contract's first minute bar, or None if it has none. Raises ApiError."""
+    open_bar = candles.current(instrument_id, 60)
+    sql = f"SELECT min(timestamp) AS start FROM klines WHERE instrument_id = '{instrument_id}' AND period = 60"  # noqa: S608
+    (row,) = await rows_of(await run_select(context, sql, {"klines": None}))
+    if row["start"] is not None:
+        return int(row["start"])
+    return None if open_bar is None else open_bar.start_ns

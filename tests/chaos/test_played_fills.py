@@ -1,0 +1,59 @@
+"""Every fill against a played market has a price that the rules allow, in the stream that mixes all features.
+
+Check many seeds with `python -m tests.chaos.test_played_fills FIRST LAST`.
+"""
+
+import sys
+from collections import Counter
+
+import pytest
+
+from chaos.checkers.reopening import Reopening
+from node.exchange.levels.rules import NEWEST, TEN
+from tests.chaos.test_feature_checkers import against_the_market, problems, trades_with
+from tests.node.exchange.stream.openings import SOURCES, OpeningStream
+
+COMMANDS = 1_500
+
+
+def check_seed(seed, level=NEWEST.level):
+    """Return the checker's findings, and the number of fills that it saw of each kind."""
+    stream, checker = OpeningStream(seed, SOURCES[seed % len(SOURCES)], level), Reopening(every_level=True)
+    stream.run(COMMANDS)
+    stream.check()
+    found = problems(checker, stream)
+    played = checker.played
+    return found, Counter(auction=played.auction_fills, continuous=played.continuous_fills, reopening=checker.fills)
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("first", range(len(SOURCES)), ids=SOURCES)
+def test_every_fill_has_a_price_of_its_source(first):
+    seen = Counter()
+    for seed in (first, first + len(SOURCES)):
+        found, fills = check_seed(seed)
+        assert found == [], seed
+        seen += fills
+    assert seen.keys() == {"auction", "continuous", "reopening"}
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("first", range(len(SOURCES)), ids=SOURCES)
+def test_the_checker_finds_the_auctions_of_rules_level_10(first):
+    found = " ".join(check_seed(first, TEN.level)[0] + check_seed(first + len(SOURCES), TEN.level)[0])
+    assert "but its source's at" in found and "whose source showed" in found
+
+
+def test_the_checker_finds_a_wrong_price_in_continuous_trading():
+    assert problems(Reopening(every_level=True), against_the_market()) == []
+    (found,) = problems(Reopening(every_level=True), against_the_market(), trades_with(price_ticks=19_003))
+    assert "filled at 19003 against the market" in found
+
+
+if __name__ == "__main__":
+    total = Counter()
+    for number in range(int(sys.argv[1]), int(sys.argv[2]) + 1):
+        wrong, counted = check_seed(number)
+        total += counted
+        print("seed", number, dict(total), *wrong[:3], flush=True)
+        assert not wrong
