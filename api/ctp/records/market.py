@@ -43,8 +43,7 @@ def instrument(terms: Instrument, trading_day: str) -> Row:
     listed, expiry = compact(terms.listing_day) or LONG_AGO, compact(terms.expiry_day) or FAR_AHEAD
     order_fee = sum(tier.amount for tier in terms.order_fees if not tier.above)  # CTP has no field for later tiers
     year, month = delivery(terms.instrument_id.partition(".")[2], expiry, trading_day)
-    month_code = terms.instrument_id.partition(".")[2].removeprefix(terms.product)
-    product_name = terms.name.removesuffix(month_code) or terms.product  # 沪铜 of 沪铜2701
+    product_name = terms.name.rstrip("0123456789") or terms.product  # 沪铜 of 沪铜2701
     return names(terms.instrument_id) | {
         "InstrumentName": terms.name, "ProductID": terms.product, "ProductName": product_name, "ProductClass": "1",
         "PriceTick": terms.price_tick, "VolumeMultiple": terms.volume_multiple, "UnderlyingMultiple": 1,

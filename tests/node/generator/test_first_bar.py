@@ -47,4 +47,4 @@ async def test_after_settlements_by_hand_and_a_new_leader(tmp_path, monkeypatch)
         sql = f"SELECT imported, min(timestamp), max(timestamp) AS last FROM {minutes} GROUP BY imported"
         reply = await cluster.ask("", "/api/data/query", {"query_type": {"Sql": {"query": sql}}})
         spans = {imported: (first, last) for imported, first, last in reply.json()["data"]["data"]}
-        assert spans["simulated"][1] + 60 * 10**9 == spans[None][0]
+        assert spans["SIMULATED"][1] + 60 * 10**9 == spans[None][0], spans
