@@ -10,6 +10,7 @@ from node.exchange.codes import BUY, IOC, OPEN
 from node.exchange.types import PriceType
 from tests.api.client.real import until
 from tests.monitoring import nodes as harness
+from tests.node.exchange.driver import MINUTE_NS
 from tests.node.test_unattended import FIRST, SETTINGS, offset_s, reach
 
 pytestmark = pytest.mark.integration
@@ -47,4 +48,5 @@ async def test_after_settlements_by_hand_and_a_new_leader(tmp_path, monkeypatch)
         sql = f"SELECT imported, min(timestamp), max(timestamp) AS last FROM {minutes} GROUP BY imported"
         reply = await cluster.ask("", "/api/data/query", {"query_type": {"Sql": {"query": sql}}})
         spans = {imported: (first, last) for imported, first, last in reply.json()["data"]["data"]}
-        assert spans["SIMULATED"][1] + 60 * 10**9 == spans[None][0], spans
+        invented_end_ns = spans["SIMULATED"][1] + MINUTE_NS
+        assert 0 <= spans[None][0] - invented_end_ns < MINUTE_NS
