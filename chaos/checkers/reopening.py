@@ -68,6 +68,8 @@ class Reopening(Checker):
                 self._is_generating = command.running
             case commands.StartPlayback() | commands.StopPlayback():
                 self._recorded = list(machine.playback.instruments) if machine.playback.active else ()
+            case commands.PlaySnapshot() if self._is_generating:
+                self._generated.add(command.instrument_id)
             case commands.SetLive(is_live=True):
                 self._live |= self._played.intersection(command.instrument_ids)
             case commands.SetLive():
@@ -133,8 +135,6 @@ class Reopening(Checker):
         self._played.add(name)
         if self._is_generating or name in self._recorded:
             self._live.discard(name)
-        if self._is_generating and name not in self._recorded:
-            self._generated.add(name)
         if name not in self._open:
             return None
         quotes, traded = {*quotes_of(snapshot, 1), *quotes_of(snapshot, -1)}, [price for price, _, _ in snapshot.trades]
