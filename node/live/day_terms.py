@@ -92,7 +92,7 @@ def reference_prices(machine: Machine, snapshots: Sequence[LiveSnapshot], by: st
 def corrections(machine: Machine, snapshots: Sequence[LiveSnapshot], by: str) -> list[Command]:
     """Correct the last settlement where the feed's previous settlement price differs, as when it came too late."""
     day = next(reversed(machine.settlements.results), 0)
-    command = CorrectSettlement(day, [], "the live feed's settlement price", by=by)
+    command = CorrectSettlement(day, [], "the live feed's settlement price", by=by, origin=SOURCE_LIMITS)
     prices = []
     for instrument, one in _listed(machine, snapshots) if machine.rules.has_corrections else ():
         if one.pre_settlement in (0, instrument.pre_settlement_ticks) or instrument.contested:

@@ -78,7 +78,6 @@ class LivePrices:
         self._has_adopted = False  # it has looked for the quotes that an earlier leader played
         self._has_told = False  # of this silence
         self._was_alarmed = False  # at the last check
-        self._is_given_up = False  # an administrator has withdrawn the alarm, and no tick has come since
 
     @property
     def is_following(self) -> bool:
@@ -99,10 +98,7 @@ class LivePrices:
         await finish_due_work(self._replica, self._machine, self._clock, CONTEST_WAIT_S)
         machine, now_ns = self._machine, self._clock.wall_ns()
         self._silence_s, self._any_time = request.silence_s, request.any_time
-        if request.snapshots:
-            self._is_given_up = False
-        followed = [] if self._is_given_up else request.instruments  # a source can outlive its feed
-        self._follow(followed)
+        self._follow(request.instruments)
         skipped = dict.fromkeys((one.instrument_id for one in request.snapshots), "")
         day = machine.trading_day
         if request.trading_day.replace("-", "") != str(day) or machine.settlements.running is not None:
@@ -127,14 +123,17 @@ class LivePrices:
             if instrument.phase == CONTINUOUS or (one.trades and takes_auction_result(instrument)):
                 plays.append(self._command(instrument, one, request.after_index))
                 earlier += day_terms.missed_trades(instrument, one)
-        named = [name for name in followed if self._was_played_and_is_free(name)]
+        named = [name for name in request.instruments if self._was_played_and_is_free(name)]
         others = self._live_changes([*(one.instrument_id for one in plays), *named], is_live=True)
         others += day_terms.settlement_prices(machine, request.settlements, by)
         if plays and (alarms := self._alarms()):
             log.info("live prices have resumed")
-            self._was_alarmed = False
             others += map(WithdrawAnnouncement, alarms)
-        reasons = await self._submit([*earlier, *plays, *others])
+        try:
+            reasons = await self._submit([*earlier, *plays, *others])
+        finally:
+            if plays:  # no administrator has withdrawn that alarm
+                self._was_alarmed = False
         for command, reason in zip(plays, reasons[len(earlier) :], strict=False):
             if reason:
                 skipped[command.instrument_id] = reason
@@ -177,9 +176,8 @@ class LivePrices:
             self._follow(name for name, one in machine.instruments.items() if self._was_followed(one))
         if not self._heard_ns or machine.settlements.running is not None:
             return
-        if self._was_alarmed and not self._alarms() and self._quiet_since_alarm():
+        if self._was_alarmed and not self._alarms():
             log.info("the alarm was withdrawn, so stops and liquidations no longer wait for live prices")
-            self._is_given_up = True
             await self._leave_all()
             return
         self._was_alarmed = self.is_silent()
@@ -201,10 +199,6 @@ class LivePrices:
         await self._submit(commands)
         self._has_told = self._quiet_ns <= since_ns
         self._was_alarmed = self.is_silent()
-
-    def _quiet_since_alarm(self) -> bool:
-        """Return False if quotes have returned, which also withdraws the alarm."""
-        return not any(is_quoted(self._machine.instruments[name]) for name in self._heard_ns if self._is_open(name))
 
     def _holiday_prices(self) -> list[Command]:
         """Keep the previous settlement prices through a trading day on which the real market is closed."""

@@ -18,7 +18,7 @@ from node.exchange import rejects
 from node.exchange.admin import corrections
 from node.exchange.admin.trade_bust import busted_today
 from node.exchange.codec import decode_events, encode_events, request_bytes
-from node.exchange.commands import CorrectSettlement
+from node.exchange.commands import SOURCE_LIMITS, CorrectSettlement
 from node.exchange.contracts import listing
 from node.exchange.contracts.instruments import Instrument, day_limits
 from node.exchange.events import AccountSettled, Event, SettlementCorrected, StatementCorrected
@@ -190,8 +190,10 @@ def _execute(state: State, command: CorrectSettlement, planned: Plan, events: li
     for name, _ in command.prices:
         instrument = state.instrument(name)
         instrument.settlement_source, instrument.settled_benchmark = int(PriceSource.MANUAL), ""
+    old_limits: dict[str, tuple[int, int]] = {}
     for event in planned.instruments:
         instrument = state.instruments[event.instrument_id]
+        old_limits[event.instrument_id] = instrument.lower_limit_ticks, instrument.upper_limit_ticks
         instrument.pre_settlement_ticks = event.price_units // instrument.terms.tick_units
         if not instrument.day_volume:
             instrument.last_ticks = instrument.pre_settlement_ticks
@@ -201,6 +203,8 @@ def _execute(state: State, command: CorrectSettlement, planned: Plan, events: li
         events += own
     for event in planned.instruments:
         instrument = state.instruments[event.instrument_id]
+        if command.origin == SOURCE_LIMITS:
+            listing.move_to_limits(state, instrument, old_limits[event.instrument_id], events)
         listing.follow_terms(state, instrument, events)
         limit_priority.follow_limits(instrument)
         if Phase.AUCTION_ORDER <= instrument.phase <= Phase.AUCTION_NO_CANCEL:

@@ -193,8 +193,8 @@ def modify_instrument(state: State, command: ModifyInstrument, raw: bytes, event
         if values_of(terms) != values_of(command):
             events.append(scheduled_event(terms))
     events += cleared
-    if command.origin == SOURCE_LIMITS and state.rules.follows_source_limits:
-        _move_to_limits(state, instrument, limits, events)
+    if command.origin == SOURCE_LIMITS:
+        move_to_limits(state, instrument, limits, events)
     if charges(old) != charges(terms) or limits != (instrument.lower_limit_ticks, instrument.upper_limit_ticks):
         follow_terms(state, instrument, events)
     if AUCTION_ORDER <= instrument.phase <= AUCTION_NO_CANCEL:
@@ -202,7 +202,10 @@ def modify_instrument(state: State, command: ModifyInstrument, raw: bytes, event
     sessions.refresh(state, instrument, events)
 
 
-def _move_to_limits(state: State, instrument: Instrument, old_limits: tuple[int, int], events: list[Event]) -> None:
+def move_to_limits(state: State, instrument: Instrument, old_limits: tuple[int, int], events: list[Event]) -> None:
+    """Move orders to the price limits that a source has narrowed. Call `follow_terms` afterwards."""
+    if not state.rules.follows_source_limits:
+        return
     for order in _resting(instrument):
         if order.source != LIQUIDATION and not _is_queued_stop(state, order):  # those are sent again
             source_limits.move_order(state, order, events)

@@ -78,14 +78,15 @@ def _finish_played(
     """Deal with the orders that a played market's auction was too small for. Return what is left of `most`.
 
     They wait for the market's first quotes. But no book stays crossed, so an order that reaches another user's order
-    first trades its way there, one price level at a time.
+    fills at once, one price level at a time. Such prices must fire no stop, so the market then pauses too.
     """
     while not instrument.matching_ticks:
         bid, ask = played.best_user_ticks(1), played.best_user_ticks(-1)
         if not 0 < ask <= bid:
             has_waiting_buy = bid > min(price, played.ask_ticks or price)
             has_waiting_sell = 0 < ask < max(price, played.bid_ticks)
-            if has_waiting_buy or has_waiting_sell:
+            is_beyond_quotes = 0 < played.ask_ticks < price or price < played.bid_ticks
+            if has_waiting_buy or has_waiting_sell or is_beyond_quotes:
                 await_quotes(instrument, played, events)
             break
         book = instrument.book

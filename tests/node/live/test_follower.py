@@ -376,26 +376,21 @@ async def test_on_a_holiday_users_trades_do_not_set_the_settlement_price(tmp_pat
         assert live.copper.pre_settlement_ticks == 7_000
 
 
-@pytest.mark.parametrize("source_lives", [False, True])
-async def test_withdrawing_the_alarm_ends_the_pause_until_the_next_tick(tmp_path: Path, source_lives: bool) -> None:
+async def test_withdrawing_a_dead_sources_alarm_ends_the_pause_until_the_next_source(tmp_path: Path) -> None:
     async with live_exchange(tmp_path) as live:
         machine = live.node.machine
         await live.follow(silence_s=20)
         await live.put(live.tick(1_000))
         await live.move_to("10:00:21")
-        if not source_lives:
-            await in_thread(live.market._end)
+        await in_thread(live.market._end)
         assert await live.is_alarmed() and is_paused(machine, live.copper)
         await live.node.apply(WithdrawAnnouncement(max(machine.announcements)))
         assert not await live.is_alarmed()
         live.set_clock("10:05:00")
-        if source_lives:
-            await live.move_to("10:05:01")
         assert not await live.is_alarmed() and not is_paused(machine, live.copper)
 
-        if not source_lives:
-            await live.follow(silence_s=20)
-        await live.put(live.tick(1_010))
+        await live.follow(silence_s=20)
+        await until(lambda: is_paused(machine, live.copper))
         await live.move_to("10:06:00")
         assert await live.is_alarmed() and is_paused(machine, live.copper)
 

@@ -10,8 +10,10 @@ from node.exchange.contracts.instruments import price_limits
 from node.exchange.events import OrderCancelled
 from node.exchange.levels.rules import NEWEST, TEN
 from node.exchange.types import RATE_SCALE, Comparison, ConditionType, Offset, PriceType
+from node.live import day_terms
 from node.playback.files import DayPrices
 from node.playback.schedule import limit_rates
+from qaexchange.bodies.admin.live import LiveSnapshot
 from tests.node.exchange.driver import BUY, SELL, Driver, copper, of
 from tests.node.exchange.markets.test_pauses import CU, Market, fills
 
@@ -30,6 +32,18 @@ def test_an_order_at_the_limit_moves_with_it_and_fills_at_the_opening(side, old,
     assert not of(OrderCancelled, narrow(market))
     assert market.machine.orders[order_id].price_ticks == new
     assert fills(market.quote(7_000, (7_000, 9, BUY))) == [(7_000, 2)]
+
+
+def test_an_order_follows_a_limit_that_the_feeds_settlement_price_narrows():
+    market = Market("live")
+    market.quote(7_000, (7_000, 9, BUY))
+    day = market.machine.trading_day
+    market.settle()
+    order_id = market.order_id(market.place(market.ada, BUY, 2, 7_700))
+    snapshot = LiveSnapshot(CU, [], [], [], pre_settlement=6_990)
+    (correction,) = day_terms.corrections(market.machine, [snapshot], "U00000001")
+    assert correction.trading_day == day and not of(OrderCancelled, market.do(correction))
+    assert market.machine.orders[order_id].price_ticks == market.cu.upper_limit_ticks == 7_689
 
 
 def test_a_stop_entry_at_the_limit_moves_with_it():

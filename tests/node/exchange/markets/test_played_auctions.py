@@ -6,7 +6,7 @@ from node.exchange import commands
 from node.exchange.events import AuctionIndicated
 from node.exchange.levels.rules import NEWEST, TEN
 from node.exchange.markets.snapshot_orders import next_number
-from node.exchange.types import Phase, TimeCondition
+from node.exchange.types import Comparison, ConditionType, Offset, Phase, PriceType, TimeCondition
 from tests.node.exchange.driver import BUY, SELL, of
 from tests.node.exchange.markets.test_pauses import CU, Market, fills
 
@@ -80,6 +80,17 @@ def test_a_distant_offer_does_not_set_the_price():
     market.place(market.ada, BUY, 5, UPPER)
     market.place(market.bob, SELL, 1, 7_600)
     assert fills(match(market, (6_900, 1, BUY), filler_lots=3)) == [(6_900, 1), (6_905, 2), (6_906, 2)]
+
+
+def test_a_trade_with_a_distant_offer_fires_no_stop():
+    market = in_auction("live")
+    market.place(market.ada, BUY, 20, UPPER)
+    market.place(market.bob, SELL, 10, UPPER)
+    trigger = ConditionType.PRICE_TOUCH, Comparison.AT_OR_ABOVE, 7_300
+    market.do(commands.PlaceConditional(market.account(), CU, BUY, Offset.OPEN, 1, PriceType.LIMIT, UPPER, *trigger))
+    assert fills(match(market, (6_900, 1, BUY), filler_lots=3))[-1] == (UPPER, 5)
+    assert not fills(market.quote(6_910) + market.let_pass(2))
+    assert market.machine.triggers.waiting_count == 1
 
 
 def test_without_a_trade_at_the_source_the_price_stays_within_its_quotes():
