@@ -201,7 +201,7 @@ async def test_administration_commands(
     await typed("market holidays nowhere.csv", status=1, says="nowhere.csv: cannot be read")
     await typed("market holidays", says="SHFE.01: holidays added")
     await typed("market holidays", says="SHFE.01: all of these holidays were already known")
-    await typed("market sessions", says="2026-10-07")
+    await typed("market sessions", says="2027-10-07")
     monkeypatch.setenv("QAEXCHANGE_TOKEN", "nonsense")
     await typed("user list", status=1, says="$QAEXCHANGE_TOKEN")
 

@@ -306,10 +306,13 @@ def test_a_product_without_a_schedule_cannot_ask_for_one(made):
 
 def test_warning_names_calendars_that_are_running_out_of_holidays(made):
     exchange = made("[market]\npublished_holidays = true\n" + MEAL + COPPER)
+    assert member(exchange, Replica(exchange)).calendar_warning() == ""
+    last = shipped().holidays[-1]
+    exchange.now_ns = moment(day_number(last.year * 10_000 + 1201), NOON)
     text = member(exchange, Replica(exchange)).calendar_warning()
-    assert text.startswith("DCE.23: the last known holiday is 2026-10-07, so every weekday of 2027 counts")
+    assert text.startswith(f"DCE.23: the last known holiday is {last}, so every weekday of {last.year + 1} counts")
     calendar = exchange.machine.calendars["DCE.23"]
-    exchange.enter(SetCalendar("DCE.23", "DCE", calendar.day, calendar.night, [20270101]))
+    exchange.enter(SetCalendar("DCE.23", "DCE", calendar.day, calendar.night, [(last.year + 1) * 10_000 + 103]))
     assert member(exchange, Replica(exchange)).calendar_warning() == ""
 
 

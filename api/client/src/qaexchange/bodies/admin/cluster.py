@@ -173,12 +173,12 @@ class ClusterStatus(msgspec.Struct, metaclass=Wrappable):
     invariant_broken: bool = False  # in the last snapshot that this node wrote or loaded
     config_warnings: list[str] = []  # edits of this node's cluster.toml that had no effect
     forming: str | None = None  # why this node, which has no history, does not form a cluster
-    pause_warning: str | None = None  # stops or liquidations have waited long for a market's quotes
     blocked_commands: int = 0  # failed commands whose repeats this node rejects while it leads
     in_sync: int | None = None  # voters that could form the next majority; a follower repeats `reachable`
     sheds: bool = False  # this leader is healthy, but rejects writes for a moment while its history catches up
     stalls: list[str] = []  # what has been stalled on this node for seconds: the log's disk or the history
     keeps_up: bool = True  # its history is within its limits, and has not stalled in the last five minutes
+    pause_warning: str | None = None  # stops or liquidations have waited long for a market's quotes
 
 
 class Election(msgspec.Struct, frozen=True):
