@@ -11,15 +11,20 @@ import struct
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
+from operator import itemgetter
 from typing import BinaryIO, Final
+
+from msgspec.structs import replace
 
 from node.backtest import bar_store
 from node.backtest.bar_feed import BarFeed, Series
 from node.backtest.bar_fills import BarFills
+from node.backtest.bar_gaps import BarGaps
 from node.backtest.bar_store import CLOSE, ENDS, HIGH, LOW, OPEN, OPENS
 from node.backtest.costs import Costs
 from node.backtest.host import BacktestHost
 from node.backtest.markets import Market
+from node.backtest.series_rolls import SeriesFeed, SeriesRolls
 from node.exchange.commands import Terms
 from node.exchange.contracts.instruments import Instrument, Venue
 from node.exchange.contracts.schedule import Schedule, values_of
@@ -27,12 +32,11 @@ from node.exchange.events import AccountSettled, Event
 from node.exchange.funds.risk_monitor import LIQUIDATION, level_of
 from node.exchange.trading_day import mark_to_market, scheduled_terms
 from node.exchange.trading_day.calendar import day_number, moment
-from node.exchange.types import MONEY_SCALE
 from node.recordings.bar_paths import EDGE_NS
 from node.terms.listings import date_of
 from qaexchange.strategy.base import Strategy
 from qaexchange.strategy.host import NEVER, Change, Request, Roll, Watch
-from qaexchange.strategy.products import evening_ns
+from qaexchange.strategy.products import Product, evening_ns
 from qaexchange.strategy.records import MINUTE_NS, PERIODS, Bar, Book, DayPrices
 
 _SAMPLE: Final = struct.Struct("3q")
@@ -52,9 +56,13 @@ class BarEngine(BacktestHost):
         self.feeds: dict[str, BarFeed] = {}
         self._fills = BarFills(self, self.feeds)
         self._requests = self._fills.requests
+        self._series_rolls = SeriesRolls(self, self._fills)
+        self._series_feeds: dict[str, SeriesFeed] = {}
         self._rolls: dict[str, list[Roll]] = {}
         self._roll_days = {day for mains in self._index.mains.values() for day, _ in mains}
         self._last_days = {self._index.days[-1], *(one.expiry_day for one in self._index.contracts.values())}
+        self._last_days.update(day for one in self._index.contracts.values() for day in one.pauses)
+        self._gaps = BarGaps(file, self._index)
         self._known: set[str] = set()  # the watched contracts that are played, were played or are in `_unlisted`
         self._unlisted: list[tuple[int, str]] = []  # with their first days, latest first
         self._steps: dict[BarFeed, list[int]] = {}  # the days of each schedule that are yet to come, latest first
@@ -62,6 +70,8 @@ class BarEngine(BacktestHost):
         self._sample_ns = 0
         self._roll_due = False  # after the callbacks and stops of this open
         self.attach(strategy)
+        for name in self.trader.watches.keys() & market.series:
+            self.trader.watches[name].month = self._month(name)
 
     def run(self, progress: Callable[[int, int], object] = lambda *_: None) -> None:
         machine, trader, days = self.machine, self.trader, self._index.days
@@ -73,11 +83,15 @@ class BarEngine(BacktestHost):
                     self._start(min((feed.rows[0][OPENS] for feed in feeds), default=moment(day_number(day), 0)))
                 self._fills.drain()
                 self._play(feeds)
+                self._gaps.note_idle_products(trader.products.values(), self.feeds, day)
                 if day in self._last_days:
                     self._deliver_last_bars(is_last_day=day == days[-1])
                 self._settle(day, days[place + 1] if day != days[-1] else day + 1)
                 progress(place, len(days))
+            self.late_orders += (order for order in trader.orders(None) if order.status == "Pending")
             trader.strategy.on_stop()
+        self._series_rolls.name_months()
+        self.unseen_days.update(self._gaps.unseen_days(trader.watches))
         self.finish()
         machine.discard()
 
@@ -100,6 +114,7 @@ class BarEngine(BacktestHost):
 
     def _begin_day(self, day: int) -> None:
         trader = self.trader
+        self._series_rolls.today.clear()
         for name, feed in list(self.feeds.items()):
             watch = feed.watch
             if not watch.key:
@@ -114,35 +129,46 @@ class BarEngine(BacktestHost):
             self._unlisted.sort(reverse=True)
             self._known = set(trader.watches)
         while self._unlisted and self._unlisted[-1][0] <= day:
-            if not 0 < self.terms(name := self._unlisted.pop()[1]).expiry_day < day:
+            _, name = self._unlisted.pop()
+            if name not in self.feeds and not 0 < self.terms(name).expiry_day < day:
                 self._list(name, day)
 
     def _list(self, name: str, day: int) -> None:
-        machine, stored, exchange = self.machine, self._index.contracts[name], name.partition(".")[0]
-        venue = machine.venues.setdefault(exchange, Venue(exchange))
-        instrument = machine.instruments[name] = Instrument(
-            self.costs.applied_to(self.terms(name)), venue, machine.rules
-        )
-        feed = self.feeds[name] = BarFeed(self._file, stored, instrument, self.trader.watches[name], day)
-        self._steps[feed] = []
-        if plan := self.market.schedule(name):
-            instrument.set_schedule(Schedule(plan, values_of(instrument.terms)))
-            self._steps[feed] = sorted({plan.both_sides_day, *(step[0] for step in plan.steps)}, reverse=True)
-            self._advance_schedule(feed, day)
+        stored = self._index.contracts[name]
+        instrument, steps = self._new_instrument(name, self._month(name))
+        kind = SeriesFeed if stored.months else BarFeed
+        feed = self.feeds[name] = kind(self._file, stored, instrument, self.trader.watches[name], day)
+        self.machine.instruments[name] = instrument
+        self._steps[feed] = steps
+        if isinstance(feed, SeriesFeed):
+            self._series_feeds[name] = feed
+            self._series_rolls.add(feed)
         feed.begin_day(day, "")
         if day != self._index.days[0]:
             self._queue_bars(feed)
 
+    def _new_instrument(self, name: str, month: str) -> tuple[Instrument, list[int]]:
+        """Return an instrument with today's terms of a month, and the days of its schedule that are yet to come."""
+        machine, exchange = self.machine, name.partition(".")[0]
+        venue = machine.venues.setdefault(exchange, Venue(exchange))
+        instrument = Instrument(self.costs.applied_to(self._terms_in(name, month)), venue, machine.rules)
+        plan = self.market.schedule(month)
+        if not plan:
+            return instrument, []
+        instrument.set_schedule(Schedule(plan, values_of(instrument.terms)))
+        steps = sorted({plan.both_sides_day, *(step[0] for step in plan.steps)}, reverse=True)
+        return instrument, self._advance_schedule(instrument, steps, machine.trading_day)
+
     def _delist(self, name: str) -> None:
         del self._steps[self.feeds.pop(name)], self.machine.instruments[name]
 
-    def _advance_schedule(self, feed: BarFeed, next_day: int) -> None:
+    def _advance_schedule(self, instrument: Instrument, steps: list[int], next_day: int) -> list[int]:
         for _ in range(2):  # holders must have had notice of a step, and its day may have been a holiday
-            scheduled_terms.advance(self.machine, feed.instrument, 0, next_day, [])
-        self._steps[feed] = [day for day in self._steps[feed] if day >= next_day]
+            scheduled_terms.advance(self.machine, instrument, 0, next_day, [])
+        return [day for day in steps if day >= next_day]
 
     def _deliver_last_bars(self, *, is_last_day: bool) -> None:
-        """Deliver the bars that no open follows. Orders in their contracts come too late."""
+        """Deliver the bars that no open follows. Orders in their contracts come too late, unless they roll."""
         machine, trader = self.machine, self.trader
         ending = [feed for feed in self.feeds.values() if is_last_day or self._ends_today(feed)]
         if not ending:
@@ -161,23 +187,33 @@ class BarEngine(BacktestHost):
     def _ends_today(self, feed: BarFeed) -> bool:
         """Return True if a contract expires today, and no new main contract supplies today's last bar."""
         day = self.machine.trading_day
-        if feed.instrument.terms.expiry_day != day:
+        if not self._expires(feed, day):
             return False
         following = dict(self._index.mains[feed.instrument.product_key]).get(day)
-        return feed.watch.named or following is None or self.terms(following).listing_day > day
+        return feed.watch.named or following is None or not self._gaps.has_begun(following, day)
+
+    def _expires(self, feed: BarFeed, day: int) -> bool:
+        """Return True on a contract's last day. A product's position cannot wait for a month's bars to return."""
+        instrument = feed.instrument
+        if instrument.terms.expiry_day == day:
+            return True
+        if day not in self._index.contracts[instrument.instrument_id].pauses:
+            return False
+        product = self.trader.products.get(instrument.product_key)
+        return product is not None and (product.traded or not feed.watch.named)
 
     def _settle(self, day: int, next_day: int) -> None:
         machine, account, expired = self.machine, self.account, []
         machine.time_ns += EDGE_NS
-        for name, feed in self.feeds.items():
-            self._volumes[name] += feed.today.volume if feed.today else 0
+        for feed in self.feeds.values():
+            self._volumes[feed.month] += feed.today.volume if feed.today else 0
             feed.end_day()
             instrument, steps = feed.instrument, self._steps[feed]
-            if instrument.terms.expiry_day == day:
+            if day in self._last_days and self._expires(feed, day):
                 instrument.status = mark_to_market.EXPIRED
                 expired.append(feed)
             elif steps and steps[-1] < next_day:
-                self._advance_schedule(feed, next_day)
+                self._steps[feed] = self._advance_schedule(instrument, steps, next_day)
         events: list[Event] = []
         budget, has_orders = mark_to_market.Budget(_STEPS), bool(account.live)
         if has_orders:
@@ -197,23 +233,57 @@ class BarEngine(BacktestHost):
             self._fills.report(events)
         if account.margin >= balance:
             self._check_risk(balance)
+        is_last_day = day == self._index.days[-1]
+        moving = [] if is_last_day else self._take_moving_requests(expired, day)
         for feed in expired:
             self._delist(name := feed.instrument.instrument_id)
+            self._known.discard(name)  # its bars may return
             late = [order for order in self.trader.orders(name) if order.status == "Pending"]
+            self.late_orders += late
             self.trader.report(
                 (), [Change(one, "Expired", one.volume, 0, one.price, "instrument_ended") for one in late]
             )
-        if day != self._index.days[-1]:
+        if not is_last_day:
             machine.trading_day = next_day
             if day in self._roll_days:
-                self.trader.roll()
+                self._roll(moving)
+
+    def _take_moving_requests(self, expired: list[BarFeed], day: int) -> list[tuple[Product, Request]]:
+        """Take the new orders that wait for an expired main contract, if another month takes over from it."""
+        moving = []
+        for feed in expired:
+            product = self.trader.products.get(feed.instrument.product_key)
+            if product is None or not product.traded or product.main is not feed.watch:
+                continue
+            if day in dict(self._index.mains[product.key]):
+                requests = [request for _, request in feed.waiting]
+                moving += [(product, request) for request in self.trader.withdraw(requests)]
+        return moving
+
+    def _roll(self, moving: list[tuple[Product, Request]]) -> None:
+        self.trader.roll()
+        for product in self.trader.products.values():
+            name = product.main.contract.instrument_id
+            if name not in self.feeds:  # a series may return to a month that was delisted
+                self._known.discard(name)
+            elif not product.main.named:
+                self._queue_bars(self.feeds[name])
+        moved = {request.order for _, request in moving}
+        if moved:  # they are listed again when they are sent
+            self.orders = [(time_ns, order) for time_ns, order in self.orders if order not in moved]
+        for product, request in moving:
+            self.trader.resend(product, request)
 
     # Moments
 
     def _play(self, feeds: list[BarFeed]) -> None:
+        rolling = defaultdict[int, list[SeriesFeed]](list)  # by the time of their first open
+        for series in self._series_feeds.values():
+            if series.next_month:
+                rolling[series.rows[0][OPENS]].append(series)
         if not feeds:
             self.machine.time_ns = moment(day_number(self.machine.trading_day), 15 * 3_600)
-        elif len(feeds) == 1:
+        elif len(feeds) == 1 and not rolling:
             self._play_alone(feeds[0])
             return
         opens, closes = defaultdict[int, list[BarFeed]](list), defaultdict[int, list[BarFeed]](list)
@@ -222,7 +292,9 @@ class BarEngine(BacktestHost):
                 opens[row[OPENS]].append(feed)
                 closes[row[ENDS] - EDGE_NS].append(feed)
         for time_ns in sorted((*opens, *closes)):
-            if time_ns in opens:
+            if time_ns in rolling:
+                self._open_new_months(time_ns, opens[time_ns], rolling[time_ns])
+            elif time_ns in opens:
                 self._open(time_ns, opens[time_ns])
                 self._trade_at_open(opens[time_ns])
             else:
@@ -278,7 +350,23 @@ class BarEngine(BacktestHost):
                 sample(pack(ends_ns, balance, margin))
                 self._sample_ns = ends_ns + MINUTE_NS
 
-    def _open(self, now_ns: int, feeds: Sequence[BarFeed]) -> None:
+    def _open_new_months(self, now_ns: int, feeds: Sequence[BarFeed], rolling: Sequence[SeriesFeed]) -> None:
+        """Play an open at which some of the feeds are series that change their month."""
+        self.machine.time_ns = now_ns
+        for feed in rolling:
+            self._series_rolls.prepare(feed)
+        self._open(now_ns, [feed for feed in feeds if feed not in rolling], feeds)
+        for feed in rolling:
+            instrument, self._steps[feed] = self._new_instrument(feed.instrument.instrument_id, feed.next_month)
+            self._series_rolls.roll(feed, instrument)
+        if self.account.liquidating or any(feed.waiting for feed in rolling):
+            self._catch_up(rolling, roll=False)
+        self._trade_at_open(feeds)
+        for feed in rolling:
+            self._series_rolls.deliver_fills(feed)
+
+    def _open(self, now_ns: int, feeds: Sequence[BarFeed], with_bars: Sequence[BarFeed] = ()) -> None:
+        """Open the next bar of `feeds`, and deliver their finished bars, or those of `with_bars`."""
         trader, pending = self.trader, self.account.liquidating
         self.machine.time_ns, trader.requests = now_ns, 0
         for feed in feeds:
@@ -290,7 +378,7 @@ class BarEngine(BacktestHost):
         if pending:
             self._catch_up(feeds, roll=False)
             self._roll_due = True
-        for feed in feeds:
+        for feed in with_bars or feeds:
             due = feed.due
             while due and due[0][0] <= now_ns:
                 bar = due.popleft()[1]
@@ -377,11 +465,33 @@ class BarEngine(BacktestHost):
         ), self._fills.volume_meanwhile
 
     def terms(self, instrument_id: str) -> Terms:
-        return self.market.terms(instrument_id)
+        return self._terms_in(instrument_id, self._month(instrument_id))
+
+    def _terms_in(self, name: str, month: str) -> Terms:
+        """Return a month's terms. A series has those with its own id and days."""
+        terms = self.market.terms(month)
+        stored = self._index.contracts[name]
+        if not stored.months:
+            return terms
+        return replace(terms, instrument_id=name, listing_day=stored.listing_day, expiry_day=stored.expiry_day)
+
+    def _month(self, name: str) -> str:
+        """Return the month in which a series is now, or any other contract itself."""
+        if name in self._series_feeds:
+            return self._series_feeds[name].month
+        return self._index.contracts[name].contract_on(self.machine.trading_day - 1).instrument_id
+
+    def main_contracts(self, product: Product) -> list[Roll]:
+        if product.key not in self.market.series:
+            return product.rolls
+        months = [month.instrument_id for _, month in self._index.contracts[product.key].months]
+        return [(start_ns, month) for (start_ns, _), month in zip(product.rolls, months, strict=False)]
 
     # The trader's side
 
     def send(self, request: Request) -> None:
+        if self._series_rolls.today:
+            self._series_rolls.allow_close_today(request)
         self._requests.append(request)
         if request.new is not None:
             self.orders.append((self.machine.time_ns, request.order))
@@ -395,17 +505,27 @@ class BarEngine(BacktestHost):
 
     def rolls(self, product: str) -> list[Roll]:
         mains = self._index.mains[product]
+        if product in self.market.series:
+            return self._rolls_of_series(product)
         if product not in self._rolls:
             self._rolls[product] = [(day and evening_ns(date_of(day)), name) for day, name in mains]
         return self._rolls[product][: bisect_left(mains, (self.machine.trading_day,))]
 
+    def _rolls_of_series(self, name: str) -> list[Roll]:
+        """Return the rolls so far, each with the series' own id. Today's counts from the new month's open."""
+        months = self._index.contracts[name].months
+        count = max(1, bisect_left(months, self.machine.trading_day, key=itemgetter(0)))
+        if count < len(months) and months[count][1].instrument_id == self._month(name):
+            count += 1
+        return [(day and evening_ns(date_of(day)), name) for day, _ in self._index.mains[name][:count]]
+
     def day_prices(self, instrument_id: str) -> DayPrices:
-        if feed := self.feeds.get(instrument_id):
-            return feed.day_prices()
-        terms = self.terms(instrument_id)
-        begins = terms.listing_day == self.machine.trading_day  # a roll asks just before it is listed
-        price = terms.pre_settlement_ticks * terms.tick_units / MONEY_SCALE if begins else None
-        return DayPrices(None, price, price, None, None)
+        feed = self.feeds.get(instrument_id)
+        if feed is None or feed.today is None:  # a roll asks just before the month's bars begin or return
+            price = self._gaps.first_price(instrument_id, self.machine.trading_day)
+            if price or feed is None:
+                return DayPrices(None, price, price, None, None)
+        return feed.day_prices()
 
     def book(self, instrument_id: str, depth: int) -> Book:
         if (feed := self.feeds.get(instrument_id)) is None or not feed.row:

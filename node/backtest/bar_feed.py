@@ -42,6 +42,7 @@ class _Money(dict[int, float]):
     """Converts ticks to money. A contract has few different prices, so looking them up is faster than computing."""
 
     def __init__(self, tick_units: int) -> None:
+        self.tick_units = tick_units
         self._unit = float(tick_units)
 
     def __missing__(self, ticks: int) -> float:
@@ -55,7 +56,7 @@ class Series:
     """A window on a contract's bars of one period. It holds whole days, so `ends` decides which bars are finished."""
 
     def __init__(self, file: BinaryIO, stored: StoredContract, days: list[StoredDay], period: int, place: int) -> None:
-        self._file, self._terms, self._days, self._period = file, stored.contract, days, period
+        self._file, self._stored, self._days, self._period = file, stored, days, period
         self._first = self._last = place  # the window, as a range of `days`
         self._sizes: deque[int] = deque()  # of those days, in bars
         self._money = _Money(stored.contract.tick_units)
@@ -108,8 +109,11 @@ class Series:
         rows = rows or bar_store.read_rows(self._file, day)
         if self._period != day.period:
             rows = _merged(rows, self._period, day)
-        name, money, scale = self._terms.instrument_id, self._money, float(MONEY_SCALE)
-        value = float(self._terms.tick_units) * self._terms.volume_multiple
+        terms = self._stored.contract_on(day.trading_day)
+        if terms.tick_units != self._money.tick_units:
+            self._money = _Money(terms.tick_units)
+        name, money, scale = self._stored.contract.instrument_id, self._money, float(MONEY_SCALE)
+        value = float(terms.tick_units) * terms.volume_multiple
         bars = [
             Bar(name, start_ns, money[first], money[high], money[low], money[close], lots, total * value / scale, held)
             for _, _, start_ns, first, high, low, close, lots, total, held in rows
@@ -133,6 +137,7 @@ class BarFeed:
 
     def __init__(self, file: BinaryIO, stored: StoredContract, instrument: Instrument, watch: Watch, day: int) -> None:
         self._file, self._stored, self.instrument, self.watch = file, stored, instrument, watch
+        self.month = instrument.instrument_id  # the contract whose prices these are
         self.days = bar_store.read_days(file, stored)
         self.place = bisect_left(self.days, (day,))  # the number of days that have begun
         self.today: StoredDay | None = None
@@ -160,6 +165,8 @@ class BarFeed:
         """Return the previous settlement price of the next day, unless the files lack a weekday in between."""
         if self.place == len(self.days) or not (following := self.days[self.place]).pre_settlement:
             return 0
+        if self._stored.contract_on(following.trading_day) != self._stored.contract_on(day.trading_day):
+            return 0
         between = range(day_number(day.trading_day) + 1, day_number(following.trading_day))
         return 0 if any(map(is_weekday, between)) else following.pre_settlement
 
@@ -170,19 +177,26 @@ class BarFeed:
 
     def begin_day(self, trading_day: int, period: str) -> None:
         """Read the day's rows, and queue its bars of `period` for `on_bar`."""
-        instrument = self.instrument
         if self.place < len(self.days) and (day := self.days[self.place]).trading_day == trading_day:
             self.place += 1
             self.today, self.rows = day, bar_store.read_rows(self._file, day)
-            instrument.pre_settlement_ticks = day.pre_settlement or instrument.pre_settlement_ticks
-            lower, upper = price_limits(instrument.terms, instrument.pre_settlement_ticks, instrument.rules)
-            instrument.lower_limit_ticks, instrument.upper_limit_ticks = (
-                day.lower_limit or lower,
-                day.upper_limit or upper,
-            )
+            if self._stored.pauses and self.rows and self.days[self.place - 2].trading_day in self._stored.pauses:
+                self.instrument.pre_close_ticks = self.instrument.pre_settlement_ticks = self.rows[0][OPEN]
+            self.set_limits(day)
             for name, series in self.series.items():
                 if (count := series.extend(self.place, self.rows)) and name == period:
                     self.due.extend(zip(series.ends[-count:], series.bars[-count:], strict=True))
+
+    def set_limits(self, day: StoredDay) -> None:
+        """Set the day's previous settlement price and its price limits."""
+        instrument = self.instrument
+        instrument.pre_settlement_ticks = day.pre_settlement or instrument.pre_settlement_ticks
+        lower, upper = price_limits(instrument.terms, instrument.pre_settlement_ticks, instrument.rules)
+        instrument.lower_limit_ticks = day.lower_limit or lower
+        instrument.upper_limit_ticks = day.upper_limit or upper
+
+    def opening_ticks(self) -> int:
+        return self.rows[0][OPEN] if self.opened else 0
 
     def end_day(self) -> None:
         """Set the settlement price: the files' own, or else the close."""
@@ -244,5 +258,5 @@ class BarFeed:
         one, today = self.instrument, self.today
         lower = one.lower_limit_ticks if one.terms.limit_down_rate or (today and today.lower_limit) else 0
         upper = one.upper_limit_ticks if one.terms.limit_up_rate or (today and today.upper_limit) else 0
-        prices = self.rows[0][OPEN] if self.opened else 0, one.pre_close_ticks, one.pre_settlement_ticks, lower, upper
+        prices = self.opening_ticks(), one.pre_close_ticks, one.pre_settlement_ticks, lower, upper
         return DayPrices(*(self.money(ticks) or None for ticks in prices))

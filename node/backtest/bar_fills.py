@@ -166,15 +166,20 @@ class BarFills:
         fee, _ = clearing.fill(entered, instrument.last_ticks, lots, [])
         instrument.venue.trade_count += 1
         name, price = instrument.instrument_id, feed.money(instrument.last_ticks)
-        if self._counted.get(name) != feed.row[ENDS]:
-            self._counted[name] = feed.row[ENDS]
-            self.volume_meanwhile += feed.row[VOLUME]
+        self.count_volume(feed)
         fill = Fill(
             name, machine.time_ns, render.trade_id(instrument.venue.trade_count), order.order_id,
             render.DIRECTIONS[entered.direction], order.offset, price, lots, fee / MONEY_SCALE, is_taker,
         )  # fmt: skip
         self._host.fills.append(fill)
         self._host.trader.report((fill,), (Change(order, "Filled", lots, lots, order.price or price, ""),))
+
+    def count_volume(self, feed: BarFeed) -> None:
+        """Add the volume of the current bar to `volume_meanwhile`, unless the strategy has traded in it already."""
+        name = feed.instrument.instrument_id
+        if self._counted.get(name) != feed.row[ENDS]:
+            self._counted[name] = feed.row[ENDS]
+            self.volume_meanwhile += feed.row[VOLUME]
 
     def report(self, events: list[Event]) -> None:
         for event in events:

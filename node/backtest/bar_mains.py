@@ -1,7 +1,10 @@
-"""Chooses a product's main contract after each day of its bars, as the exchange does (RULES.md, main-contracts)."""
+"""Chooses a product's main contract after each day of its bars: as the files say, or else as the exchange does
+(RULES.md, main-contracts).
+"""
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Mapping, Sequence
 
 from node.backtest.bar_store import StoredContract
@@ -34,6 +37,35 @@ def choose(months: Sequence[StoredContract], days: Mapping[int, Activity]) -> li
                 mains.append((day, months[leader].contract.instrument_id))
             current = least = leader
     return mains
+
+
+def follow(months: Sequence[StoredContract], days: Mapping[int, Activity], named: Mapping[int, str]) -> dict[int, int]:
+    """Return the index of each day's main contract, if the files state it, or else nothing.
+
+    They do if a series has `named` the months, or if no day has two months. Such a sequence may return to a month.
+    """
+    if not named and any(len(listed) > 1 for listed in days.values()):
+        return {}
+    places = {month.contract.instrument_id: place for place, month in enumerate(months)}
+    chosen = choose(months, days)
+    first_named, last_named = min(named, default=0), max(named, default=0)
+    sequence: dict[int, int] = {}
+    current = None
+    for day, listed in sorted(days.items()):
+        if day in named:
+            main = places.get(named[day])
+        elif len(listed) == 1:
+            (main,) = listed
+        elif first_named < day < last_named:
+            main = current
+        else:
+            main = places[chosen[bisect_left(chosen, (day,)) - 1][1]]
+        if main is None or main not in listed:
+            continue
+        _, volume = listed[main]
+        if volume or main == current:  # a roll needs an open
+            sequence[day] = current = main
+    return sequence
 
 
 def _takes_over(leader: int, current: int, alive: Activity, most_volume: int) -> bool:

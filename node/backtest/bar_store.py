@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import struct
 from bisect import bisect_left, bisect_right
+from operator import itemgetter
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
@@ -49,6 +50,15 @@ class StoredContract(msgspec.Struct, array_like=True):
     listing_day: int = 0  # its first stored day
     expiry_day: int = 0  # 0: it does not expire
     first_price_ticks: int = 1
+    pauses: list[int] = []  # the days after which a series leaves this month, and has no bars of it until it returns
+    months: list[tuple[int, Contract]] = []  # of a series: the first day of each visit to a month
+
+    def contract_on(self, day: int) -> Contract:
+        """Return the terms of a day's prices. For a series, they are those of that day's month."""
+        if not self.months:
+            return self.contract
+        place = bisect_right(self.months, day, key=itemgetter(0))
+        return self.months[max(place - 1, 0)][1]
 
     @property
     def product_key(self) -> str:
@@ -60,6 +70,8 @@ class BarIndex(msgspec.Struct):
     contracts: dict[str, StoredContract] = {}  # also those of the history
     mains: dict[str, list[tuple[int, str]]] = {}  # by EXCHANGE.product: a day, and the main contract after it
     size: int = 0
+    # The products whose only data is a series that names its months. Their days point to the rows of those months.
+    series: dict[str, StoredContract] = {}
 
 
 def read_days(file: BinaryIO, contract: StoredContract) -> list[StoredDay]:
@@ -79,6 +91,12 @@ def opened(folder: Path, index: BarIndex) -> BinaryIO:
     return path.open("rb")
 
 
+def _before(stored: StoredContract, stop: int) -> StoredContract:
+    """Return a contract without the store's days from the place `stop` on."""
+    runs = [(begin, min(after, stop), period) for begin, after, period in stored.runs if begin < stop]
+    return msgspec.structs.replace(stored, runs=runs, days=sum(after - begin for begin, after, _ in runs))
+
+
 def between(index: BarIndex, start: int, end: int) -> tuple[BarIndex, dict[str, int]]:
     """Cut a store's index at `end`, and make the days before `start` history. Also return the contracts that have a
     day in between, in the order in which they appear, each with the length of its longest bars there.
@@ -86,11 +104,12 @@ def between(index: BarIndex, start: int, end: int) -> tuple[BarIndex, dict[str, 
     first, stop = bisect_left(index.days, start), bisect_right(index.days, end)
     cut, played = BarIndex(index.days[first:stop], size=index.size), []
     for name, stored in index.contracts.items():
-        if runs := [(begin, min(after, stop), period) for begin, after, period in stored.runs if begin < stop]:
-            days = sum(after - begin for begin, after, _ in runs)
-            cut.contracts[name] = msgspec.structs.replace(stored, runs=runs, days=days)
-        if inside := [run for run in runs if run[1] > first]:
+        shorter = _before(stored, stop)
+        if shorter.days:
+            cut.contracts[name] = shorter
+        if inside := [run for run in shorter.runs if run[1] > first]:
             played.append((max(inside[0][0], first), name, max(period for _, _, period in inside)))
+    cut.series = {name: _before(stored, stop) for name, stored in index.series.items()}
     for product, mains in index.mains.items():
         cut.mains[product] = [main for main in mains if main[1] in cut.contracts]
     for name, stored in cut.contracts.items():  # a series may end before the product's months begin

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
-from itertools import groupby
+from itertools import groupby, pairwise
 from typing import Any, BinaryIO, Final
 
 import msgspec
@@ -20,6 +20,7 @@ from node.recordings.daily_bars import DailyBars
 from node.recordings.model import DAILY, Contract, Day
 from node.recordings.options import ReadOptions
 from node.recordings.reader import Recording
+from node.recordings.series import SeriesDays
 
 Hours = list[tuple[int, int]]
 _HOUR_NS: Final = HOUR_SECONDS * SECOND_NS
@@ -129,7 +130,7 @@ class BarWriter:
     def _column(self, name: str, field: str) -> list[int]:
         return memoryview(self._days[name]).cast("q")[StoredDay._fields.index(field) :: len(StoredDay._fields)].tolist()
 
-    def finish(self, other_days: Iterable[int], later_days: Mapping[str, int]) -> BarIndex:
+    def finish(self, other_days: Iterable[int], later_days: Mapping[str, int], series: SeriesDays) -> BarIndex:
         """Write the contracts. If not all of the files was added, `other_days` has more days to play, and `later_days`
         the last day of each contract.
 
@@ -159,8 +160,13 @@ class BarWriter:
             self._file.write(self._days[name])
             products[stored.product_key].append((month, name))
         for product, found in products.items():
-            months = sorted(one for one in found if one[0]) or found
-            index.mains[product] = self._mains([index.contracts[name] for _, name in months])
+            by_delivery = sorted(one for one in found if one[0]) or found
+            if product in series.alone:  # its history may be a series that names no months
+                by_delivery = [one for one in found if not one[0]] + [one for one in by_delivery if one[0]]
+            months = [index.contracts[name] for _, name in by_delivery]
+            sequence = self._add_mains(index, months, series.months.get(product, {}))
+            if sequence and product in series.alone:
+                index.series[product] = self._add_series(months, sequence, places)
         index.size = self._file.tell()
         return index
 
@@ -174,11 +180,45 @@ class BarWriter:
             done += count
         return runs
 
-    def _mains(self, months: list[StoredContract]) -> list[tuple[int, str]]:
+    def _add_mains(self, index: BarIndex, months: list[StoredContract], named: Mapping[int, str]) -> dict[int, int]:
+        """Add a product's main contracts. Return each day's index into `months`, if the files state it."""
+        product = months[0].product_key
         days = defaultdict[int, bar_mains.Activity](dict)
         for place, month in enumerate(months):
             name = month.contract.instrument_id
             figures = zip(self._column(name, "open_interest"), self._column(name, "volume"), strict=True)
             for day, activity in zip(self._column(name, "trading_day"), figures, strict=True):
                 days[day][place] = activity
-        return bar_mains.choose(months, days)
+        sequence = bar_mains.follow(months, days, named)
+        if not sequence:
+            index.mains[product] = bar_mains.choose(months, days)
+            return sequence
+        mains = index.mains[product] = [(0, months[sequence[min(sequence)]].contract.instrument_id)]
+        for (last_day, old), (day, new) in pairwise(sequence.items()):
+            if new != old:
+                mains.append((last_day, months[new].contract.instrument_id))
+                if old not in days[day] and months[old].expiry_day != last_day:
+                    months[old].pauses.append(last_day)
+        return sequence
+
+    def _add_series(
+        self, months: list[StoredContract], sequence: Mapping[int, int], places: Mapping[int, int]
+    ) -> StoredContract:
+        """Write a series, which takes each of its days from the month that `sequence` names."""
+        name = months[0].product_key
+        tables = [{day[0]: day for day in DAY.iter_unpack(self._days[one.contract.instrument_id])} for one in months]
+        self._days[name] = bytearray().join(DAY.pack(*tables[place][day]) for day, place in sequence.items())
+        visits = [(next(days), months[place].contract) for place, days in groupby(sequence, sequence.__getitem__)]
+        last_day = max(sequence)
+        last_month = months[sequence[last_day]]
+        series = StoredContract(
+            msgspec.structs.replace(last_month.contract, instrument_id=name),
+            self._runs(name, places),
+            offset=self._file.tell(),
+            days=len(sequence),
+            listing_day=min(sequence),
+            expiry_day=last_day if last_month.expiry_day else 0,
+            months=visits,
+        )
+        self._file.write(self._days[name])
+        return series

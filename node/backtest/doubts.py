@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from node.backtest import negative_prices
 from node.backtest.bar_engine import BarEngine
 from node.backtest.host import BacktestHost
 from node.backtest.statistics import Statistics, weeks_apart
 from node.recordings.contracts import is_series
 from node.recordings.model import DAILY
+from node.recordings.rows import NO_MONTH
 from node.terms.listings import date_of
 from qaexchange.strategy.records import time_of
 
@@ -37,6 +39,7 @@ def weekly_contracts(engine: BacktestHost) -> list[str]:
     if not isinstance(engine, BarEngine):
         return []
     traded = {fill.instrument_id for fill in engine.fills}
+    traded.update(name for name in engine.market.series if any(one.rstrip("0123456789") == name for one in traded))
     daily = [name for name in engine.feeds if name in traded and engine.market.period_of([name]) == DAILY]
     return [name for name in daily if weeks_apart([day.trading_day for day in engine.feeds[name].days])]
 
@@ -66,6 +69,7 @@ def doubts(engine: BacktestHost, figures: Statistics) -> Iterator[tuple[str, str
             f"Held until expiry or the end of its bars, and closed at the settlement price without a fee: {expired}.",
             f"以下合约持有至到期或 K 线结束，按结算价了结，未计手续费：{expired}。",
         )
+    yield from _about_what_was_missed(engine)
     yield from _about_the_market(engine)
     if held := _names(
         [f"{name} {watch.position:+}" for name, watch in engine.trader.watches.items() if watch.position]
@@ -88,6 +92,42 @@ def doubts(engine: BacktestHost, figures: Statistics) -> Iterator[tuple[str, str
             f"The annual figures and the Sharpe ratio mean little for fewer than {DAYS_MIN} days.",
             f"不足 {DAYS_MIN} 个交易日，年化指标和夏普比率的参考价值有限。",
         )
+
+
+def _about_what_was_missed(engine: BacktestHost) -> Iterator[tuple[str, str]]:
+    market = engine.market
+    if count := len(engine.late_orders):
+        orders = "1 order" if count == 1 else f"{count:,} orders"
+        names = _names(sorted({order.instrument_id for order in engine.late_orders}))
+        yield (
+            f"{orders} came too late to trade, after the last bar of {names}.",
+            f"{count:,} 笔委托发出时 {names} 的 K 线已经结束，未能成交。",
+        )
+    for product, days in engine.unseen_days.items():
+        yield (
+            f"The strategy did not see {_days(days)} of {product}, first {date_of(days[0])}: other months traded, "
+            "but the files have no trades of the main contract. Add its missing days.",
+            f"{product} 有 {len(days):,} 个交易日未推送给策略（首次在 {date_of(days[0])}）：其他月份有成交，"
+            "但数据中没有主力合约的成交。请补齐缺失的数据。",
+        )
+    for rows in market.index.report.left_out:
+        if rows.reason == NO_MONTH:
+            yield (
+                f"The strategy did not see the rows in which a series names no month: {rows.rows:,}, "
+                f"first in {rows.file}, line {rows.line}.",
+                f"连续数据中有 {rows.rows:,} 行没有主力合约代码，未推送给策略"
+                f"（首次在 {rows.file} 第 {rows.line} 行）。",
+            )
+    for name, days in negative_prices.until_end(market, engine.trader.watches).items():
+        yield (
+            f"The strategy did not see the bars of {name} whose prices are below zero, on {_days(days)} "
+            f"until {date_of(days[-1])}.",
+            f"{name} 有 {len(days):,} 个交易日的价格为负（最晚在 {date_of(days[-1])}），这些 K 线未推送给策略。",
+        )
+
+
+def _days(days: Sequence[int]) -> str:
+    return "1 day" if len(days) == 1 else f"{len(days):,} days"
 
 
 def _about_the_market(engine: BacktestHost) -> Iterator[tuple[str, str]]:

@@ -123,6 +123,7 @@ class Engine(BacktestHost):
         """Apply a command of the playback, and tell the strategy what it changed."""
         if isinstance(command, SettleDay):
             self._close_bars()
+            self._note_unseen_day()
         elif isinstance(command, PlayMoment) and command.time_ns >= self._minute_end_ns:
             self._end_minute(command.time_ns)
         self._catch_up()
@@ -139,6 +140,15 @@ class Engine(BacktestHost):
                 for name, feed in self.feeds.items()
                 if name in played or not pauses.is_paused(self.machine, feed.instrument)
             )
+
+    def _note_unseen_day(self) -> None:
+        day = self.machine.trading_day
+        day_column = COLUMNS.index("day") - len(COLUMNS)  # of the last row
+        traded = [feed for feed in self.feeds.values() if feed.bars.rows and feed.bars.rows[day_column] == day]
+        for key, product in self.trader.products.items():
+            months = [feed for feed in traded if feed.instrument.product_key == key]
+            if months and not any(feed.watch and feed.watch.key for feed in months) and product.code:
+                self.unseen_days[key].append(day)
 
     def _deliver(self, feeds: Iterable[Feed]) -> None:
         now_ns = self.machine.time_ns

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from array import array
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from typing import Final
 
@@ -35,7 +35,8 @@ from node.market.tape import expiry_trade
 from qaexchange.codec import encode
 from qaexchange.requests import NewOrder
 from qaexchange.strategy.base import Strategy
-from qaexchange.strategy.host import Change, Host, Request
+from qaexchange.strategy.host import Change, Host, Request, Roll
+from qaexchange.strategy.products import Product
 from qaexchange.strategy.records import Contract, Fill, Funds, Order
 from qaexchange.strategy.trader import Trader
 
@@ -66,6 +67,8 @@ class BacktestHost(Host, ABC):
         self.first_rejections: dict[str, tuple[int, str]] = {}  # time and message
         self.liquidations: list[int] = []  # times
         self.ambiguous_bars = 0
+        self.late_orders: list[Order] = []  # those that no price of their contract followed
+        self.unseen_days = defaultdict[str, list[int]](list)  # by product: only months other than the main one traded
 
     @abstractmethod
     def run(self, progress: Callable[[int, int], object]) -> None: ...
@@ -79,7 +82,12 @@ class BacktestHost(Host, ABC):
 
     def attach(self, strategy: Strategy) -> None:
         names = self.market.resolve(strategy.instruments)
-        self.trader = Trader(strategy, self, {name: self.contract(full) for name, full in names.items()})
+        contracts = {name: self.contract(full) for name, full in names.items()}
+        self.trader = Trader(strategy, self, contracts, series=self.market.series)
+
+    def main_contracts(self, product: Product) -> list[Roll]:
+        """Return the months that a product has been through."""
+        return product.rolls
 
     def sample(self, time_ns: int) -> None:
         self.equity.extend((time_ns, self.account.balance(), self.account.margin))

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
+from copy import copy
 from dataclasses import dataclass, field, replace
 from datetime import date, datetime
 from functools import cached_property, lru_cache
@@ -90,6 +92,7 @@ class Index(msgspec.Struct):
     report: Report = msgspec.field(default_factory=Report)
     warnings: list[str] = []
     first_day: int = 0  # of the played files; `bars` may have earlier days of history
+    negative_days: dict[str, list[int]] = {}  # by contract: the days with bars that were left out for negative prices
 
 
 class Choice(NamedTuple):
@@ -125,6 +128,7 @@ class Market:
         self.folder, self.choice = folder, choice or Choice()
         self.index = msgspec.msgpack.decode(self._read(INDEX), type=Index)
         self._terms: dict[str, ListInstrument | ListMedianInstrument] = {}
+        self.series: list[str] = []  # the ids of those that `with_series` has put in place of their months
         if self.index.bars.contracts:
             self._choose_days()
 
@@ -137,6 +141,32 @@ class Market:
         stored = index.bars.contracts
         index.products = index.products or {name: stored[name].contract.product for name in played}
         index.periods = {name: one.runs[-1][2] for name, one in stored.items()} | played | index.periods
+
+    def with_series(self, names: Sequence[str]) -> Market:
+        """Return the market as a strategy with these instruments sees it. A series that names its months is one
+        contract, unless the strategy names one of those months.
+        """
+        index, bars = self.index, self.index.bars
+        if not bars.series:
+            return self
+        named = {full for name in names for full in self._contracts_named(name)}
+        series_of = {
+            month.instrument_id: name
+            for name, series in bars.series.items()
+            if named.isdisjoint(month.instrument_id for _, month in series.months)
+            for _, month in series.months
+        }
+        products: dict[str, str] = {}
+        periods: dict[str, int] = {}
+        for full, product in index.products.items():
+            name = series_of.get(full, full)
+            products[name] = product
+            periods[name] = max(periods.get(name, 0), index.periods[full])
+        seen = copy(self)
+        seen.series = [name for name in products if name in bars.series]
+        bars = msgspec.structs.replace(bars, contracts=bars.contracts | {one: bars.series[one] for one in seen.series})
+        seen.index = msgspec.structs.replace(index, products=products, periods=index.periods | periods, bars=bars)
+        return seen
 
     def terms(self, name: str) -> ListInstrument | ListMedianInstrument:
         """Return the margins, fees and days of a contract that has only bars. Raises OperatorError."""
@@ -200,21 +230,38 @@ class Market:
 
     def months(self, name: str) -> list[str]:
         """Return the contract with a code, or the months of a product. Raises StrategyError."""
-        listed, wanted = self.index.products, name.lower()
+        listed = self.index.products
         if name in listed:
             return [name]
-        found = []
-        for full, product in listed.items():
-            exchange, _, code = full.lower().partition(".")
-            stored = self.index.bars.contracts.get(full)
-            longer = contracts.with_decade(full, stored.listing_day) if stored else full
-            if wanted.removeprefix(f"{exchange}.") in (code, product.lower(), longer.lower().partition(".")[2]):
-                found.append(full)
+        found = [
+            full
+            for full, product in listed.items()
+            if name.lower() in (product.lower(), f"{full.partition('.')[0]}.{product}".lower())
+        ]
+        found = found or self._contracts_named(name)
         if not found:
             shown = sorted(listed if len(listed) <= NAMES_SHOWN else set(listed.values()))
             choices = ", ".join(shown[:NAMES_SHOWN]) + (", …" if len(shown) > NAMES_SHOWN else "")
             raise StrategyError(f"{name!r} is not in the data; choose with --trade from {choices}")
         return found
+
+    def _contracts_named(self, name: str) -> list[str]:
+        """Return the contracts with a code, which may be spelled as in a vendor's files, such as rb888.SHFE."""
+        found = []
+        for full in self.index.products:
+            exchange, _, code = full.lower().partition(".")
+            stored = self.index.bars.contracts.get(full)
+            longer = contracts.with_decade(full, stored.listing_day) if stored else full
+            if name.lower().removeprefix(f"{exchange}.") in (code, longer.lower().partition(".")[2]):
+                found.append(full)
+        symbol = contracts.identify(name)
+        if found or symbol is None or symbol.instrument_id not in self.index.products:
+            return found
+        # `identify` drops the decade of a CZCE code, which may be that of another contract.
+        decade_lost = (
+            symbol.exchange == "CZCE" and not contracts.is_series(symbol.instrument_id) and re.search(r"\d{4}", name)
+        )
+        return [] if decade_lost else [symbol.instrument_id]
 
 
 def open_market(data: Data, progress: Progress = lambda *_: None) -> Market:
@@ -276,6 +323,7 @@ def _converted(data: Data, choice: Choice, progress: Progress) -> Path:
             title, *others = (path.resolve().name if isinstance(path, Path) else path.name for path in data.play)
             name = f"{title} and {len(others)} more" if others else title
             writer.index.report = recording.report
+            writer.index.negative_days = {one: sorted(days) for one, days in recording.negative_days.items()}
             (_read if has_ticks else _read_bars)(data, recording, name, stack, progress, writer)
 
         return cache.folder(for_ticks if has_ticks else for_bars, convert)
@@ -365,7 +413,7 @@ def _read_bars(
         if not store.has_volume:
             raise OperatorError(_NO_VOLUME)
         _add_days(store, recording, past, progress)
-        writer.index.bars = store.finish((), {})
+        writer.index.bars = store.finish((), {}, recording.series)
     firsts = [day.trading_day for day in days[:1]] + [min(bars.rows["trading_day"].unique()) for bars in daily]
     writer.index.first_day = min(firsts)
     writer.save_index(name, [])
@@ -391,7 +439,7 @@ def _read(data: Data, recording: Recording, name: str, stack: ExitStack, progres
             _add_days(
                 store, recording, [one for one in both if one[1].contract.instrument_id not in with_ticks], progress
             )
-            writer.index.bars = store.finish((day.trading_day for day in days), last_days)
+            writer.index.bars = store.finish((day.trading_day for day in days), last_days, recording.series)
         writer.index.first_day = days[0].trading_day
     if not with_ticks:
         writer.save_index(name, days)
@@ -411,7 +459,10 @@ def _read(data: Data, recording: Recording, name: str, stack: ExitStack, progres
 
 def _history(data: Data, recording: Recording, played: dict[str, Day], stack: ExitStack, progress: Progress) -> Past:
     """Return the days of `data.history` that precede the played files, for the played products."""
-    given, only, first = data.options, next(iter(played)) if len(played) == 1 else "", recording.days[0].trading_day
+    given, first, series = data.options, recording.days[0].trading_day, recording.series.alone
+    only = next(iter(played)) if len(played) == 1 else ""
+    if only.rstrip("0123456789") in series:  # its history has other months
+        only = ""
     options = ReadOptions(instrument=only, zone=given.zone, stamped=given.stamped)
     if only:
         options = replace(options, tick=given.tick, multiplier=given.multiplier, sessions=given.sessions)
@@ -422,7 +473,8 @@ def _history(data: Data, recording: Recording, played: dict[str, Day], stack: Ex
         decades = {contracts.with_decade(name, one.trading_day) for one in (day, played.get(name, day))}
         if day.trading_day < first and day.contract.product in products and len(decades) == 1:
             past.append((earlier, day))
-    if not any(day.contract.instrument_id in played for _, day in past):
+    names = {day.contract.instrument_id for _, day in past}
+    if not any(name in played or name.rstrip("0123456789") in series for name in names):
         raise OperatorError(
             f"the --history files have no data for {', '.join(list(played)[:3])} "
             f"before {first}, where the --play files begin"

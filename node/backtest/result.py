@@ -21,7 +21,7 @@ from node.backtest.host import BacktestHost
 from node.backtest.markets import Market
 from node.errors import OperatorError
 from node.exchange.types import MONEY_SCALE
-from qaexchange.strategy.host import NEVER
+from qaexchange.strategy.host import NEVER, Roll
 from qaexchange.strategy.records import Fill
 
 TABLES: Final = (
@@ -46,7 +46,14 @@ class Result:
 
     _pairs: Sequence[roll_trades.Pair] = ()  # a pickled result of 0.12.0 has none
 
-    def __init__(self, name: str, parameters: Mapping[str, Any], engine: BacktestHost, market: Market) -> None:
+    def __init__(
+        self,
+        name: str,
+        parameters: Mapping[str, Any],
+        engine: BacktestHost,
+        market: Market,
+        days_per_year: float = statistics.DAYS_PER_YEAR,
+    ) -> None:
         watches = engine.trader.watches
         self.name, self.parameters = name, dict(parameters)
         self.market, self.instruments = market.index.name, list(watches)
@@ -57,7 +64,14 @@ class Result:
         self._statements, self._closes, self._order_fees = engine.statements, engine.closing_equity, engine.order_fees
         self._settled_ns = engine.settled_ns
         self._contracts = {name: watch.contract for name, watch in watches.items()}
-        self._rolls = {one.main.contract.product: one.rolls for one in engine.trader.products.values()}
+        self._rolls: dict[str, list[Roll]] = {}
+        for product in engine.trader.products.values():
+            mains = engine.main_contracts(product)
+            if product.key in market.series:
+                mains = [(start_ns, month) for start_ns, month in mains if month != product.key]
+                self._contracts |= {month: engine.contract(month) for _, month in mains}
+                self._rolls[product.key] = mains
+            self._rolls[product.main.contract.product] = mains
         self._held = {  # the value of the open positions
             name: (one.long.volume - one.short.volume) * one.instrument.last_ticks * one.instrument.tick_value
             for name, one in engine.account.positions.items()
@@ -69,13 +83,13 @@ class Result:
         multipliers = {name: contract.volume_multiple for name, contract in self._contracts.items()}
         self._trips = list(statistics.round_trips(engine.fills, multipliers))
         self._pairs = roll_trades.pairs(engine.fills, engine.trader.rolling.fills)
-        self.statistics = self._figures(engine)
+        self.statistics = self._figures(engine, days_per_year)
         about_series = dict(series_warnings(engine))
         self._series_warnings = list(about_series)
         self._chinese = about_series | dict(doubts(engine, self.statistics))
         self.warnings = list(self._chinese)
 
-    def _figures(self, engine: BacktestHost) -> statistics.Statistics:
+    def _figures(self, engine: BacktestHost, days_per_year: float) -> statistics.Statistics:
         profits, cash, balance = [trip.profit for trip in self._trips], self._samples[1], self._statements[-1].balance
         losses = -sum(profit for profit in profits if profit < 0)
         own = Counter[str]()
@@ -85,9 +99,8 @@ class Result:
         whole = [trip.profit for trip in self._product_trips()] if self._pairs else profits
         total, meanwhile = engine.market_volumes()
         drawdown: Any = _drawdowns(_column(self._samples, 1, 3)).max()
-        days_per_year: float = statistics.DAYS_PER_YEAR
         if weekly_contracts(engine):
-            days_per_year = statistics.bars_per_year([one.trading_day for one in self._statements])
+            days_per_year = statistics.bars_per_year([one.trading_day for one in self._statements], days_per_year)
         return statistics.Statistics(
             days=len(self._statements),
             profit=(balance - cash) / MONEY_SCALE,
@@ -227,7 +240,7 @@ class Result:
         rolled = self._rolled()
         names = [fill.instrument_id for fill in self._fills] or self.instruments
         titles = Counter(rolled.get(name, name) for name in names).most_common(report.CHARTS_MAX)
-        return {title: [name for name in self.instruments if rolled.get(name, name) == title] for title, _ in titles}
+        return {title: [name for name in self._contracts if rolled.get(name, name) == title] for title, _ in titles}
 
     def _rolled(self) -> dict[str, str]:
         """Map the main contracts of each product that has had several to the product's code."""

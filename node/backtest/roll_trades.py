@@ -71,10 +71,15 @@ def _fee(fill: Fill, volume: int) -> float:
 
 
 def rows(found: Sequence[Pair], contracts: Mapping[str, Contract]) -> Iterator[RollRow]:
-    rolls = defaultdict[tuple[str, str, str], list[Pair]](list)
+    rolls = defaultdict[tuple[str, str, str, object], list[Pair]](list)
+    visits = Counter[str]()  # a series may return to a month, and leave it again
     for pair in found:
-        rolls[pair.closing.instrument_id, pair.opening.instrument_id, pair.opening.direction].append(pair)
-    for (old, new, direction), parts in rolls.items():
+        old, new = pair.closing.instrument_id, pair.opening.instrument_id
+        is_expiry = pair.closing.trade_id.startswith("E")
+        visit = pair.closing.time_ns if is_expiry else visits[old]
+        rolls[old, new, pair.opening.direction, visit].append(pair)
+        visits[new] += 1
+    for (old, new, direction, _), parts in rolls.items():
         volume = sum(pair.volume for pair in parts)
         yield RollRow(
             time_ns=parts[0].opening.time_ns,
@@ -93,7 +98,8 @@ def rows(found: Sequence[Pair], contracts: Mapping[str, Contract]) -> Iterator[R
 class _Trip:
     opened_ns: int
     sign: int
-    months: set[str]  # that it has rolled into
+    month: str  # the last one that it has rolled into
+    rolls: int = 0
     position: int = 0
     volume: int = 0
     money: float = 0.0
@@ -111,8 +117,9 @@ def round_trips(
     first_months: dict[str, str] = {}
     by_closing, rolled = defaultdict[int, list[Pair]](list), Counter[int]()
     for pair in found:
-        old = pair.closing.instrument_id
-        first_months[pair.opening.instrument_id] = first_months.get(old, old)
+        old, new = (first_months.setdefault(one.instrument_id, one.instrument_id) for one in pair[:2])
+        if old != new:
+            first_months |= {month: old for month, first in first_months.items() if first == new}
         by_closing[id(pair.closing)].append(pair)
         rolled[id(pair.closing)] += pair.volume
         rolled[id(pair.opening)] += pair.volume
@@ -122,10 +129,11 @@ def round_trips(
         for _, opening, volume in by_closing.get(id(fill), ()) if key in trips else ():
             trips[key].book(fill, volume, contract)
             trips[key].book(opening, volume, contracts[opening.instrument_id])
-            trips[key].months.add(opening.instrument_id)
+            trips[key].rolls += opening.instrument_id != trips[key].month
+            trips[key].month = opening.instrument_id
         sign, left = 1 if fill.direction == "BUY" else -1, fill.volume - rolled[id(fill)]
         while left:
-            trip = trips.get(key) or trips.setdefault(key, _Trip(fill.time_ns, sign, set()))
+            trip = trips.get(key) or trips.setdefault(key, _Trip(fill.time_ns, sign, ""))
             volume = left if sign == trip.sign else min(left, abs(trip.position))
             trip.book(fill, volume, contract)
             trip.position += sign * volume
@@ -139,7 +147,7 @@ def round_trips(
                     opened_ns=trip.opened_ns,
                     closed_ns=fill.time_ns,
                     volume=trip.volume,
-                    rolls=len(trip.months),
+                    rolls=trip.rolls,
                     commission=round(trip.fees, 4),
                     profit=round(trip.money - trip.fees, 4),
                 )

@@ -11,12 +11,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from node.backtest import bar_store
+from node.backtest import bar_store, negative_prices
 from node.backtest.bar_engine import BarEngine
 from node.backtest.costs import Costs
 from node.backtest.engine import Engine
 from node.backtest.markets import Data, Market, Progress, open_market
 from node.backtest.result import Result
+from node.backtest.statistics import DAYS_PER_YEAR
 from node.exchange.types import MONEY_SCALE
 from node.recordings import frames
 from node.recordings.errors import RecordingError
@@ -32,6 +33,7 @@ RANGES: Final = {
     "fee_multiple": (0, 100),
     "fee_rate": (0, 0.01),
     "fee_per_lot": (0, 10_000),
+    "days_per_year": (1, 366),
 }
 
 
@@ -44,6 +46,7 @@ class Setup:
     latency: float = 0.0
     costs: Costs = field(default_factory=Costs)
     adjust: str | None = None
+    days_per_year: float = DAYS_PER_YEAR
 
     def __post_init__(self) -> None:
         values = vars(self) | vars(self.costs)
@@ -56,18 +59,26 @@ class Setup:
                 raise StrategyError(f"{name} is {value}; it must be from {least} to {most:,}")
 
     def run(self, kind: type, values: Mapping[str, Any], market: Market, progress: Progress | None = None) -> Result:
-        traded = market.traded([self.instruments] if isinstance(self.instruments, str) else self.instruments)
-        bars = market.period_for("1m", traded) if market.period_of(traded) else ""
+        chosen = [self.instruments] if isinstance(self.instruments, str) else self.instruments
+        seen = market.with_series(chosen)
+        traded = seen.traded(chosen)
+        bars = seen.period_for("1m", traded) if seen.period_of(traded) else ""
         strategy = loading.create(kind, values, self.instruments, bars, self.adjust)
         options = round(self.cash * MONEY_SCALE), round(self.latency * 1e9), self.costs
+        seen = market.with_series(strategy.instruments)
+        traded = seen.traded(strategy.instruments)
+        if strategy.instruments:
+            negative_prices.check(seen, traded)
         with ExitStack() as stack:
-            if market.index.bars.contracts.keys() >= set(market.traded(strategy.instruments)):
+            if seen.index.bars.contracts.keys() >= set(traded):
+                market = seen
                 file = stack.enter_context(bar_store.opened(market.folder, market.index.bars))
                 engine = BarEngine(strategy, market, file, *options)
             else:
                 engine = Engine(strategy, market, *options)
             engine.run(lambda done, total: progress and progress("Playing", done, total))
-        return Result(kind.__name__, values, engine, market)
+        negative_prices.check(market, {order.instrument_id for _, order in engine.orders})
+        return Result(kind.__name__, values, engine, market, self.days_per_year)
 
 
 def fresh(source: loading.Source) -> type:
@@ -108,6 +119,7 @@ def backtest(
     fee_rate: float | None = None,
     fee_per_lot: float | None = None,
     adjust: str | None = None,
+    days_per_year: float = DAYS_PER_YEAR,
 ) -> Result:
     """Run a strategy, given as a class or a file, on files or frames of ticks or bars, or on other `Data`. Without
     data, the market is generated. `latency` delays each order and cancel by that many seconds.
@@ -116,12 +128,12 @@ def backtest(
     the products' fees, and `fee_multiple` scales them.
 
     `adjust` is "difference" or "ratio", and removes the gaps at rolls from the prices that a vn.py template sees.
+    `days_per_year` is the number of trading days in the annual figures.
 
     Raises StrategyError, OperatorError if the files cannot be used, or whatever the strategy raises.
     """
-    setup, kind = (
-        Setup(instruments, cash, latency, Costs(slippage, fee_multiple, fee_rate, fee_per_lot), adjust),
-        fresh(strategy),
-    )
+    costs = Costs(slippage, fee_multiple, fee_rate, fee_per_lot)
+    setup = Setup(instruments, cash, latency, costs, adjust, days_per_year)
+    kind = fresh(strategy)
     values = loading.parameters(kind, parameters or {})
     return setup.run(kind, values, market_of(data, progress), progress)

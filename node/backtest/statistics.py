@@ -65,10 +65,10 @@ def weeks_apart(days: Sequence[int]) -> bool:
     return len(gaps) > 1 and median_low(gaps) >= 7  # a single gap may be a holiday
 
 
-def bars_per_year(days: Sequence[int]) -> float:
+def bars_per_year(days: Sequence[int], days_per_year: float = DAYS_PER_YEAR) -> float:
     """Return how many bars make a year, given the trading days of daily or longer bars."""
     if not weeks_apart(days):
-        return DAYS_PER_YEAR
+        return days_per_year
     return CALENDAR_DAYS_PER_YEAR * (len(days) - 1) / (date_of(days[-1]) - date_of(days[0])).days
 
 

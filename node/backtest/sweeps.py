@@ -28,7 +28,7 @@ from node.backtest import cache, worker
 from node.backtest.costs import Costs
 from node.backtest.markets import Market, Progress
 from node.backtest.running import CASH, Setup, fresh, market_of
-from node.backtest.statistics import Statistics
+from node.backtest.statistics import DAYS_PER_YEAR, Statistics
 from node.errors import OperatorError
 from qaexchange.strategy import StrategyError, loading
 
@@ -67,6 +67,7 @@ def sweep(
     fee_per_lot: float | None = None,
     executor: Executor | None = None,
     adjust: str | None = None,
+    days_per_year: float = DAYS_PER_YEAR,
 ) -> pl.DataFrame:
     """Backtest every combination of the values in `grid`, and return one row for each, best Sharpe ratio first.
 
@@ -81,10 +82,9 @@ def sweep(
         sizes = " × ".join(f"{len(values):,} of {name}" for name, values in grid.items())
         raise StrategyError(f"the sweep has {total:,} combinations ({sizes}); the limit is {COMBINATIONS_MAX:,}")
     columns = {name: f"{name}_set" if name in (*Statistics.__struct_fields__, *FLAGS) else name for name in grid}
-    setup, kind = (
-        Setup(instruments, cash, latency, Costs(slippage, fee_multiple, fee_rate, fee_per_lot), adjust),
-        loading.load(strategy),
-    )
+    costs = Costs(slippage, fee_multiple, fee_rate, fee_per_lot)
+    setup = Setup(instruments, cash, latency, costs, adjust, days_per_year)
+    kind = loading.load(strategy)
     combinations = [
         loading.parameters(kind, {**(parameters or {}), **dict(zip(grid, values, strict=True))})
         for values in itertools.product(*grid.values())

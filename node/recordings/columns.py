@@ -112,6 +112,11 @@ class Columns(NamedTuple):
     def names_main_contracts(self) -> bool:
         return "main_contract" in self.places
 
+    @property
+    def names_underlying(self) -> bool:
+        """True if the contract's column is the one in which TqSdk names the month of a series."""
+        return "instrument" in self.places and plain(self.titles[self.places["instrument"]]) == "underlyingsymbol"
+
     def label(self, field: str) -> str:
         """Return the number and title of a field's column, for an error message."""
         place = self.places.get(field)

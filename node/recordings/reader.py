@@ -32,6 +32,7 @@ from node.recordings.odd_bars import OddBars
 from node.recordings.options import ReadOptions
 from node.recordings.report import FileSummary, Report
 from node.recordings.rows import TRADED_PRICES, VOLUMES, RowReader
+from node.recordings.series import IN_SERIES, SeriesDays
 from node.recordings.spool import Piece, Spool
 from node.recordings.tables import LINE, ArrowTable, Table, TextTable
 from node.recordings.tick_sizes import TickSizes, change_days
@@ -43,6 +44,7 @@ BATCH_DAYS: Final = 500
 DAY_ROWS_MAX: Final = 5_000_000  # of one contract
 OUTSIDE_SHARE_MAX: Final = 0.5  # if more of the rows are outside trading hours, the times are probably in another zone
 OUTSIDE_ROWS_MIN: Final = 100  # a file with fewer rows may well consist of a few stale quotes
+TWO_MONTHS: Final = "the series changes to this month within a trading day, so the month gets that whole day"
 
 Progress = Callable[[str, int, int], None]  # the current step, the work done, and the total work
 Key = tuple[int, str]  # trading day, instrument id
@@ -93,6 +95,8 @@ class Recording:
         self.intraday_days: list[Day] = []  # those of `days` that have ticks, or bars shorter than a day
         self.daily_bars: list[DailyBars] = []  # the others, by product
         self.report = Report()
+        self.series = SeriesDays()  # with `split_series`
+        self.negative_days = defaultdict[str, set[int]](set)  # of the bars that were left out for that, by contract
         self._options = options
         self._split_series = split_series
         self._spool = Spool()
@@ -186,6 +190,7 @@ class Recording:
             done += source.size
         odd_bars.check(self._odd_bars)
         self._name_contracts()
+        self._finish_series()
         context = daily_bars.Context(
             tables=self._tables,
             options=self._options,
@@ -212,6 +217,15 @@ class Recording:
             if newest[contract.instrument_id] != name:
                 self._contracts[name] = msgspec.structs.replace(contract, instrument_id=name)
                 self.report.note("the code has four digits, because a later contract has the same three", name)
+
+    def _finish_series(self) -> None:
+        """Give each day of a series to one month, and name the months as the recording does."""
+        for day, month, main in self.series.finish():
+            if pieces := self._pieces.pop((day, month), None):
+                self._pieces[day, main] += pieces
+                self.report.note(TWO_MONTHS, self._contracts[main].instrument_id)
+        for months in self.series.months.values():
+            months.update({day: self._contracts[name].instrument_id for day, name in months.items()})
 
     def _batches(self) -> Iterator[list[Key]]:
         """Yield the days in order: long ones alone, and short ones together."""
@@ -265,6 +279,9 @@ class Recording:
                 chunk = self._rounded(chunk) if options.round else chunk
                 chunk = self._repaired(chunk) if has_bars else chunk
                 self._examine(index, chunk)
+                if self._split_series:
+                    self.series.add(chunk)
+                chunk = chunk.drop(IN_SERIES)
                 if not has_bars:
                     self._add(index, chunk)
                 elif chunk.height:
@@ -274,6 +291,8 @@ class Recording:
                 progress(min(max(file.stored.tell() - start, 0), source.size))
         for name, spellings in reader.spellings.items():
             self._spellings[name] |= spellings
+        for name, days in reader.negative_days.items():
+            self.negative_days[name] |= days
         if reader.unknown and not options.instrument:
             self._note_unknown(table, reader.unknown, any_known=bool(reader.symbols))
         layout = "ticks" if {"bid1", "ask1"} & set(table.columns.places) else "trades"

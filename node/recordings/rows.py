@@ -9,7 +9,7 @@ from typing import Final
 
 import polars as pl
 
-from node.exchange.trading_day.calendar import day_number
+from node.exchange.trading_day.calendar import day_number, day_of
 from node.exchange.types import MONEY_SCALE
 from node.recordings import contracts
 from node.recordings.columns import FIELDS, SECOND_CODE, TEXT_FIELDS
@@ -18,6 +18,7 @@ from node.recordings.errors import RecordingError
 from node.recordings.numbers import Numbers, cleaned
 from node.recordings.options import ReadOptions
 from node.recordings.report import Report
+from node.recordings.series import IN_SERIES, PRODUCT
 from node.recordings.tables import LINE, Table
 from node.recordings.times import Times, trading_day
 
@@ -33,6 +34,9 @@ SIZES: Final = (
 PRICE_MAX: Final = 10**10
 LOTS_MAX: Final = 10**12
 HUGE: Final = 1e100  # CTP writes the largest float for a missing price
+BELOW_ZERO: Final = "a price is below zero, as in a series that was adjusted by differences"
+NO_MONTH: Final = "the series names no month"
+_NEGATIVE: Final = "negative"  # a column
 _MAIN_SERIES: Final = re.compile(r"[A-Z]+(0|88|99|L8|L9)")  # a file name such as IF0
 
 
@@ -56,6 +60,7 @@ class RowReader:
         self.symbols: dict[str, Symbol] = {}  # by instrument id
         self.spellings: dict[str, set[str]] = {}  # instrument id -> its codes in the file
         self.unknown: dict[str, int] = {}  # symbols that are not in the product table -> their first line
+        self.negative_days: dict[str, set[int]] = {}  # by instrument id; a series that names its months has one
         self.count = 0  # rows so far, including those that were left out
 
     def chunks(self) -> Iterator[pl.DataFrame]:
@@ -69,10 +74,9 @@ class RowReader:
             numbers = self._numbers = self._numbers or Numbers(self._table, chunk, fields, self._options)
             floats = _without_empty_depth(chunk.with_columns(numbers.parse(chunk, field) for field in fields))
             filled = [field for field in fields if field in floats.columns]
-            if self._table.columns.has_bars:
-                self._check_above_zero(floats)
+            floats = floats.with_columns(self._is_negative(floats).alias(_NEGATIVE))
             priced = pl.any_horizontal(pl.col(field).is_not_null() for field in filled if field in TRADED_PRICES)
-            typed = self._keep(self._typed(floats, filled), priced, "no price")  # TqSdk pads with such rows
+            typed = self._keep(self._typed(floats, filled), priced | pl.col(_NEGATIVE), "no price")  # as TqSdk pads
             if not typed.height:
                 continue
             typed = typed.with_columns(time_ns=self._times.parse(typed))
@@ -80,17 +84,23 @@ class RowReader:
             typed = typed.with_columns(day=trading_day(pl.col("time_ns"), pl.col("contract").is_in(timed)))
             if self._options.day:
                 typed = self._keep(typed, pl.col("day") == day_number(self._options.day), "other trading days")
-            yield typed.select("contract", "day", LINE, "time_ns", *filled)
+            yield self._without_negative(typed).select("contract", "day", LINE, "time_ns", IN_SERIES, *filled)
 
-    def _check_above_zero(self, floats: pl.DataFrame) -> None:
-        """Raise RecordingError if the prices move below zero. A single value, such as -1, marks a missing price."""
-        below = floats.filter(pl.col("low") < 0, pl.col("low") > -HUGE)
-        if below["low"].n_unique() > 1:
-            problem = (
-                "the prices go below zero, as those of a series that was adjusted by differences do; use the bars of "
-                "the single months, or a series that was adjusted by ratios, with --round"
-            )
-            raise RecordingError(problem, self._table.name, below[LINE][0], self._table.columns.label("low"))
+    def _is_negative(self, floats: pl.DataFrame) -> pl.Expr:
+        """Return the condition for bars that go below zero. A single value, such as -1, marks a missing price."""
+        if not self._table.columns.has_bars:
+            return pl.lit(False)
+        below = pl.col("low").is_between(-HUGE, 0, closed="none").fill_null(False)
+        return below if floats.filter(below)["low"].n_unique() > 1 else pl.lit(False)
+
+    def _without_negative(self, rows: pl.DataFrame) -> pl.DataFrame:
+        """Leave out the bars with negative prices, and remember their days."""
+        if not rows[_NEGATIVE].any():
+            return rows
+        name = pl.when(IN_SERIES).then(PRODUCT).otherwise("contract")
+        for contract, day in rows.filter(_NEGATIVE).select(name, "day").unique().iter_rows():
+            self.negative_days.setdefault(contract, set()).add(day_of(day))
+        return self._keep(rows, ~pl.col(_NEGATIVE), BELOW_ZERO)
 
     def _keep(self, rows: pl.DataFrame, wanted: pl.Expr, reason: str) -> pl.DataFrame:
         if (others := rows.filter(~wanted)).height:
@@ -105,8 +115,11 @@ class RowReader:
             texts = _codes(chunk)
         else:
             texts = pl.repeat(None, chunk.height, dtype=pl.String, eager=True)
+        chunk = chunk.with_columns(self._has_underlying_month(chunk).alias(IN_SERIES))
         if "main_contract" in chunk.columns and self._split_series:
             chunk, texts = self._with_months(chunk, texts)
+        if self._wanted is not None or not self._table.columns.has_bars:
+            chunk = chunk.with_columns(pl.lit(False).alias(IN_SERIES))
         if 0 < texts.null_count() < len(texts):
             line = chunk.filter(texts.is_null())[LINE][0]
             raise RecordingError(
@@ -129,6 +142,15 @@ class RowReader:
             chunk = self._keep(chunk, contract != "", "symbols that are not in the product table")
         return chunk
 
+    def _has_underlying_month(self, chunk: pl.DataFrame) -> pl.Expr:
+        """Return the condition for the rows of a TqSdk series, whose month is in the column `underlying_symbol`."""
+        if not (self._split_series and self._table.columns.names_underlying):
+            return pl.lit(False)
+        condition = _names_month(chunk, "instrument")
+        if SECOND_CODE in chunk.columns:
+            condition &= ~_names_month(chunk, SECOND_CODE)
+        return condition
+
     def _with_months(self, chunk: pl.DataFrame, codes: pl.Series) -> tuple[pl.DataFrame, pl.Series]:
         """Return the rows and their codes, with each row's month in place of a continuous series. If a series names
         the month of only some rows, leave out the others.
@@ -139,7 +161,8 @@ class RowReader:
         named = [code for code in rows["main"].drop_nulls().unique() if _is_month(code)]
         rows = rows.with_columns(main=pl.when(~own.is_in(months), pl.col("main").is_in(named)).then("main"))
         has_month = pl.col("main").is_not_null()
-        rows = self._keep(rows, has_month | ~has_month.any().over(own), "the series names no month")
+        rows = self._keep(rows, has_month | ~has_month.any().over(own), NO_MONTH)
+        rows = rows.with_columns(pl.col(IN_SERIES) | has_month)
         return rows.drop("code", "main"), rows["main"].fill_null(rows["code"])
 
     def _named_by_file(self) -> Symbol:
@@ -210,6 +233,11 @@ def _without_empty_depth(floats: pl.DataFrame) -> pl.DataFrame:
 def _is_month(code: str) -> bool:
     symbol = contracts.identify(code)
     return symbol is not None and symbol.instrument_id[-1].isdigit()
+
+
+def _names_month(chunk: pl.DataFrame, column: str) -> pl.Expr:
+    codes = cleaned(pl.col(column)).fill_null("")
+    return codes.is_in([code for code in chunk.select(codes.unique()).to_series() if _is_month(code)])
 
 
 def _codes(chunk: pl.DataFrame) -> pl.Series:

@@ -14,6 +14,7 @@ import typer
 
 from node.backtest import report, running, sweeps
 from node.backtest.markets import Data, open_market
+from node.backtest.statistics import DAYS_PER_YEAR
 from node.cli.markets.market_files import findings, progress_bar
 from node.cli.markets.playback import parse_duration
 from node.cli.markets.read_options import parse_day, with_read_options
@@ -94,6 +95,9 @@ def backtest(
     form: Annotated[Literal["csv", "parquet"], typer.Option("--format", help="Format of the tables.")] = "csv",
     config: ConfigOption = None,
     adjust: AdjustOption = None,
+    days_per_year: Annotated[
+        int, typer.Option("--days-per-year", metavar="N", help="Trading days of a year, for the annual figures.")
+    ] = DAYS_PER_YEAR,
 ) -> None:
     """Test a strategy on recorded ticks or bars, or on a generated market, and write a report. Needs no cluster."""
     if more and (history or not play):
@@ -106,7 +110,13 @@ def backtest(
     )  # fmt: skip
     grid = {name: _values(text) for name, text in assignments("--sweep", sweep).items()}
     shared: dict[str, Any] = {"parameters": assignments("--set", values), "instruments": trade or ()}
-    shared |= {"cash": cash, "latency": latency or 0, "slippage": slippage, "adjust": adjust}
+    shared |= {
+        "cash": cash,
+        "latency": latency or 0,
+        "slippage": slippage,
+        "adjust": adjust,
+        "days_per_year": days_per_year,
+    }
     shared |= {"fee_multiple": fee_multiple, "fee_rate": fee_rate, "fee_per_lot": fee_per_lot}
     try:
         out.mkdir(parents=True, exist_ok=True)

@@ -74,10 +74,12 @@ def test_a_row_of_a_weekend_gives_way_to_that_of_monday(read):
     assert ([day.close for day in found.days], found.report.left_out[0].line) == ([3720] * 5, 7)
 
 
-def test_a_series_that_goes_below_zero_is_refused_but_a_marker_is_not(read):
-    with pytest.raises(RecordingError, match=r"line 2, column 5 \(low\): the prices go below zero, .* adjusted"):
-        read(daily("-20,-10,-30,-15,901", "-15,12,-16,8,901", symbol="I888"))
-    assert len(read(daily("-1,-1,-1,-1,0", "-1,-1,-1,-1,0"))[0].days) == 5
+def test_the_days_below_zero_are_left_out_and_remembered_but_a_marker_is_not(read):
+    found, _ = read(daily("-20,-10,-30,-15,901", "-15,12,-16,8,901", symbol="I888"))
+    assert (len(found.days), found.negative_days) == (5, {"DCE.i": {20240102, 20240103}})
+    assert "Left out 2 rows: a price is below zero" in next(found.report.findings())
+    found, _ = read(daily("-1,-1,-1,-1,0", "-1,-1,-1,-1,0"))
+    assert (len(found.days), found.negative_days) == (5, {})
 
 
 SERIES = """order_book_id,date,dominant_id,open,high,low,close,volume

@@ -131,6 +131,10 @@ class Strategy:
         """Return a contract's tick size, multiplier and largest order."""
         return self._trader.watch(instrument_id).contract
 
+    def main_contract(self, instrument_id: str) -> str:
+        """Return the id of the month that a product or a series stands for now."""
+        return self._trader.watch(instrument_id).month
+
     def day_prices(self, instrument_id: str) -> DayPrices:
         """Return today's opening price and price limits, and the previous close and settlement price."""
         return self._trader.host.day_prices(self._trader.watch(instrument_id).contract.instrument_id)

@@ -78,6 +78,7 @@ class Watch:
 
     def __init__(self, contract: Contract) -> None:
         self.contract = contract
+        self.month = contract.instrument_id  # differs only for a backtest's series, beneath which the months roll
         self.tick = Tick(contract.instrument_id, 0, 0.0, None, 0, None, 0, None, None, 0, 0.0, 0)
         self.position = 0
         self.bar_due_ns = NEVER  # a tick from this time on may follow a finished bar

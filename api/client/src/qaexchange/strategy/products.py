@@ -38,17 +38,21 @@ class Product:
 
     def prices_at(self, place: int) -> tuple[float, float]:
         """Return the closes of the old and the new contract before a roll. Data with only the main contracts has no
-        such close of the new one, so its first price counts.
+        close of the new one on that day, so its first price counts. A series has the same id on both sides.
         """
         host, (_, old), (roll_ns, new) = self._host, self.rolls[place - 1], self.rolls[place]
         before, after = (host.bars_before(name, "1d", 1, roll_ns) for name in (old, new))
-        if after:
+        if not before:
+            return 1, 1
+        price: float | None
+        if after and old != new and after[0].start_ns >= before[0].start_ns:
             price = after[0].close
         elif first := host.bars(new, "1d", 1, roll_ns):
             price = first[0].open
         else:
-            price = host.day_prices(new).pre_close
-        return (before[0].close, price) if before and price else (1, 1)
+            today = host.day_prices(new)
+            price = today.open or today.pre_close or (after[0].close if after else None)
+        return (before[0].close, price) if price else (1, 1)
 
     def history(self, count: int, period: str, adjust: str) -> list[Bar]:
         """Return the bars of each day's main contract, with the earlier ones adjusted to today's."""

@@ -49,7 +49,8 @@ class Rolling:
         self.fills: dict[Fill, tuple[str, int]] = {}  # the fills of rolls, with the old month and the lots that roll
 
     def add(self, old: Watch, new: Watch) -> None:
-        if (earlier := self.moves.pop(old, None)) and not old.carry:  # the last roll is still waiting
+        earlier = self.moves.pop(old, None)
+        if earlier and not old.carry and earlier.old is not new:  # the last roll is still waiting
             old = earlier.old
         self.moves[old] = self.moves[new] = Move(old, new)
 

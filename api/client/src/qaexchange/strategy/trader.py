@@ -9,7 +9,7 @@ import errno
 import math
 import operator
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from decimal import Decimal
 from functools import lru_cache
@@ -51,10 +51,19 @@ _OFFSETS: Final = get_args(Offset)
 class Trader:
     """One strategy on one host. `contracts` maps each of the strategy's `instruments` to its contract, or for a
     product to any of its months. Without `roll`, a product rolls only once the strategy has used its code, because
-    a strategy that knows only ids may not expect a new one.
+    a strategy that knows only ids may not expect a new one. `series` has the ids that stay the same while the host
+    rolls the months beneath them.
     """
 
-    def __init__(self, strategy: Strategy, host: Host, contracts: Mapping[str, Contract], *, roll: bool = True) -> None:
+    def __init__(
+        self,
+        strategy: Strategy,
+        host: Host,
+        contracts: Mapping[str, Contract],
+        *,
+        roll: bool = True,
+        series: Collection[str] = (),
+    ) -> None:
         self.strategy, self.host = strategy, host
         self.watches: dict[str, Watch] = {}
         self.products: dict[str, Product] = {}  # by EXCHANGE.product
@@ -76,11 +85,13 @@ class Trader:
         self._all_due_ns = 0
         self._given = list(contracts)
         for name, contract in sorted(contracts.items(), key=lambda item: item[1].instrument_id):
+            if contract.instrument_id in series:
+                continue
             if name.lower() == contract.instrument_id.lower() or not _is_product(name, contract):
                 watch = self._names[name] = self._add(contract)
                 watch.named, watch.key = True, name
         for name, contract in contracts.items():
-            if name not in self._names:
+            if name not in self._names or contract.instrument_id in series:
                 product = self._follow(name, contract)
                 product.code = product.main.key = name
         short = {
@@ -219,6 +230,7 @@ class Trader:
                     self.log(f"staying in {name}; to follow the main contract to {product.skipped}, give --roll")
                 continue
             new, changed = self._add(self.host.contract(rolls[-1][1])), True
+            new.expired = 0  # a series may return to a month
             product.roll(rolls, new)
             product.former = [watch for watch in product.former if watch.position and watch is not new]
             self._names |= {code: new for code, one in self._codes.items() if one is product}
@@ -244,16 +256,55 @@ class Trader:
         new.target, old.target = old.target, None
         if lots:
             self.rolling.add(old, new)
-        if old.triggers:
-            before, after = product.prices_at(len(product.rolls) - 1)
-            for trigger in old.triggers.values():
-                trigger.price = trigger.stop.price = round(trigger.price + after - before, 4)
-                if isinstance(trigger.stop, Order):
-                    trigger.stop.instrument_id = new.contract.instrument_id
-            new.triggers |= old.triggers
-            old.triggers.clear()
+        self._shift_stops(product, old)
+        new.triggers |= old.triggers
+        old.triggers.clear()
         for order in self.orders(old.contract.instrument_id):
             self.cancel(order)
+
+    def _shift_stops(self, product: Product, old: Watch) -> None:
+        if not old.triggers:
+            return
+        before, after = product.prices_at(len(product.rolls) - 1)
+        for trigger in old.triggers.values():
+            trigger.price = trigger.stop.price = round(trigger.price + after - before, 4)
+            if isinstance(trigger.stop, Order):
+                trigger.stop.instrument_id = product.main.contract.instrument_id
+
+    def roll_series(self, watch: Watch, contract: Contract, month: str) -> None:
+        """Follow a series to its next month, which has the terms of `contract`. The host moves the position."""
+        product = self._mains[watch]
+        watch.contract = contract
+        watch.month = month
+        product.roll(self.host.rolls(product.key), watch)
+        self._shift_stops(product, watch)
+        self.rolled_lots(watch, watch)  # a vn.py adapter adjusts its prices there
+
+    def withdraw(self, requests: Sequence[Request]) -> list[Request]:
+        """Set aside the pending orders among an expired main contract's requests. Return the requests to `resend`."""
+        pending = {one.order for one in requests if one.new is not None and one.order.status == "Pending"}
+        for order in pending:
+            del self._alive[order]
+        return [one for one in requests if one.order in pending]
+
+    def resend(self, product: Product, request: Request) -> None:
+        """Send a withdrawn request to the product's new main contract, with its price shifted by the gap."""
+        order, contract = request.order, product.main.contract
+        before, after = product.prices_at(len(product.rolls) - 1)
+
+        def shifted(price: Any) -> Decimal:
+            return _exact(round((float(price) + after - before) / contract.price_tick) * contract.price_tick)
+
+        if request.price is not None:
+            request.price = shifted(request.price)
+        if request.new is not None:
+            order.instrument_id = contract.instrument_id
+            request.new = msgspec.structs.replace(request.new, instrument_id=contract.instrument_id)
+            if order.price is not None:
+                request.new = msgspec.structs.replace(request.new, price=shifted(order.price))
+                order.price = float(shifted(order.price))
+            self._alive[order] = False
+        self._send(request)
 
     def report(self, fills: Sequence[Fill], changes: Sequence[Change]) -> None:
         """Update the positions and orders, and then deliver the fills and the orders that changed."""
