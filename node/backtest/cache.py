@@ -7,6 +7,7 @@ import io
 import os
 import shutil
 import tempfile
+import time
 import zipfile
 from collections.abc import Callable
 from contextlib import suppress
@@ -18,6 +19,8 @@ from api import private_cache
 from node.errors import OperatorError
 
 BYTES_MAX: Final = 4 * 2**30  # above this, the least recently used markets are deleted
+SCRATCH_SECONDS_MAX: Final = 86_400  # an older scratch folder is left from a conversion that was killed
+_SCRATCH: Final = "tmp"  # the prefix of those folders
 # The packages that convert
 _SOURCES: Final = "api/tables node/backtest node/exchange node/generator node/playback node/recordings node/terms"
 
@@ -65,7 +68,7 @@ def _built(found: Path, build: Callable[[Path], None]) -> Path:
                 os.utime(found)
             return found
         _prune()
-        with tempfile.TemporaryDirectory(dir=root()) as scratch:
+        with tempfile.TemporaryDirectory(prefix=_SCRATCH, dir=root()) as scratch:
             (made := Path(scratch, "new")).mkdir()
             build(made)
             try:
@@ -94,6 +97,9 @@ def _prune() -> None:
     total = 0
     with suppress(OSError):  # another process may prune too
         for path in sorted(root().iterdir(), key=lambda path: -path.stat().st_mtime):
+            if path.name.startswith(_SCRATCH) and time.time() - path.stat().st_mtime > SCRATCH_SECONDS_MAX:
+                shutil.rmtree(path)
+                continue
             total += sum(file.stat().st_size for file in path.rglob("*"))
             if total > BYTES_MAX:
                 shutil.rmtree(path)

@@ -16,6 +16,8 @@ _TITLES: Final[dict[str, str]] = {
     "instrument": "underlyingsymbol vtsymbol localsymbol orderbookid tscode symbol instrumentid instrument contract "
     "code ticker 合约代码 合约 证券代码 代码",
     "main_contract": "maincontract dominantid dominant mappingtscode 主力合约代码 主力合约",
+    "product": "productid product variety 品种代码 商品名称 品种名称 品种",
+    "month": "deliverymonth contractmonth 交割月份 合约月份 品种月份 合约名称",
     "exchange": "exchange exchangeid exchg 交易所代码 交易所",
     "trading_day": "tradingday tradingdate tradedate 交易日 交易日期",
     "date": "actionday actiondate date 业务日期 日期",
@@ -29,12 +31,13 @@ _TITLES: Final[dict[str, str]] = {
     "low": "low lowprice lowestprice lowest 最低价 最低",
     "close": "close closeprice 收盘价 收盘 今收盘",
     "total_volume": "totalvolume totalq 总量 总成交量 累计成交量",
-    "volume": "volume vol 成交量 数量",
+    "volume": "volume vol 成交量 数量 成交手",
     "new_volume": "newvolume lastvolume quantity qty size 现手 现量",
     "turnover": "totalturnover turnover amount money 成交金额 成交额",
-    "open_interest": "openinterest closeoi endopenint oi position hold 持仓量 持仓",
-    "pre_settlement": "presettlementprice presettlement prevsettlement presettle 上次结算价 昨结算价 昨结算",
-    "settlement": "settlementprice settlement settleprice settle 本次结算价 结算价",
+    "open_interest": "openinterest closeoi endopenint oi position hold 持仓量 持仓 空盘量 持仓手",
+    "pre_settlement": "presettlementprice presettlement prevsettlement presettle "
+    "上次结算价 昨结算价 昨结算 前结算价 前结算",
+    "settlement": "settlementprice settlement settleprice settle 本次结算价 结算价 今结算价 今结算 结算参考价",
     "upper_limit": "upperlimitprice upperlimit limitup highlimit 涨停板价 涨停价",
     "lower_limit": "lowerlimitprice lowerlimit limitdown lowlimit 跌停板价 跌停价",
 }
@@ -59,7 +62,9 @@ for _side in ("bid", "ask"):
 FIELDS: Final = tuple(_TITLES)
 SECOND_CODE: Final = "second_code"  # the next best column for the contract, which may be more exact
 # The other fields are numbers.
-TEXT_FIELDS: Final = ("instrument", SECOND_CODE, "main_contract", "exchange", "trading_day", "date", "time")
+CODE_PARTS: Final = ("product", "month")  # they count only in bars whose code names no month
+TIME_FIELDS: Final = ("date", "time", "trading_day")
+TEXT_FIELDS: Final = ("instrument", SECOND_CODE, *CODE_PARTS, "main_contract", "exchange", *TIME_FIELDS)
 _FIELD_OF: Final = {
     title: (field, rank)
     for field, titles in _TITLES.items()
@@ -103,6 +108,7 @@ class Columns(NamedTuple):
     stamped: Stamp | None = None  # what the titles say about the time of a bar
     origin: str = ""  # the program that wrote the file, if the titles show it
     total_volume: bool = False  # the title calls the bars' volume a total, which may or may not be the day's
+    day: int = 0  # the trading day of all rows, if they are daily bars without a column for it
 
     @property
     def has_bars(self) -> bool:
@@ -116,6 +122,11 @@ class Columns(NamedTuple):
     def names_underlying(self) -> bool:
         """True if the contract's column is the one in which TqSdk names the month of a series."""
         return "instrument" in self.places and plain(self.titles[self.places["instrument"]]) == "underlyingsymbol"
+
+    @property
+    def groups_contracts(self) -> bool:
+        """True for SHFE's yearly files, which name a contract only in the first of its rows."""
+        return {"合约", "前收盘", "前结算", "涨跌1"} <= set(map(plain, self.titles))
 
     def label(self, field: str) -> str:
         """Return the number and title of a field's column, for an error message."""
@@ -166,10 +177,10 @@ def _field(name: str) -> str:
 
 
 def recognize(
-    titles: Sequence[str], option: str, wanted: str, file: str, line: int, *, is_frame: bool = False
+    titles: Sequence[str], option: str, wanted: str, file: str, line: int, *, is_frame: bool = False, day: int = 0
 ) -> Columns:
     """Work out which market data field each column holds, from the file's header. `option` is the value of `--columns`,
-    and `wanted` that of `--instrument`.
+    and `wanted` that of `--instrument`. `day` is the date in the file's title or name, if any.
 
     Raises RecordingError if a necessary column is missing or the titles are ambiguous.
     """
@@ -187,7 +198,7 @@ def recognize(
     best: dict[str, tuple[int, int]] = {}  # field -> rank, place
     for place, name in enumerate(names):
         field, rank = (given[name], -1) if name in given else _FIELD_OF.get(name, ("", 0))
-        if field in best and best[field][0] == rank:
+        if field in best and best[field][0] == rank and field not in CODE_PARTS:
             problem = f"column {best[field][1] + 1} has the same title; list the fields of all columns with --columns"
             raise RecordingError(problem, file, line, f"{place + 1} ({titles[place]})")
         if field:
@@ -201,7 +212,11 @@ def recognize(
     origin = next((origin for title, origin in _ORIGINS.items() if title in names), "")
     origin = origin or ("WonderTrader" if titles and titles[0].startswith("<") else "")
     stamped = "begin" if origin == "TqSdk" else _STAMP_OF.get(names[places["time"]] if "time" in places else "")
-    return _checked(Columns(titles, places, instrument, stamped, origin), file, line, is_frame=is_frame)
+    columns = Columns(titles, places, instrument, stamped, origin)
+    lists_contracts = columns.has_bars and not places.keys().isdisjoint(("instrument", *CODE_PARTS))
+    if lists_contracts and places.keys().isdisjoint(TIME_FIELDS):
+        columns = columns._replace(day=day)
+    return _checked(columns, file, line, is_frame=is_frame)
 
 
 def _without_prefix(titles: Sequence[str], wanted: str, file: str, line: int) -> tuple[str, list[str]]:
@@ -231,9 +246,11 @@ def _checked(columns: Columns, file: str, line: int, *, is_frame: bool = False) 
             remedy = f"give --columns TITLE={field}, where TITLE is that column's title"
             if is_frame:
                 remedy = f"rename that column of the frame to {field!r}"
+            elif field == "time" and columns.has_bars:
+                remedy += ", or name a file of one day's bars after that day, as in 20240304.csv"
             raise RecordingError(f"found no column for {what}; {remedy}", file, line)
 
-    require(bool({"time", "date", "trading_day"} & set(places)), "the time", "time")
+    require(bool(columns.day or places.keys() & TIME_FIELDS), "the time", "time")
     if "close" in places and not {"last", "bid1"} & set(places) and {"open", "high", "low"} & set(places):
         for field in _BAR_FIELDS:
             require(field in places, f"the {field} of the bars", field)
@@ -249,7 +266,7 @@ def _checked(columns: Columns, file: str, line: int, *, is_frame: bool = False) 
         if "last" not in places and "close" in places:
             places["last"] = places["close"]
         volumes = [field for field in ("total_volume", "volume", "new_volume") if field in places]
-        unused = ["close", "duration", *volumes[1:]]
+        unused = ["close", "duration", *CODE_PARTS, *volumes[1:]]
         for side in ("bid", "ask"):
             for level in range(1, LEVELS_MAX + 1):
                 price, size = f"{side}{level}", f"{side}_volume{level}"

@@ -107,6 +107,16 @@ def is_series(instrument_id: str) -> bool:
     return not instrument_id[-1].isdigit() and identify(instrument_id) is not None
 
 
+def is_month(code: str) -> bool:
+    """Return True if a vendor's symbol is that of a single month."""
+    symbol = identify(code)
+    return symbol is not None and symbol.instrument_id[-1].isdigit()
+
+
+def is_option(code: str) -> bool:
+    return bool(_OPTION.search(code))
+
+
 def with_decade(instrument_id: str, trading_day: int) -> str:
     """Return an id with two digits for the year. CZCE writes one, so its codes repeat every ten years.
 

@@ -357,7 +357,8 @@ class Recording:
             remedy = f"give --instrument EXCHANGE.{text[:32]}, --tick and --multiplier"
             problem = f"the contract {quoted(text)} is not in the built-in product table; {remedy}"
             raise RecordingError(problem, table.name, line, table.columns.label("instrument"))
-        for text in islice(unknown, 1_000):
+        futures = (text for text in unknown if not contracts.is_option(text))
+        for text in islice(futures, 1_000):
             self.report.note("not in the product table; read it with --instrument, --tick and --multiplier", text[:40])
 
     def _rounded(self, chunk: pl.DataFrame) -> pl.DataFrame:

@@ -11,8 +11,8 @@ import polars as pl
 
 from node.exchange.trading_day.calendar import day_number, day_of
 from node.exchange.types import MONEY_SCALE
-from node.recordings import contracts
-from node.recordings.columns import FIELDS, SECOND_CODE, TEXT_FIELDS
+from node.recordings import contracts, naming
+from node.recordings.columns import CODE_PARTS, FIELDS, SECOND_CODE, TEXT_FIELDS
 from node.recordings.contracts import Symbol
 from node.recordings.errors import RecordingError
 from node.recordings.numbers import Numbers, cleaned
@@ -55,6 +55,7 @@ class RowReader:
         self._wanted = contracts.of_option(options)
         self._split_series = split_series and (self._wanted is None or self._wanted.instrument_id[-1].isdigit())
         self._stem = stem
+        self._last_code: str | None = None  # of the previous chunk
         self._times = Times(table, options, report)
         self._numbers: Numbers | None = None
         self.symbols: dict[str, Symbol] = {}  # by instrument id
@@ -113,11 +114,16 @@ class RowReader:
         """
         if "instrument" in chunk.columns:
             texts = _codes(chunk)
+            if self._table.columns.groups_contracts:
+                texts = texts.forward_fill().fill_null(self._last_code or "")
+                self._last_code = texts[-1]
         else:
             texts = pl.repeat(None, chunk.height, dtype=pl.String, eager=True)
         chunk = chunk.with_columns(self._has_underlying_month(chunk).alias(IN_SERIES))
         if "main_contract" in chunk.columns and self._split_series:
             chunk, texts = self._with_months(chunk, texts)
+        elif any(part in chunk.columns for part in CODE_PARTS):
+            chunk, texts = self._with_joined_codes(chunk, texts)
         if self._wanted is not None or not self._table.columns.has_bars:
             chunk = chunk.with_columns(pl.lit(False).alias(IN_SERIES))
         if 0 < texts.null_count() < len(texts):
@@ -157,25 +163,63 @@ class RowReader:
         """
         rows = chunk.with_columns(code=codes, main=cleaned(pl.col("main_contract")))
         own = pl.col("code").fill_null(self._table.columns.instrument or self._stem)
-        months = [code for code in rows.select(own.unique()).to_series() if _is_month(code)]
-        named = [code for code in rows["main"].drop_nulls().unique() if _is_month(code)]
+        months = [code for code in rows.select(own.unique()).to_series() if contracts.is_month(code)]
+        named = [code for code in rows["main"].drop_nulls().unique() if contracts.is_month(code)]
         rows = rows.with_columns(main=pl.when(~own.is_in(months), pl.col("main").is_in(named)).then("main"))
         has_month = pl.col("main").is_not_null()
         rows = self._keep(rows, has_month | ~has_month.any().over(own), NO_MONTH)
         rows = rows.with_columns(pl.col(IN_SERIES) | has_month)
         return rows.drop("code", "main"), rows["main"].fill_null(rows["code"])
 
+    def _with_joined_codes(self, chunk: pl.DataFrame, codes: pl.Series) -> tuple[pl.DataFrame, pl.Series]:
+        """Return the rows and their codes, with the months that the columns for the product and the month name.
+
+        Rows that would be a series without those columns remain one, if no day has two months.
+        """
+        if self._wanted is not None and not contracts.is_month(self._wanted.instrument_id):
+            return chunk, codes
+        by_file = None if self._wanted else self._in_file_name()
+        default = self._table.columns.instrument or (by_file.instrument_id if by_file else "")
+        parts = (cleaned(pl.col(part)) if part in chunk.columns else pl.lit("") for part in CODE_PARTS)
+        cells = chunk.select(
+            codes.fill_null(default), *(one.alias(name) for one, name in zip(parts, CODE_PARTS, strict=True))
+        )
+        cells = cells.fill_null("")
+        joined = []
+        for own, product, month in cells.unique().iter_rows():
+            symbol = contracts.identify(own)
+            is_series = symbol is not None and contracts.is_series(symbol.instrument_id)
+            is_settled = contracts.is_option(own) or (symbol is not None and not (is_series and self._split_series))
+            code = None if is_settled else naming.month_code(own, product, month)
+            joined.append((own, product, month, code, is_series and code is not None))
+        if not any(row[3] for row in joined):
+            return chunk, codes
+        schema = dict(cells.schema) | {"joined": pl.String(), IN_SERIES: pl.Boolean()}
+        rows = cells.join(pl.DataFrame(joined, schema, orient="row"), cells.columns, "left", maintain_order="left")
+        unjoined = rows.select(pl.concat_str(CODE_PARTS)).to_series()  # such as an option, which is then left out
+        return chunk.with_columns(rows[IN_SERIES] | chunk[IN_SERIES]), rows["joined"].fill_null(codes).fill_null(
+            unjoined
+        )
+
     def _named_by_file(self) -> Symbol:
         """Return the contract of rows that name none. Raises RecordingError."""
+        symbol = self._in_file_name()
+        if symbol is None:
+            remedy = "name the file after it, as in rb2410.csv, or give it with --instrument"
+            raise RecordingError(f"the file does not name its contract; {remedy}", self._table.name)
+        if self._wanted is None and self._stem.isalpha():
+            self._report.note("the file's name is taken for a product, and its bars for a series", self._table.name)
+        return symbol
+
+    def _in_file_name(self) -> Symbol | None:
+        """Return the contract that the file's name or else `--instrument` names."""
         wanted, stem = self._wanted, self._stem
         coded = re.search(r"\d{3}|\.", stem) or (wanted is None and _MAIN_SERIES.fullmatch(stem))
         if symbol := (contracts.identify(stem) if coded else None) or wanted:
             return symbol
-        if self._table.columns.has_bars and stem.isalpha() and (symbol := contracts.identify(stem)):
-            self._report.note("the file's name is taken for a product, and its bars for a series", self._table.name)
-            return symbol
-        remedy = "name the file after it, as in rb2410.csv, or give it with --instrument"
-        raise RecordingError(f"the file does not name its contract; {remedy}", self._table.name)
+        if self._table.columns.has_bars and stem.isalpha():
+            return contracts.identify(stem)
+        return naming.leading_contract(stem)
 
     def _symbol(self, text: str, exchange: str, line: int) -> Symbol | None:
         wanted = self._wanted
@@ -230,14 +274,9 @@ def _without_empty_depth(floats: pl.DataFrame) -> pl.DataFrame:
     return floats.drop(deep)
 
 
-def _is_month(code: str) -> bool:
-    symbol = contracts.identify(code)
-    return symbol is not None and symbol.instrument_id[-1].isdigit()
-
-
 def _names_month(chunk: pl.DataFrame, column: str) -> pl.Expr:
     codes = cleaned(pl.col(column)).fill_null("")
-    return codes.is_in([code for code in chunk.select(codes.unique()).to_series() if _is_month(code)])
+    return codes.is_in([code for code in chunk.select(codes.unique()).to_series() if contracts.is_month(code)])
 
 
 def _codes(chunk: pl.DataFrame) -> pl.Series:

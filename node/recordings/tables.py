@@ -7,8 +7,9 @@ from __future__ import annotations
 import csv
 import io
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice
+from pathlib import PurePath
 from typing import Final
 
 import polars as pl
@@ -17,7 +18,8 @@ import pyarrow.ipc
 import pyarrow.parquet as pq
 
 from node.recordings import columns as column_titles
-from node.recordings.columns import CTP_TITLES, TEXT_FIELDS, Columns
+from node.recordings import naming
+from node.recordings.columns import CTP_TITLES, TEXT_FIELDS, TIME_FIELDS, Columns
 from node.recordings.errors import RecordingError, quoted
 from node.recordings.files import Opened
 from node.recordings.options import ReadOptions
@@ -28,13 +30,14 @@ BLOCK_CHARACTERS: Final = 65_536
 CHUNK_ROWS: Final = 100_000  # of a Parquet or Feather file
 LINE_CHARACTERS_MAX: Final = 65_536
 TITLE_LINES_MAX: Final = 30  # lines before the header
-FOOTER_LINES_MAX: Final = 5
+FOOTER_LINES_MAX: Final = 10
 SEPARATORS: Final = ",;\t|"
 LINE: Final = "line"
 _ENCODINGS: Final = {"gb18030": "GBK", "utf-8-sig": "UTF-8"}
 _TDX_TITLE: Final = re.compile(r"(\w+) .*(日线|分钟线)")  # 通达信 names the contract above the header
 _CTP_ROW: Final = re.compile(r"\d{8}")
 _UNCLOSED: Final = 'a quote (") is opened and not closed in the same line'
+_TOTALS: Final = r"^([^,;|\t]*[,;|\t]+)?[^,;|\t]*(小计|总计|合计)"  # in the first or second cell
 _NO_CONTENT: Final = r"""^[\s,;|"'\x1a\x00-]*$|^\s*#"""
 
 
@@ -54,7 +57,7 @@ class ArrowTable:
         titles = self._schema.names
         named = ["datetime" if title == "__index_level_0__" and self._is_time(title) else title for title in titles]
         self.columns = column_titles.recognize(
-            named, options.columns, options.instrument, name, 0, is_frame=file.is_frame
+            named, options.columns, options.instrument, name, 0, is_frame=file.is_frame, day=_day_of(name, (), options)
         )
         if len(self.columns.titles) > len(titles):
             raise RecordingError(
@@ -141,7 +144,10 @@ class TextTable:
             else:
                 titled = titled or (match[1] if (match := _TDX_TITLE.match(line)) else "")
                 continue
-            found = column_titles.recognize(cells, options.columns, options.instrument, self.name, number)
+            day = _day_of(self.name, self._head[: number - 1], options)
+            found = column_titles.recognize(cells, options.columns, options.instrument, self.name, number, day=day)
+            if found.groups_contracts and "".join(self._head[number : number + 1]).startswith("Contract"):
+                skipped += 1  # SHFE repeats the header in English
             return found._replace(instrument=found.instrument or titled, origin=origin or found.origin), skipped
         first = next(((number, line.strip()) for number, line in enumerate(self._head, 1) if line.strip()), None)
         if first is None:
@@ -165,6 +171,8 @@ class TextTable:
             count = lines.height
             first += count
             lines = lines.filter(~pl.col("text").str.contains(_NO_CONTENT), pl.col("text") != self._header)
+            if self.columns.has_bars and not data.isascii():
+                lines = self._without_totals(lines)
             lines = lines.with_columns(cells=pl.col("text").str.count_matches(self.separator, literal=True) + 1)
             if (lines["cells"] != len(self.columns.titles)).any():  # a quoted cell may contain the separator
                 lines = lines.with_columns(cells=self._count(pl.col("text")))
@@ -189,10 +197,19 @@ class TextTable:
         """Return the number of cells in each line."""
         return text.str.replace_all('"[^"]*"', "").str.count_matches(self.separator, literal=True) + 1
 
+    def _without_totals(self, lines: pl.DataFrame) -> pl.DataFrame:
+        """Drop the lines in which an exchange adds up the months of a product."""
+        is_total = lines["text"].str.contains(_TOTALS)
+        if is_total.any():
+            self._report.leave_out("totals", int(is_total.sum()), self.name, lines.filter(is_total)[LINE][0])
+        return lines.filter(~is_total)
+
     def _without_footer(self, lines: pl.DataFrame, complete: bool) -> pl.DataFrame:
         """Drop the notes and totals at the end of a CSV file, and the last row if it was only partly written."""
         places = self.columns.places
-        time = next(places[field] for field in ("date", "time", "trading_day") if field in places)
+        time = next(
+            places[field] for field in (*TIME_FIELDS, "volume") if field in places
+        )  # every row has digits there
         for _ in range(min(FOOTER_LINES_MAX, lines.height - 1)):
             number, text, count = lines.row(-1)
             cells = next(csv.reader([text], delimiter=self.separator))
@@ -246,6 +263,12 @@ class TextTable:
         if unclosed.height:
             raise RecordingError(_UNCLOSED, self.name, unclosed[LINE][0])
         raise RecordingError(f"the lines from here on cannot be split into cells: {problem}", self.name, lines[LINE][0])
+
+
+def _day_of(name: str, titles: Sequence[str], options: ReadOptions) -> int:
+    """Return the date above a file's header, or else that in its name or its folder's, or else that of `--day`."""
+    path = PurePath(name)
+    return naming.stated_day([*titles, path.name, path.parent.name]) or options.day
 
 
 def _separator(line: str) -> str:

@@ -10,6 +10,7 @@ import polars as pl
 from msgspec.structs import replace
 
 from node.exchange.trading_day.calendar import day_number
+from node.exchange.types import MONEY_SCALE
 from node.recordings import contracts
 from node.recordings.contracts import Symbol
 from node.recordings.model import Contract
@@ -23,7 +24,8 @@ from node.terms.products import shipped
 @cache
 def change_days() -> pl.Series:
     """Return the last days before any change of a tick size, or of how volume is counted, as days since 1970."""
-    changes = (product.former.until for product in shipped().products.values() if product.former is not None)
+    formers = [product.former for product in shipped().products.values() if product.former is not None]
+    changes = [day for former in formers for day in (former.until, former.earlier_until)]
     days = {day_number(state_day(until)) for until in changes if until is not None}
     return pl.Series(sorted({*days, day_number(contracts.SINGLE_COUNTING_DAY) - 1}))
 
@@ -51,9 +53,13 @@ class TickSizes:
         self._until = day_number(state_day(change.until)) if change is not None and change.until is not None else 0
         self._since = day_number(change.months[0] * 100 + 1) if change is not None and change.months else 0
         self._last_day = 0
-        # Each candidate comes with the tick sizes that prices must fit until the change, and after it.
-        self._daily = self._former.tick_units, self._current.tick_units
-        self._candidates = [(one, (one.tick_units, one.tick_units)) for one in known]
+        earlier_tick, self._earlier_until = self._former.tick_units, 0
+        if change and change.earlier_tick and change.earlier_until and not options.tick:
+            earlier_tick = int(change.earlier_tick * MONEY_SCALE)
+            self._earlier_until = day_number(state_day(change.earlier_until))
+        # Each candidate comes with the tick sizes that prices must fit at first, until the last change, and after it.
+        self._daily = earlier_tick, self._former.tick_units, self._current.tick_units
+        self._candidates = [(one, (one.tick_units, one.tick_units, one.tick_units)) for one in known]
         if self._former.volume_multiple == self._current.volume_multiple and self._former != self._current:
             self._candidates.append((replace(self._current, tick_units=gcd(*self._daily)), self._daily))
 
@@ -71,26 +77,32 @@ class TickSizes:
         fitting = [
             (contract, ticks)
             for contract, ticks in self._candidates
-            if not any(divisor % ticks[day > self._until] for day, divisor in divisors.items())
+            if not any(divisor % ticks[self._era(day)] for day, divisor in divisors.items())
         ]
         self._candidates = fitting or self._candidates
         self._last_day = max(self._last_day, *divisors)
         return bool(fitting)
 
+    def _era(self, day: int) -> int:
+        """Return the index of a day's tick size."""
+        return (day > self._earlier_until) + (day > self._until)
+
     def misfit(self, rows: pl.DataFrame) -> Misfit:
         """Return a price to report, from rows for which `narrow` has failed."""
+        eras = [self._era(day) for day in rows["day"]]
         found = (
-            _first_misfit(rows, pl.when(pl.col("day") <= self._until).then(former).otherwise(current))
-            for former, current in (self._daily, self._candidates[0][1])
+            _first_misfit(rows, pl.lit(pl.Series(ticks).gather(eras)))
+            for ticks in (self._daily, self._candidates[0][1])
         )
         return next(filter(None, found))
 
 
 def _first_misfit(rows: pl.DataFrame, tick: pl.Expr) -> Misfit | None:
     prices = [field for field in TRADED_PRICES if field in rows.columns]
-    wrong = rows.filter(pl.any_horizontal(pl.col(prices) % tick != 0))
+    rows = rows.with_columns(tick_units=tick)
+    wrong = rows.filter(pl.any_horizontal(pl.col(prices) % pl.col("tick_units") != 0))
     if not wrong.height:
         return None
-    row = wrong.head(1).with_columns(tick_units=tick).row(0, named=True)
+    row = wrong.row(0, named=True)
     field = next(field for field in prices if (row[field] or 0) % row["tick_units"])
     return Misfit(row[LINE], field, row[field], row["tick_units"])

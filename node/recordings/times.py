@@ -22,6 +22,7 @@ from node.recordings.tables import LINE, Table
 HOUR_NS: Final = HOUR_SECONDS * SECOND_NS
 DAY_NS: Final = DAY_SECONDS * SECOND_NS
 SHANGHAI_NS: Final = SHANGHAI_SECONDS * SECOND_NS
+LATE_BAR_NS: Final = 10**7  # older versions of Wind stamp each bar about 5 ms late
 YEARS: Final = range(1980, 2200)
 _EPOCH: Final = date(1970, 1, 1)
 _EXCEL_EPOCH_DAYS: Final = 25_569  # the number that spreadsheets give 1970-01-01
@@ -66,7 +67,7 @@ class Times:
         unknown.
         """
         self._table, self._options, self._report = table, options, report
-        self._field = next(field for field in ("time", "date", "trading_day") if field in table.columns.places)
+        self._field = next((field for field in ("time", "date", "trading_day") if field in table.columns.places), "")
         self._clock_digits = 0  # of a time of day that is written as a number, such as 93000 or 0930
         self._night_date = options.night_date
         self._evidence = NightDates()
@@ -81,6 +82,10 @@ class Times:
         """Parse the timestamps in a batch of market data rows as nanoseconds since 1970. The batch must have a
         `contract` column. Raises RecordingError.
         """
+        if not self._field:
+            self._report.note("the rows have no date, so they get that of the file's title or name", self._table.name)
+            midnight_ns = day_number(self._table.columns.day) * DAY_NS - SHANGHAI_NS
+            return pl.repeat(midnight_ns, chunk.height, dtype=pl.Int64, eager=True)
         rows = chunk.with_columns(stamp=chunk[self._field])
         if rows["stamp"].str.contains(_PLAIN_CLOCK).all(ignore_nulls=False):
             return self._in_zone(self._with_date(_with_plain_clock(rows)))
@@ -157,6 +162,8 @@ class Times:
         )
         fraction = text("fraction").str.pad_end(9, "0").cast(pl.Int64).fill_null(0)
         fraction = pl.when(fraction > 0).then(fraction).otherwise(_milliseconds(rows))
+        if self._table.columns.has_bars:
+            fraction = pl.when(fraction > LATE_BAR_NS).then(fraction).otherwise(0)
         offset = (number("zone_hours") * 60 + number("zone_minutes")) * 60 * SECOND_NS
         return rows.with_columns(
             clock=(hour * 3_600 + number("minute") * 60 + number("second")) * SECOND_NS + fraction,

@@ -38,6 +38,8 @@ class FormerContract(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     until: date | None = None  # its last trading day; None: not known
     recordings_only: bool = False  # new instruments never get it
     months: tuple[int, int] | None = None  # the first and last delivery month that had it (YYYYMM); None: all
+    earlier_tick: Exact | None = None  # a still older tick size, which only recordings get
+    earlier_until: date | None = None  # its last trading day
 
 
 class Listing(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -12,6 +12,7 @@ release. The tests here check every later release against it. The directory cont
 * `surface.txt`: the command line, routes and metrics;
 * `ctp-library.c` and `ctp-stamps.json`: the CTP library's side of its protocol (`ctp_library`);
 * `saved-*.tar.xz`: chaos runs and pickled backtest results (`saved_results`);
+* `backtests.json`: small files of each documented layout, and the results of backtests on them (`backtests`);
 * `COMMIT`: the commit from which tests check out the release.
 """
 
@@ -134,6 +135,7 @@ def write(folder: Path) -> None:
         (folder / f"{module}.txt").write_bytes(output_of(sys.executable, "-m", f"tests.released.{module}", *arguments))
     ctp_library.record(folder)
     output_of(sys.executable, "-m", "tests.released.saved_results", str(folder))
+    output_of(sys.executable, "-m", "tests.released.backtests", str(folder))
     logs = {str(seed): run(seed, COMMANDS, wild=0.1)[1] for seed in SEEDS} | own_level.logs()
     for log, entries in logs.items():
         (folder / f"log-{log}.msgpack.xz").write_bytes(lzma.compress(msgspec.msgpack.encode(replay(entries)), preset=9))
