@@ -1,0 +1,117 @@
+"""Backtests give the results that each release gave on the same files, apart from the differences listed here."""
+
+import json
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from tests.released import backtests
+
+pytestmark = pytest.mark.integration
+
+RECORDED = {
+    path.parent.name: json.loads(path.read_bytes()) for path in Path(__file__).parent.glob(f"*/{backtests.RECORDING}")
+}
+BOTH = ("0.12.0", "0.13.0")
+EVERY_RUN = tuple(backtests.RUNS)
+WITH_TRADE = ("trade", "dates and trade")
+FIGURES = ("fills", "profit before fees", "fees")
+SERIES = ("RiceQuant's series with months", "RiceQuant's minutes with months", "Tushare's series with months")
+TQSDK = "TqSdk's series with months"
+OTHER_TITLE = "a series with another title for its months"
+ONLY_MAINS = "only each day's main contract"
+
+
+class Difference(NamedTuple):
+    releases: tuple[str, ...]
+    layouts: tuple[str, ...]
+    runs: tuple[str, ...]
+    fields: tuple[str, ...]
+    reason: str
+
+
+# A run that a release refused may succeed now without an entry. No entry lets a run fail.
+INTENDED = (
+    Difference(
+        releases=("0.12.0",),
+        layouts=SERIES,
+        runs=EVERY_RUN,
+        fields=FIGURES,
+        reason="The gap at a roll is no longer a profit, and the result shows the roll's trades in their months.",
+    ),
+    Difference(
+        releases=("0.13.0",),
+        layouts=(*SERIES, OTHER_TITLE),
+        runs=EVERY_RUN,
+        fields=("ids", "own fills", *FIGURES),
+        reason="A series has one id and always rolls, and an order from a month's last bar is no longer dropped.",
+    ),
+    Difference(
+        releases=BOTH,
+        layouts=(TQSDK,),
+        runs=EVERY_RUN,
+        fields=("ids", "own fills", *FIGURES),
+        reason="TqSdk's series was read as its months. It is now a series like those of the other vendors.",
+    ),
+    Difference(
+        releases=BOTH,
+        layouts=(ONLY_MAINS,),
+        runs=WITH_TRADE,
+        fields=("own fills", *FIGURES),
+        reason="An order from a month's last bar is no longer dropped.",
+    ),
+    Difference(
+        releases=BOTH,
+        layouts=("CZCE's titles",),
+        runs=EVERY_RUN,
+        fields=("profit before fees",),
+        reason="The column 今结算 was ignored, so open lots counted at the close instead of the settlement price.",
+    ),
+    Difference(
+        releases=("0.12.0",),
+        layouts=("CTP's ticks",),
+        runs=WITH_TRADE,
+        fields=FIGURES,
+        reason="Since 0.13.0, a roll opens the new month at once, instead of waiting for its next tick.",
+    ),
+)
+
+
+def intended_fields(release, layout, run):
+    return {
+        field
+        for difference in INTENDED
+        if release in difference.releases and layout in difference.layouts and run in difference.runs
+        for field in difference.fields
+    }
+
+
+@pytest.mark.parametrize("layout", sorted({layout for layouts in RECORDED.values() for layout in layouts}))
+def test_a_backtest_gives_the_results_of_each_release(layout, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    by_input = {}  # most releases have recorded the same files
+    for release, layouts in RECORDED.items():
+        if layout not in layouts:
+            continue
+        recorded = layouts[layout]
+        key = repr((recorded["files"], recorded["options"]))
+        if key not in by_input:
+            by_input[key] = backtests.outcomes(tmp_path / release, recorded)
+        for run, old in recorded["outcomes"].items():
+            new = by_input[key][run]
+            assert new.get("fills"), (run, new)
+            if "error" in old:
+                continue
+            intended = intended_fields(release, layout, run)
+            same = old.keys() - intended
+            assert {field: new[field] for field in same} == {field: old[field] for field in same}, (release, run)
+            assert not intended or new != old, f"{release}, {run}: remove the difference that no longer exists"
+
+
+@pytest.mark.parametrize("layout", [SERIES[2], TQSDK, OTHER_TITLE, ONLY_MAINS])
+def test_the_orders_on_any_series_fill_as_they_did_on_one_without_rolls(layout, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    outcomes = backtests.outcomes(tmp_path / "files", RECORDED["0.13.0"][layout])
+    for run in WITH_TRADE:
+        assert outcomes[run]["own fills"] == RECORDED["0.12.0"]["Sina's series"]["outcomes"][run]["own fills"]
