@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import struct
 from bisect import bisect_left
-from collections import Counter, defaultdict
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Sequence
 from operator import itemgetter
 from typing import BinaryIO, Final
@@ -61,7 +61,7 @@ class BarEngine(BacktestHost):
         self._rolls: dict[str, list[Roll]] = {}
         self._roll_days = {day for mains in self._index.mains.values() for day, _ in mains}
         self._last_days = {self._index.days[-1], *(one.expiry_day for one in self._index.contracts.values())}
-        self._last_days.update(day for one in self._index.contracts.values() for day in one.pauses)
+        self._last_days |= self._roll_days  # the bars of a month that a series leaves may pause
         self._gaps = BarGaps(file, self._index)
         self._known: set[str] = set()  # the watched contracts that are played, were played or are in `_unlisted`
         self._unlisted: list[tuple[int, str]] = []  # with their first days, latest first
@@ -99,6 +99,11 @@ class BarEngine(BacktestHost):
         self.machine.time_ns = opening_ns - EDGE_NS
         self.sample(self.machine.time_ns)
         self.trader.start()
+        # A main contract without recent history would let the next one deliver its own history as new bars.
+        first_start_ns = min(opening_ns - 60 * MINUTE_NS, moment(day_number(self.machine.trading_day), 0))
+        for product in self.trader.products.values():
+            product.main.bar_start_ns = max(product.main.bar_start_ns, first_start_ns)
+            product.main.all_start_ns = max(product.main.all_start_ns, first_start_ns)
         for feed in self.feeds.values():  # `on_start` may have chosen the period
             self._queue_bars(feed)
 
@@ -185,12 +190,12 @@ class BarEngine(BacktestHost):
         self._fills.drain()
 
     def _ends_today(self, feed: BarFeed) -> bool:
-        """Return True if a contract expires today, and no new main contract supplies today's last bar."""
+        """Return True if the strategy follows a contract for the last time, and no other supplies today's last bar."""
         day = self.machine.trading_day
-        if not self._expires(feed, day):
-            return False
         following = dict(self._index.mains[feed.instrument.product_key]).get(day)
-        return feed.watch.named or following is None or not self._gaps.has_begun(following, day)
+        if feed.watch.named or following is None:
+            return self._expires(feed, day)
+        return bool(feed.watch.key) and not self._gaps.has_begun(following, day)
 
     def _expires(self, feed: BarFeed, day: int) -> bool:
         """Return True on a contract's last day. A product's position cannot wait for a month's bars to return."""
@@ -234,7 +239,7 @@ class BarEngine(BacktestHost):
         if account.margin >= balance:
             self._check_risk(balance)
         is_last_day = day == self._index.days[-1]
-        moving = [] if is_last_day else self._take_moving_requests(expired, day)
+        moving = self._take_moving_requests(day) if day in self._roll_days and not is_last_day else []
         for feed in expired:
             self._delist(name := feed.instrument.instrument_id)
             self._known.discard(name)  # its bars may return
@@ -248,16 +253,18 @@ class BarEngine(BacktestHost):
             if day in self._roll_days:
                 self._roll(moving)
 
-    def _take_moving_requests(self, expired: list[BarFeed], day: int) -> list[tuple[Product, Request]]:
-        """Take the new orders that wait for an expired main contract, if another month takes over from it."""
+    def _take_moving_requests(self, day: int) -> list[tuple[Product, Request]]:
+        """Take the new orders that wait for a main contract whose last bar came after the close, if it rolls."""
         moving = []
-        for feed in expired:
-            product = self.trader.products.get(feed.instrument.product_key)
-            if product is None or not product.traded or product.main is not feed.watch:
+        for product in self.trader.products.values():
+            feed = self.feeds.get(product.main.contract.instrument_id)
+            if feed is None or isinstance(feed, SeriesFeed) or not product.traded:
                 continue
-            if day in dict(self._index.mains[product.key]):
-                requests = [request for _, request in feed.waiting]
-                moving += [(product, request) for request in self.trader.withdraw(requests)]
+            if day in dict(self._index.mains[product.key]) and (self._ends_today(feed) or self._expires(feed, day)):
+                requests = self.trader.withdraw([request for _, request in feed.waiting])
+                orders = {request.order for request in requests}
+                feed.waiting = deque(entry for entry in feed.waiting if entry[1].order not in orders)
+                moving += [(product, request) for request in requests]
         return moving
 
     def _roll(self, moving: list[tuple[Product, Request]]) -> None:
@@ -268,9 +275,14 @@ class BarEngine(BacktestHost):
                 self._known.discard(name)
             elif not product.main.named:
                 self._queue_bars(self.feeds[name])
-        moved = {request.order for _, request in moving}
-        if moved:  # they are listed again when they are sent
-            self.orders = [(time_ns, order) for time_ns, order in self.orders if order not in moved]
+        products = {request.order: product for product, request in moving}
+        if not products:
+            return
+        self.orders = [entry for entry in self.orders if entry[1] not in products]  # sending lists them again
+        for request in list(self._requests):  # the settlement's callbacks may have changed or cancelled them
+            if request.order in products:
+                self._requests.remove(request)
+                moving.append((products[request.order], request))
         for product, request in moving:
             self.trader.resend(product, request)
 

@@ -137,6 +137,24 @@ def test_a_run_that_names_a_month_or_has_its_file_sees_months(data, instruments,
     assert run(data, instruments=instruments).instruments == ids
 
 
+@pytest.mark.parametrize("start", [8, 10])
+def test_a_series_beside_one_months_file_delivers_each_bar_once_and_keeps_its_orders(start):
+    data = series("2409", "2409", "2501", "2410", "2409", "2409") | {"rb2410": daily([3850] * 6, 901)}
+    seen = []
+
+    class Buyer(Strategy):
+        instruments = ("rb",)
+
+        def on_bar(self, bar):
+            seen.append(bar.time.day)
+            if bar.time.day == 13:
+                self.submit("rb", "BUY", "OPEN", 2, bar.close)
+
+    result = backtest(Buyer, Data(play=data, start=20240500 + start))
+    assert seen == [day for day in (8, 9, 10, 13, 14, 15) if day >= start]
+    assert trades(result) == [(13, "2409", 2, 3500)]
+
+
 def test_a_series_whose_month_changes_at_midnight_loses_no_bar():
     times = [datetime(2024, 5, 8, 14), datetime(2024, 5, 8, 21), datetime(2024, 5, 9, 9), datetime(2024, 5, 9, 10)]
     rows = minutes(*[(3500,) * 4] * 4, datetime=times, dominant_id=["RB2409", "RB2409", "RB2410", "RB2410"])

@@ -281,7 +281,7 @@ class Trader:
         self.rolled_lots(watch, watch)  # a vn.py adapter adjusts its prices there
 
     def withdraw(self, requests: Sequence[Request]) -> list[Request]:
-        """Set aside the pending orders among an expired main contract's requests. Return the requests to `resend`."""
+        """Set aside the pending orders among a former main contract's requests. Return the requests to `resend`."""
         pending = {one.order for one in requests if one.new is not None and one.order.status == "Pending"}
         for order in pending:
             del self._alive[order]
