@@ -193,7 +193,7 @@ class BarEngine(BacktestHost):
         """Return True if the strategy follows a contract for the last time, and no other supplies today's last bar."""
         day = self.machine.trading_day
         following = dict(self._index.mains[feed.instrument.product_key]).get(day)
-        if feed.watch.named or following is None:
+        if feed.watch.named or following is None or isinstance(feed, SeriesFeed):
             return self._expires(feed, day)
         return bool(feed.watch.key) and not self._gaps.has_begun(following, day)
 

@@ -104,8 +104,9 @@ class SeriesRolls:
         waiting = (request for _, request in feed.waiting)
         for request in (*waiting, *self._fills.requests):
             if request.order.instrument_id == name:
-                self._moved_orders[request.order] = feed.month
                 _shift(request, old, instrument)
+                if request.new is not None:
+                    self._moved_orders[request.order] = feed.month
         host.trader.roll_series(feed.watch, host.contract(name), feed.month)
 
     def _remove_position(self, name: str) -> list[tuple[int, int]]:

@@ -101,6 +101,12 @@ def test_a_stop_shifts_by_each_days_gap_and_not_by_that_of_an_earlier_visit(inst
     assert (stops[0].status, stops[0].price, result.statistics.profit) == ("Waiting", 3650, 0)
 
 
+def test_a_months_last_bar_comes_at_the_next_open():
+    times = []
+    run(ROLLING, *[lambda s: times.append(f"{s.now():%d %H:%M}")] * 3)
+    assert times == ["08 21:00", "09 21:00", "10 21:00"]
+
+
 def test_a_take_profit_from_the_rolls_fill_closes_its_lots():
     class Taker(Strategy):
         def on_start(self):

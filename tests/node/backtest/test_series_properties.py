@@ -149,7 +149,7 @@ def test_a_series_that_returns_to_a_month_earns_the_moves_within_its_days(seed, 
                 self.target("rb", lots)
                 return
             if held:
-                self.submit("rb", "SELL" if held > 0 else "BUY", "CLOSE", abs(held))
+                self.submit("rb", "SELL" if held > 0 else "BUY", "CLOSE", abs(held), bar.close if seed % 4 else None)
             if lots:
                 self.submit("rb", "BUY" if lots > 0 else "SELL", "OPEN", abs(lots), bar.close)
 

@@ -46,6 +46,7 @@ class Rolling:
         self.moves: dict[Watch, Move] = {}  # by both months
         # Closing orders that wait for the new lots: when each expires, and its request with the later ones.
         self.held: dict[Order, tuple[int, list[Request]]] = {}
+        self.resent: set[Order] = set()  # those from after the last close. They wait for the lots without a time limit
         self.fills: dict[Fill, tuple[str, int]] = {}  # the fills of rolls, with the old month and the lots that roll
 
     def add(self, old: Watch, new: Watch) -> None:
@@ -107,7 +108,8 @@ class Rolling:
         if (move := self.moves.get(watch)) and request.new is not None and order.offset != "OPEN":
             lots = host.lots(order.instrument_id, order.direction == "SELL")
             if self.awaited(watch, order.direction) and sum(lots) < order.volume:
-                self.held[order] = NEVER if order.price is None else _day_end_ns(host.now_ns()), [request]
+                never_expires = order.price is None or order in self.resent
+                self.held[order] = NEVER if never_expires else _day_end_ns(host.now_ns()), [request]
                 return
             if host.now_ns() < move.day_end_ns and not lots[0]:
                 order.offset, request.new = "CLOSETODAY", replace(request.new, offset="CLOSETODAY")

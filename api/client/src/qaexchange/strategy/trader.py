@@ -304,6 +304,7 @@ class Trader:
                 request.new = msgspec.structs.replace(request.new, price=shifted(order.price))
                 order.price = float(shifted(order.price))
             self._alive[order] = False
+            self.rolling.resent.add(order)
         self._send(request)
 
     def report(self, fills: Sequence[Fill], changes: Sequence[Change]) -> None:
