@@ -35,6 +35,7 @@ SEPARATORS: Final = ",;\t|"
 LINE: Final = "line"
 _ENCODINGS: Final = {"gb18030": "GBK", "utf-8-sig": "UTF-8"}
 _TDX_TITLE: Final = re.compile(r"(\w+) .*(日线|分钟线)")  # 通达信 names the contract above the header
+_EXCHANGE_TITLE: Final = re.compile("交易所.*行情")
 _CTP_ROW: Final = re.compile(r"\d{8}")
 _UNCLOSED: Final = 'a quote (") is opened and not closed in the same line'
 _TOTALS: Final = r"^([^,;|\t]*[,;|\t]+)?[^,;|\t]*(小计|总计|合计)"  # in the first or second cell
@@ -266,9 +267,12 @@ class TextTable:
 
 
 def _day_of(name: str, titles: Sequence[str], options: ReadOptions) -> int:
-    """Return the date above a file's header, or else that in its name or its folder's, or else that of `--day`."""
+    """Return the date in an exchange's title above the header, or else that in the file's name or its folder's, or
+    else that of `--day`. Other lines above the header may have the date of an export.
+    """
     path = PurePath(name)
-    return naming.stated_day([*titles, path.name, path.parent.name]) or options.day
+    official = [title for title in titles if _EXCHANGE_TITLE.search(title)]
+    return naming.stated_day([*official, path.name, path.parent.name]) or options.day
 
 
 def _separator(line: str) -> str:
