@@ -20,7 +20,7 @@ from node.backtest import bar_store
 from node.backtest.bar_feed import BarFeed, Series
 from node.backtest.bar_fills import BarFills
 from node.backtest.bar_gaps import BarGaps
-from node.backtest.bar_store import CLOSE, ENDS, HIGH, LOW, OPEN, OPENS
+from node.backtest.bar_store import CLOSE, ENDS, HIGH, LOW, OPEN, OPENS, START
 from node.backtest.costs import Costs
 from node.backtest.host import BacktestHost
 from node.backtest.markets import Market
@@ -514,6 +514,10 @@ class BarEngine(BacktestHost):
             return None
         price = feed.instrument.last_ticks
         return None if feed.is_locked(1 if buying else -1, price) else feed.money(price)
+
+    def bar_start_ns(self, instrument_id: str) -> int:
+        feed = self.feeds.get(instrument_id)
+        return feed.row[START] if feed and feed.row else self.machine.time_ns
 
     def rolls(self, product: str) -> list[Roll]:
         mains = self._index.mains[product]

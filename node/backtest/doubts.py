@@ -59,6 +59,7 @@ def doubts(engine: BacktestHost, figures: Statistics) -> Iterator[tuple[str, str
             f"{requests} rejected with {name}, first at {_clock(time_ns)}: {message}",
             f"{count:,} 个请求被拒绝（{name}），首次在 {_clock(time_ns)}：{message}",
         )
+    yield from engine.trader.warnings.items()
     if engine.liquidations:
         time = _clock(engine.liquidations[0])
         yield f"The exchange began to liquidate the account at {time}.", f"交易所于 {time} 开始强行平仓。"

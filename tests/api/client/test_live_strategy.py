@@ -47,6 +47,9 @@ class Client:
     def accounts(self) -> list[Body]:
         return [Body(account_id="A1", account_name="main")]
 
+    def account(self, _: str) -> Body:
+        return Body(balance=10**6, available=10**6, margin=0)
+
     def instrument(self, name: str) -> Body:
         return Body(
             instrument_id=name, product="ru", price_tick=5, volume_multiple=10, volume_max=9, phase="continuous",

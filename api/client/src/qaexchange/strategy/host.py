@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from decimal import Decimal
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, runtime_checkable
 
 import msgspec
 
@@ -71,6 +71,16 @@ class Host(Protocol):
         """Return the main contracts of EXCHANGE.product so far, oldest first."""
 
     def contract(self, instrument_id: str) -> Contract: ...
+
+
+@runtime_checkable
+class BarHost(Protocol):
+    """A host that plays recorded bars. Without latency, no price comes between a callback and its requests."""
+
+    latency_ns: int
+
+    def bar_start_ns(self, instrument_id: str) -> int:
+        """Return the start of the contract's bar that has opened last."""
 
 
 class Watch:

@@ -69,6 +69,7 @@ class Trader:
         self.products: dict[str, Product] = {}  # by EXCHANGE.product
         self.placed: dict[str, Order] = {}  # the live orders, by the exchange's id
         self.requests = 0  # since the last tick
+        self.warnings: dict[str, str] = {}  # for a backtest's result, each with its Chinese text
         self.takes_bars = type(strategy).on_bar is not Strategy.on_bar
         self.takes_ticks = type(strategy).on_tick is not Strategy.on_tick
         self.takes_all_bars = type(strategy).on_all_bars is not Strategy.on_all_bars
@@ -535,9 +536,7 @@ class Trader:
         earlier, today = self.host.lots(name, direction == "SELL")
         if not earlier and not today:
             return []
-        for order, cancelled in self._alive.items():
-            if cancelled or order.instrument_id != name or order.direction != direction or order.offset == "OPEN":
-                continue
+        for order in self.closing_orders(name, direction):
             if order.offset == "CLOSETODAY":
                 today -= order.volume - order.filled_volume
             else:
@@ -546,6 +545,14 @@ class Trader:
         earlier = max(0, min(earlier, volume))
         parts: list[tuple[Offset, int]] = [("CLOSEYESTERDAY", earlier), ("CLOSETODAY", volume - earlier)]
         return [part for part in parts if part[1] > 0]
+
+    def closing_orders(self, name: str, direction: Direction) -> list[Order]:
+        """Return the live orders that close lots of a contract, and are not being cancelled."""
+        return [
+            order
+            for order, cancelled in self._alive.items()
+            if not cancelled and order.instrument_id == name and order.direction == direction and order.offset != "OPEN"
+        ]
 
 
 def _is_product(name: str, contract: Contract) -> bool:
