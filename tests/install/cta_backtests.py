@@ -106,8 +106,8 @@ def test_a_template_gets_ticks_and_its_own_ids(tmp_path: Path) -> None:
 
     backtest(Probe, write(tmp_path / "a.csv", RISING))
     assert seen == [
-        "WAITING", (True, 13_900, "NOTTRADED"), (True, 100_000, "REJECTED"), "TRIGGERED", (14_025, 2),
-        (False, 14_045, "ALLTRADED"), (True, 13_900, "CANCELLED"),
+        "WAITING", (True, 13_900, "NOTTRADED"), (True, 100_000, "REJECTED"), "TRIGGERED",
+        (False, 14_020, "ALLTRADED"), (14_025, 2), (True, 13_900, "CANCELLED"),
     ]  # fmt: skip
 
 

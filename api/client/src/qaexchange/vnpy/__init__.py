@@ -8,7 +8,7 @@ This is the only part of `qaexchange` that needs vn.py (`pip install 'qaexchange
 * `blotter`, `funds`, `quotes`, `contracts`: publish orders, funds and positions, ticks, and contracts.
 * `bars`: historical bars.
 * `cta`, `portfolio`: run vn.py's strategies in `qaexchange backtest` and `qaexchange run`, without the gateway.
-  They share `legs` and `variables`.
+  They share `legs`, `orders`, `offsets` and `variables`.
 * `translation`: conversion between the exchange's types and vn.py's.
 """
 

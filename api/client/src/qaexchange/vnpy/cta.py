@@ -5,15 +5,16 @@ from __future__ import annotations
 import dis
 from collections.abc import Callable
 from copy import copy
-from datetime import timedelta
+from datetime import datetime, timedelta
+from functools import partial
 from itertools import takewhile
 from typing import Any, Final
 
 from vnpy.trader.constant import Direction, Interval, Offset
-from vnpy.trader.object import BarData, TickData, TradeData
+from vnpy.trader.object import BarData, OrderData, TickData, TradeData
 from vnpy_ctastrategy.base import STOPORDER_PREFIX, EngineType, StopOrder, StopOrderStatus
 
-from qaexchange.strategy import Bar, Order, StrategyError
+from qaexchange.strategy import Bar, StrategyError
 from qaexchange.strategy.host import Trigger, Watch
 from qaexchange.vnpy.legs import Adapter, Leg, rounded, time_of
 from qaexchange.vnpy.variables import Variables
@@ -38,6 +39,7 @@ class CtaAdapter(Adapter):
                 f"a CtaTemplate trades one contract or product; choose it with --trade {self.instruments[0]}, "
                 "and repeat that option to run an instance for each"
             )
+        super().on_start()
         self._engines = [_Engine(self, watch) for watch in self.watches()]
         if len(self._engines) == 1:
             vars(self)["on_bar"] = self._engines[0].on_bar  # saves a call for each bar
@@ -59,21 +61,25 @@ class CtaAdapter(Adapter):
 
 
 class _Engine(Leg):
-    """One instance of the template, and the methods that it calls on its `CtaEngine`."""
+    """One instance of the template, and what it uses of its `cta_engine`."""
+
+    engine_type = EngineType.LIVE  # the templates' backtest branches assume that every order fills at once
 
     def __init__(self, adapter: CtaAdapter, watch: Watch) -> None:
         super().__init__(adapter, watch, by_product=False)
         self._only_bars = adapter.only_bars
         self._shown_stops: dict[str, StopOrder] = {}  # with adjusted prices, which a roll must not shift
+        self.capital = adapter.capital
+        self.size = watch.contract.volume_multiple
+        self.pricetick = watch.contract.price_tick
         self.template = adapter.kind(self, adapter.kind.__name__, self.vt_symbol, dict(adapter.setting))
         self._variables = Variables(self.template, [self])
-        self._takes_orders = True
 
     def initialize(self) -> None:
         template = self.template
         self._variables.load(lambda values, _: values["pos"])
         template.on_init()
-        self._takes_orders = not _is_empty(template.on_order)
+        self.takes_orders = not _is_empty(template.on_order)
         template.inited = True
         template.pos = self.watch.position
         for name, value in self._variables.saved.items():
@@ -93,11 +99,11 @@ class _Engine(Leg):
         if self._only_bars:
             if self.counted != self.watch.position:
                 self.check_pos()
+            self.adapter.bar_ns = bar.start_ns
             self.template.on_bar(self.bar_data(bar, self.scale))
 
-    def on_order(self, order: Order, number: str) -> None:
-        if self._takes_orders:
-            self.template.on_order(self.order_data(order, number))
+    def on_order(self, order: OrderData) -> None:
+        self.template.on_order(order)
 
     def on_trade(self, trade: TradeData) -> None:
         self.template.pos += trade.volume if trade.direction is _LONG else -trade.volume  # it may set `pos` itself
@@ -105,24 +111,40 @@ class _Engine(Leg):
 
     # Called by the template
 
+    @property
+    def datetime(self) -> datetime:
+        return self.adapter.time()
+
     def send_order(
-        self, cta: Any, direction: Direction, offset: Offset, price: float, volume: float, stop: bool, *_: bool
+        self,
+        cta: Any,
+        direction: Direction,
+        offset: Offset,
+        price: float,
+        volume: float,
+        stop: bool,
+        lock: bool = False,
+        net: bool = False,
     ) -> list[str]:
         if not stop:
-            return self.submit(direction, offset, self.real_price(price), round(volume))
+            return self.orders.send(direction, offset, price, volume, lock=lock, net=net, stop=False)
         adapter, watch = self.adapter, self.watch
-        name, now = f"{STOPORDER_PREFIX}.{next(adapter.numbers)}", time_of(self.trader.host.now_ns())
+        name, now = f"{STOPORDER_PREFIX}.{next(adapter.stop_numbers)}", adapter.time()
         shown = real = rounded(price, watch.contract.price_tick)
         order = waiting = StopOrder(cta.vt_symbol, direction, offset, shown, volume, name, cta.strategy_name, now)
         if adapter.adjust:
             self._shown_stops[name], waiting, real = order, copy(order), self.real_price(price)
-        watch.triggers[name] = Trigger(waiting, 1 if direction is _LONG else -1, real, self._fire)
+        fire = partial(self._fire, lock=lock, net=net) if lock or net else self._fire
+        watch.triggers[name] = Trigger(waiting, 1 if direction is _LONG else -1, real, fire)
         cta.on_stop_order(order)
         return [name]
 
-    def _fire(self, stop: StopOrder) -> None:
+    def _fire(self, stop: StopOrder, *, lock: bool = False, net: bool = False) -> None:
+        self.adapter.enter_bar(self.watch.contract.instrument_id)
         stop = self._shown_stops.get(stop.stop_orderid, stop)
-        stop.vt_orderids = self.submit(stop.direction, stop.offset, None, round(stop.volume))
+        stop.vt_orderids = self.orders.send(
+            stop.direction, stop.offset, stop.price, stop.volume, lock=lock, net=net, stop=True
+        )
         self._end_stop(stop.stop_orderid, StopOrderStatus.TRIGGERED)
 
     def _end_stop(self, name: Any, status: StopOrderStatus) -> None:
@@ -133,12 +155,12 @@ class _Engine(Leg):
     def cancel_order(self, cta: Any, vt_orderid: str) -> None:
         if vt_orderid in self.watch.triggers:
             self._end_stop(vt_orderid, _CANCELLED)
-        self.cancel(vt_orderid)
+        self.orders.cancel(vt_orderid)
 
     def cancel_all(self, cta: Any) -> None:
-        if self.ids:
-            for order in self.ids:
-                self.trader.cancel(order)
+        if self.orders.active:
+            for vt_orderid in list(self.orders.active):
+                self.orders.cancel(vt_orderid)
         if triggers := self.watch.triggers:
             for name in list(triggers):
                 if name in triggers:
@@ -159,7 +181,7 @@ class _Engine(Leg):
         return self.watch.contract.volume_multiple
 
     def get_engine_type(self) -> EngineType:
-        return EngineType.LIVE  # the templates' backtest branches assume that every order fills at once
+        return self.engine_type
 
     def write_log(self, text: str, cta: Any = None) -> None:
         self.trader.log(f"{self.key}: {text}" if len(self.adapter.instruments) > 1 else text)

@@ -10,23 +10,22 @@ from itertools import count
 from typing import Any, Final
 
 import msgspec
-from vnpy.trader.constant import Direction, Interval, Offset, Status
+from vnpy.trader.constant import Interval
 from vnpy.trader.object import BarData, OrderData, TickData, TradeData
 from vnpy.trader.utility import round_to
 
 from qaexchange.strategy import Bar, Fill, Order, Strategy, StrategyError, Tick
-from qaexchange.strategy.host import NEVER, Watch
+from qaexchange.strategy.host import NEVER, BarHost, Watch
 from qaexchange.strategy.products import product_key
 from qaexchange.strategy.records import HISTORY_MAX, MINUTE_NS
 from qaexchange.vnpy.bars import PERIODS
-from qaexchange.vnpy.translation import CHINA, DIRECTIONS, OFFSETS, STATUSES, symbol_of
+from qaexchange.vnpy.orders import GATEWAY, Orders
+from qaexchange.vnpy.translation import CHINA, symbol_of
 
-GATEWAY: Final = "QAEXCHANGE"
 _BASE: Final = datetime(2000, 1, 1, tzinfo=CHINA)  # adding is faster than converting; no summer time since 1991
 _BASE_NS: Final = int(_BASE.timestamp()) * 10**9
 _MINUTE: Final = timedelta(minutes=1)
 _MICROSECOND: Final = timedelta(microseconds=1)
-_FROM_EXCHANGE: Final[dict[str, Any]] = {name: own for own, name in (*DIRECTIONS.items(), *OFFSETS.items())}
 _INTERVALS: Final[dict[str, Interval]] = {period: interval for interval, period in PERIODS.items()}
 _TICK_PRICES: Final = (
     *("last_price", "open_price", "high_price", "low_price", "pre_close"),
@@ -71,8 +70,44 @@ class Adapter(Strategy):
         self.kind, self.setting, self.adjust = kind, setting, adjust
         self.only_bars = bool(bars)
         self.period = bars or self.period
-        self.numbers = count(1)  # for orders and stops
+        self.order_numbers = count(1)
+        self.stop_numbers = count(1)
+        self.trade_numbers = count(1)
+        self.bar_host: BarHost | None = None
+        self.bar_ns = 0  # on recorded bars, the start of the one that the current callback is about
+        self._has_rounded = False
         self.legs: dict[str, Leg] = {}  # by each contract that they have traded
+
+    def on_start(self) -> None:
+        host = self._trader.host
+        self.bar_host = host if isinstance(host, BarHost) else None
+        self.capital = host.funds().balance
+        self.interval = _INTERVALS.get(self.period, Interval.MINUTE)
+
+    def time(self) -> datetime:
+        """Return the time as vn.py's backtesters have it, which on recorded bars is the start of a bar."""
+        return time_of(self.bar_ns if self.bar_host and self.bar_ns else self._trader.host.now_ns())
+
+    def enter_bar(self, instrument_id: str) -> None:
+        """Move `time` to the bar in which a contract is trading."""
+        if self.bar_host:
+            self.bar_ns = self.bar_host.bar_start_ns(instrument_id)
+
+    def time_of_fill(self, fill: Fill) -> datetime:
+        return self.time() if self.bar_host else time_of(fill.time_ns)
+
+    def warn_of_fraction(self, volume: float, lots: int) -> None:
+        if self._has_rounded:
+            return
+        self._has_rounded = True
+        text = (
+            f"The strategy ordered fractions of a lot, which were rounded: the first from {volume} to {lots}. "
+            "vn.py rounds them when it trades live, but not in its backtests."
+        )
+        self._trader.warnings[text] = (
+            f"策略的委托手数不是整数，已取整：首次由 {volume} 取为 {lots}。vn.py 实盘也会取整，但其回测不会。"
+        )
+        self.log(text)
 
     def watches(self) -> list[Watch]:
         """Return the contracts that need a leg. Raises StrategyError."""
@@ -109,23 +144,20 @@ class Adapter(Strategy):
         if leg := self.legs.get(order.instrument_id):
             if order.status == "Rejected":
                 leg.counted = NEVER  # a roll may have lost its new lots
-            if order in leg.ids:  # like vn.py, ignore the account's other orders and their fills
-                leg.on_order(order, leg.ids[order] if order.alive else leg.ids.pop(order))
+            self.enter_bar(order.instrument_id)
+            leg.orders.on_order(order)
 
     def on_fill(self, fill: Fill) -> None:
         if leg := self.legs.get(fill.instrument_id):
-            for order, number in leg.ids.items():
-                if order.order_id == fill.order_id:
-                    leg.counted += fill.volume if fill.direction == "BUY" else -fill.volume
-                    leg.on_trade(leg.trade_data(fill, number))
-                    leg.save()
-                    return
+            self.enter_bar(fill.instrument_id)
+            leg.orders.on_fill(fill)
 
 
 class Leg(ABC):
     """Converts one contract's data and orders. For a product, it follows the main contract under one symbol."""
 
     template: Any
+    takes_orders = True  # False if the template would ignore them
 
     def __init__(self, adapter: Adapter, watch: Watch, *, by_product: bool) -> None:
         """Add the leg to its adapter. With `by_product`, a product's symbol is its code, and not its first month."""
@@ -136,11 +168,11 @@ class Leg(ABC):
         self.key = self.product.key if self.product else name
         self.symbol, self.exchange = symbol_of(self.key if by_product else name)
         self.vt_symbol = f"{self.symbol}.{self.exchange.value}"
-        self.ids: dict[Order, str] = {}  # of the live orders
+        self.orders = Orders(self)
         self.counted = watch.position  # the account's position, as far as the template's `pos` is known to fit it
         self.scale: Scale | None = None  # None: the template sees the market's prices
         self.scaled_ns = self.product.rolls[-1][0] if self.product else 0  # the last roll that `scale` covers
-        self._interval = _INTERVALS.get(adapter.period, Interval.MINUTE)
+        self.interval = adapter.interval
         self._blank_tick = vars(TickData(GATEWAY, self.symbol, self.exchange, adapter.now()))
         self._bar_ns, self._bar_time = _BASE_NS, _BASE
         self._prices_due_ns = 0
@@ -153,7 +185,7 @@ class Leg(ABC):
     def set_pos(self, lots: float) -> None: ...
 
     @abstractmethod
-    def on_order(self, order: Order, number: str) -> None: ...
+    def on_order(self, order: OrderData) -> None: ...
 
     @abstractmethod
     def on_trade(self, trade: TradeData) -> None: ...
@@ -183,6 +215,7 @@ class Leg(ABC):
 
     def check_pos(self) -> None:
         """Cut `pos` to the lots that the account holds, after a liquidation, an expiry, a bust or a manual trade."""
+        self.orders.show_waiting_fills()
         self.counted = self.watch.position
         held = sum(self.trader.host.lots(self.watch.contract.instrument_id, self.pos > 0)) + abs(self.watch.carry)
         self.set_pos(max(-held, min(held, self.pos)))
@@ -195,43 +228,18 @@ class Leg(ABC):
 
     # Orders
 
+    def rounded(self, price: float) -> float:
+        return rounded(price, self.watch.contract.price_tick)
+
     def real_price(self, price: float) -> float:
         return rounded(self.scale.real(price) if self.scale else price, self.watch.contract.price_tick)
 
-    def submit(self, direction: Direction, offset: Offset, price: float | None, volume: int) -> list[str]:
-        """Send an order at a real price. One that closes becomes two if it needs both earlier lots and today's."""
-        trader, side, kind = self.trader, DIRECTIONS[direction], OFFSETS[offset]
-        name, parts = self.watch.contract.instrument_id, [(kind, volume)]
-        if kind == "CLOSE":
-            free = trader.closing(name, side, volume)
-            parts = free if sum(dict(free).values()) == volume else parts
-        ids = []
-        for kind, lots in parts:
-            self.ids[trader.submit(name, side, kind, lots, price, {})] = number = str(next(self.adapter.numbers))
-            ids.append(f"{GATEWAY}.{number}")
-        return ids
-
-    def cancel(self, vt_orderid: str) -> None:
-        for order, number in self.ids.items():
-            if vt_orderid == f"{GATEWAY}.{number}":
-                self.trader.cancel(order)
+    def cancels_at_once(self) -> bool:
+        """Return True if an order that is cancelled now cannot trade any more."""
+        host = self.adapter.bar_host
+        return host is not None and not host.latency_ns
 
     # vn.py's records
-
-    def order_data(self, order: Order, number: str) -> OrderData:
-        price = self.scale.shown(order.price) if self.scale and order.price else order.price or 0
-        return OrderData(
-            GATEWAY, self.symbol, self.exchange, number, direction=_FROM_EXCHANGE[order.direction],
-            offset=_FROM_EXCHANGE[order.offset], price=price, volume=order.volume, traded=order.filled_volume,
-            status=STATUSES.get(order.status, Status.REJECTED), datetime=time_of(self.trader.host.now_ns()),
-        )  # fmt: skip
-
-    def trade_data(self, fill: Fill, number: str) -> TradeData:
-        price = self.scale.shown(fill.price) if self.scale else fill.price
-        return TradeData(
-            GATEWAY, self.symbol, self.exchange, number, fill.trade_id, _FROM_EXCHANGE[fill.direction],
-            _FROM_EXCHANGE[fill.offset], price, fill.volume, time_of(fill.time_ns),
-        )  # fmt: skip
 
     def tick_data(self, tick: Tick) -> TickData:
         if tick.time_ns >= self._prices_due_ns:
@@ -263,7 +271,7 @@ class Leg(ABC):
         data, self._bar_ns = _new(BarData), bar.start_ns
         data.gateway_name, data.datetime = GATEWAY, self._bar_time
         data.symbol, data.exchange = self.symbol, self.exchange
-        data.vt_symbol, data.interval = self.vt_symbol, self._interval
+        data.vt_symbol, data.interval = self.vt_symbol, self.interval
         data.open_price, data.close_price = bar.open, bar.close
         data.high_price, data.low_price = bar.high, bar.low
         data.volume, data.turnover, data.open_interest = bar.volume, bar.turnover, bar.open_interest
@@ -276,6 +284,8 @@ class Leg(ABC):
 
     def history(self, interval: Interval) -> Iterator[BarData]:
         """Yield the finished bars, newest first. If prices are adjusted, each day has those of its main contract."""
+        if interval not in PERIODS:
+            raise ValueError(f"interval is {interval}; it must be one of {', '.join(map(str, PERIODS))}")
         adjust, host, period, scale = self.adapter.adjust, self.trader.host, PERIODS[interval], self.scale
         product = self.product if adjust else None
         mains = product.rolls if product else [(0, self.watch.contract.instrument_id)]

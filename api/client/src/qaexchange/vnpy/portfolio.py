@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import heapq
+from datetime import datetime
 from itertools import groupby, islice
 from operator import attrgetter
 from typing import Any
 
 from vnpy.trader.constant import Direction, Interval, Offset
-from vnpy.trader.object import TradeData
+from vnpy.trader.object import OrderData, TradeData
 from vnpy_portfoliostrategy import StrategyTemplate
 from vnpy_portfoliostrategy.base import EngineType
 
-from qaexchange.strategy import Bar, Order
+from qaexchange.strategy import Bar
 from qaexchange.strategy.host import Watch
 from qaexchange.vnpy.legs import Adapter, Leg
 from qaexchange.vnpy.variables import Variables
@@ -20,6 +21,7 @@ from qaexchange.vnpy.variables import Variables
 
 class PortfolioAdapter(Adapter):
     def on_start(self) -> None:
+        super().on_start()
         kind: Any = self.kind
         self.only_bars |= kind.on_tick is StrategyTemplate.on_tick  # it would never see a price
         self._engine = _Engine(self)
@@ -35,11 +37,14 @@ class PortfolioAdapter(Adapter):
 
     def on_all_bars(self, bars: dict[str, Bar]) -> None:
         shown = {}
+        start_ns = 0
         for leg in self._engine.legs.values():
             if leg.counted != leg.watch.position:
                 leg.check_pos()
             if bar := bars.get(leg.watch.key):
                 shown[leg.vt_symbol] = leg.bar_data(bar, leg.scale)
+                start_ns = bar.start_ns
+        self.bar_ns = start_ns
         self._engine.template.on_bars(shown)
 
 
@@ -55,8 +60,15 @@ class _Leg(Leg):
     def set_pos(self, lots: float) -> None:
         self.template.pos_data[self.vt_symbol] = lots
 
-    def on_order(self, order: Order, number: str) -> None:
-        self.template.update_order(self.order_data(order, number))
+    def cancels_at_once(self) -> bool:
+        """Outside `on_bars`, the callback may be about another contract, while this one has yet to play its bar."""
+        if not super().cancels_at_once():
+            return False
+        host = self.trader.host
+        return bool(self.trader.delivering or host.quote(self.watch, True) or host.quote(self.watch, False))
+
+    def on_order(self, order: OrderData) -> None:
+        self.template.update_order(order)
 
     def on_trade(self, trade: TradeData) -> None:
         self.template.update_trade(trade)
@@ -66,12 +78,19 @@ class _Leg(Leg):
 
 
 class _Engine:
-    """The template, and the methods that it calls on its `StrategyEngine`."""
+    """The template, and what it uses of its `strategy_engine`."""
+
+    engine_type = EngineType.LIVE  # as for a CtaTemplate
 
     def __init__(self, adapter: PortfolioAdapter) -> None:
         self._adapter = adapter
         legs = [_Leg(adapter, watch, self) for watch in adapter.watches()]
         self.legs = {leg.vt_symbol: leg for leg in legs}
+        self.vt_symbols = list(self.legs)
+        self.capital = adapter.capital
+        self.interval = adapter.interval
+        self.sizes = {leg.vt_symbol: leg.watch.contract.volume_multiple for leg in legs}
+        self.priceticks = {leg.vt_symbol: leg.watch.contract.price_tick for leg in legs}
         self.template = adapter.kind(self, adapter.kind.__name__, list(self.legs), dict(adapter.setting))
         for leg in legs:
             leg.template = self.template
@@ -98,15 +117,26 @@ class _Engine:
 
     # Called by the template
 
+    @property
+    def datetime(self) -> datetime:
+        return self._adapter.time()
+
     def send_order(
-        self, _: Any, vt_symbol: str, direction: Direction, offset: Offset, price: float, volume: float, *__: bool
+        self,
+        strategy: Any,
+        vt_symbol: str,
+        direction: Direction,
+        offset: Offset,
+        price: float,
+        volume: float,
+        lock: bool = False,
+        net: bool = False,
     ) -> list[str]:
-        leg = self._leg(vt_symbol)
-        return leg.submit(direction, offset, leg.real_price(price), round(volume))
+        return self._leg(vt_symbol).orders.send(direction, offset, price, volume, lock=lock, net=net, stop=False)
 
     def cancel_order(self, strategy: Any, vt_orderid: str) -> None:
         for leg in self.legs.values():
-            leg.cancel(vt_orderid)
+            leg.orders.cancel(vt_orderid)
 
     def load_bars(self, strategy: Any, days: int, interval: Interval) -> None:
         """Replay the last `days` dates that have bars. vn.py's portfolio backtester skips holidays too."""
@@ -124,7 +154,7 @@ class _Engine:
         return self._leg(vt_symbol).watch.contract.volume_multiple
 
     def get_engine_type(self) -> EngineType:
-        return EngineType.LIVE  # as for a CtaTemplate
+        return self.engine_type
 
     def write_log(self, text: str, strategy: Any = None) -> None:
         self._adapter.log(text)

@@ -1,0 +1,204 @@
+"""A template's orders, and their callbacks in vn.py's sequence: not traded, all traded, and then the trade.
+
+The exchange may need several orders for one of the template's (`offsets`). The template sees only the one that it sent.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import datetime
+from itertools import groupby
+from operator import attrgetter
+from typing import TYPE_CHECKING, Final
+
+from vnpy.trader.constant import Direction, Offset, OrderType, Status
+from vnpy.trader.object import OrderData, TradeData
+
+from qaexchange.strategy import Fill, Order
+from qaexchange.strategy.host import NEVER, Change
+from qaexchange.vnpy import offsets
+from qaexchange.vnpy.translation import DIRECTIONS, OFFSETS
+
+if TYPE_CHECKING:
+    from qaexchange.vnpy.legs import Leg
+
+GATEWAY: Final = "QAEXCHANGE"
+# Reading a member of an enum is slow.
+_LIMIT: Final = OrderType.LIMIT
+_NO_OFFSET: Final = Offset.NONE
+_SUBMITTING: Final = Status.SUBMITTING
+_NOT_TRADED: Final = Status.NOTTRADED
+_ALL_TRADED: Final = Status.ALLTRADED
+_price: Final = attrgetter("price")
+
+
+@dataclass(eq=False, slots=True)
+class SentOrder:
+    """An order as the template sent it."""
+
+    number: str
+    direction: Direction
+    offset: Offset
+    price: float
+    volume: int
+    time: datetime
+    from_stop: bool
+    status: Status = _SUBMITTING  # the last one that the template was told
+    traded: int = 0  # as far as the template was told
+    parts: list[Order] = field(default_factory=list)  # the exchange's orders, until their ends are reported
+    fills: list[Fill] = field(default_factory=list)  # that the template has yet to see
+
+
+class Orders:
+    """The orders of one leg."""
+
+    def __init__(self, leg: Leg) -> None:
+        self._leg = leg
+        self._adapter = leg.adapter
+        self._trader = leg.trader
+        self.active: dict[str, SentOrder] = {}  # by vt_orderid, until the template is told of their end
+        self._owners: dict[Order, SentOrder] = {}  # by each of their parts
+
+    # Called by the template
+
+    def send(
+        self, direction: Direction, offset: Offset, price: float, volume: float, *, lock: bool, net: bool, stop: bool
+    ) -> list[str]:
+        """Send a limit order, or with `stop` the order of a triggered stop, which takes any price."""
+        adapter, trader, watch = self._adapter, self._trader, self._leg.watch
+        side = DIRECTIONS[direction]
+        lots = round(volume)
+        if lots != volume:
+            adapter.warn_of_fraction(volume, lots)
+        if lock:
+            parts = offsets.lock_parts(trader, watch, side, lots)
+        elif net or offset is _NO_OFFSET:
+            parts = offsets.net_parts(trader, watch, side, lots)
+        else:
+            parts = offsets.plain_parts(trader, watch, side, OFFSETS[offset], lots)
+        shown_price = self._leg.rounded(price)
+        limit = None if stop else self._leg.real_price(price)
+        number = str(next(adapter.order_numbers))
+        sent = SentOrder(number, direction, offset, shown_price, lots, adapter.time(), stop)
+        for part_offset, part_lots in parts:
+            part = trader.submit(watch.contract.instrument_id, side, part_offset, part_lots, limit, {})
+            sent.parts.append(part)
+            self._owners[part] = sent
+        vt_orderid = f"{GATEWAY}.{number}"
+        self.active[vt_orderid] = sent
+        return [vt_orderid]
+
+    def cancel(self, vt_orderid: str) -> None:
+        """Cancel an order. If it can no longer trade, tell the template at once, as vn.py's backtesters do."""
+        sent = self.active.get(vt_orderid)
+        if sent is None:
+            return
+        parts = [part for part in sent.parts if part.alive]
+        if not parts or sent.from_stop or sent.fills or not self._leg.cancels_at_once():
+            for part in parts:
+                self._trader.cancel(part)
+            return
+        del self.active[vt_orderid]
+        bar_ns = self._adapter.bar_ns
+        for part in parts:
+            if part.status == "Pending":  # it would trade before its cancel arrived
+                self._trader.report((), [Change(part, "Cancelled", part.volume, 0, part.price, "by_client")])
+            else:
+                self._trader.cancel(part)
+        self._adapter.bar_ns = bar_ns  # the report has moved it
+        self._show(sent, Status.CANCELLED)
+
+    # Called by the trader. Like vn.py, ignore the account's other orders and their fills.
+
+    def on_order(self, part: Order) -> None:
+        sent = self._owners.get(part)
+        if sent is None:
+            return
+        if part.alive:
+            self._show_accepted(sent)
+            return
+        del self._owners[part]
+        sent.parts.remove(part)
+        if sent.parts:
+            return
+        if sent.fills:
+            self._show_fills(sent)
+        if self.active.pop(f"{GATEWAY}.{sent.number}", None):
+            is_rejected = part.status == "Rejected" and sent.status is _SUBMITTING
+            self._show(sent, Status.REJECTED if is_rejected else Status.CANCELLED)
+
+    def on_fill(self, fill: Fill) -> None:
+        for part, sent in self._owners.items():  # noqa: B007 (used after the loop)
+            if part.order_id == fill.order_id:
+                break
+        else:
+            return
+        sent.fills.append(fill)
+        if self._adapter.bar_host and len(sent.parts) > 1:
+            # On bars, the other parts follow at the same price, and the template gets one trade for all.
+            self._leg.counted = NEVER  # if they do not, `check_pos` shows this fill before the next bar
+        else:
+            self._leg.counted += fill.volume if fill.direction == "BUY" else -fill.volume
+            self._show_fills(sent)
+
+    def show_waiting_fills(self) -> None:
+        for sent in list(self.active.values()):
+            if sent.fills:
+                self._show_fills(sent)
+
+    # The template's callbacks
+
+    def _show_accepted(self, sent: SentOrder) -> None:
+        if sent.status is _SUBMITTING and not sent.from_stop:
+            self._show(sent, _NOT_TRADED)
+
+    def _show_fills(self, sent: SentOrder) -> None:
+        leg = self._leg
+        self._show_accepted(sent)
+        fills = sent.fills
+        sent.fills = []
+        for price, group in groupby(fills, _price):
+            lots = 0
+            for fill in group:
+                lots += fill.volume
+            sent.traded += lots
+            if sent.traded < sent.volume:
+                self._show(sent, Status.PARTTRADED)
+            else:
+                self.active.pop(f"{GATEWAY}.{sent.number}", None)
+                self._show(sent, _ALL_TRADED)
+            trade = TradeData(
+                gateway_name=GATEWAY,
+                symbol=leg.symbol,
+                exchange=leg.exchange,
+                orderid=sent.number,
+                tradeid=str(next(self._adapter.trade_numbers)),
+                direction=sent.direction,
+                offset=sent.offset,
+                price=leg.scale.shown(price) if leg.scale else price,
+                volume=lots,
+                datetime=self._adapter.time_of_fill(fill),
+            )
+            leg.on_trade(trade)
+            leg.save()
+
+    def _show(self, sent: SentOrder, status: Status) -> None:
+        leg = self._leg
+        sent.status = status
+        if not leg.takes_orders:
+            return
+        order = OrderData(
+            gateway_name=GATEWAY,
+            symbol=leg.symbol,
+            exchange=leg.exchange,
+            orderid=sent.number,
+            type=_LIMIT,
+            direction=sent.direction,
+            offset=sent.offset,
+            price=sent.price,
+            volume=sent.volume,
+            traded=sent.traded,
+            status=status,
+            datetime=sent.time,
+        )
+        leg.on_order(order)
