@@ -10,8 +10,8 @@ from __future__ import annotations
 import struct
 from bisect import bisect_left
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable, Sequence
-from operator import itemgetter
+from collections.abc import Callable, Iterator, Sequence
+from operator import itemgetter, mul
 from typing import BinaryIO, Final
 
 from msgspec.structs import replace
@@ -20,7 +20,8 @@ from node.backtest import bar_store
 from node.backtest.bar_feed import BarFeed, Series
 from node.backtest.bar_fills import BarFills
 from node.backtest.bar_gaps import BarGaps
-from node.backtest.bar_store import CLOSE, ENDS, HIGH, LOW, OPEN, OPENS, START
+from node.backtest.bar_steps import Steps
+from node.backtest.bar_store import CLOSE, ENDS, HIGH, LOW, OPEN, OPENS, START, PackedRows
 from node.backtest.costs import Costs
 from node.backtest.host import BacktestHost
 from node.backtest.markets import Market
@@ -68,6 +69,8 @@ class BarEngine(BacktestHost):
         self._steps: dict[BarFeed, list[int]] = {}  # the days of each schedule that are yet to come, latest first
         self._volumes = Counter[str]()
         self._sample_ns = 0
+        # The last day's steps, with their player and instruments, while their last bars have yet to be delivered.
+        self._unfinished: tuple[Steps, Iterator[None], Sequence[str]] | None = None
         self._roll_due = False  # after the callbacks and stops of this open
         self.attach(strategy)
         for name in self.trader.watches.keys() & market.series:
@@ -128,6 +131,7 @@ class BarEngine(BacktestHost):
                 if not in_use and all(watch is not product.main for product in trader.products.values()):
                     self._delist(name)
                     continue
+            feed.packs_rows = trader.day_player is not None
             feed.begin_day(day, trader.strategy.period if trader.takes_bars and watch.key else "")
         if len(self._known) < len(trader.watches):
             self._unlisted += ((self.terms(name).listing_day, name) for name in trader.watches.keys() - self._known)
@@ -293,6 +297,9 @@ class BarEngine(BacktestHost):
         for series in self._series_feeds.values():
             if series.next_month:
                 rolling[series.rows[0][OPENS]].append(series)
+        if not rolling and (steps := self._steps_of(feeds)):
+            self._play_steps(feeds, steps)
+            return
         if not feeds:
             self.machine.time_ns = moment(day_number(self.machine.trading_day), 15 * 3_600)
         elif len(feeds) == 1 and not rolling:
@@ -311,6 +318,90 @@ class BarEngine(BacktestHost):
                 self._trade_at_open(opens[time_ns])
             else:
                 self._close(time_ns, closes[time_ns])
+
+    def _steps_of(self, feeds: list[BarFeed]) -> Steps | None:
+        """Return the day's steps, if `_play_steps` can play it."""
+        rows = {}
+        for feed in feeds:
+            if not isinstance(feed.rows, PackedRows) or feed.today is None:
+                return None
+            if feed.today.period != PERIODS[self.trader.strategy.period]:
+                return None
+            rows[feed] = feed.rows
+        if not rows:
+            return None
+        steps = Steps(rows)
+        return steps if steps.are_in_step else None
+
+    def _play_steps(self, feeds: list[BarFeed], steps: Steps) -> None:
+        """Do the work of `_play`, but only deliver the bars and record the equity while nothing can trade."""
+        machine, trader, account = self.machine, self.trader, self.account
+        sample, pack = self.equity.frombytes, _SAMPLE.pack
+        instruments = trader.strategy.instruments
+        assert trader.day_player is not None
+        player = trader.day_player(steps.starts, [steps.bar_values(self.feeds.get(name)) for name in instruments])
+        last = len(steps.opens) - 1
+        waits = True  # something must happen before the next bars are delivered
+        rests = False  # an order may trade in the next step
+        counted_fills = -1
+        base = margin = 0
+        slopes: list[int] = []
+        trading = feeds
+        for step, now_ns, ends_ns, closes in zip(range(last + 1), steps.opens, steps.ends, steps.closes(), strict=True):
+            machine.time_ns = now_ns
+            trader.requests = 0
+            if waits:
+                trading = steps.open(step)
+                if account.liquidating or any(feed.waiting or feed.watch.carry for feed in trading):
+                    self._catch_up(trading, roll=False)
+                    self._roll_due = True
+            if step:
+                next(player)
+            else:
+                self._deliver_yesterdays_last_bars()
+            if waits or rests or trader.requests or step == last:
+                if not waits:
+                    trading = steps.open(step)
+                self._trade_at_open(trading)
+                must_close = step == last or bool(account.live) or self._waits(feeds)
+                if must_close:
+                    self._close(ends_ns - EDGE_NS, trading)
+                waits = must_close and self._waits(feeds)
+                rests = bool(account.live)
+                if counted_fills != len(self.fills):  # between two fills, the balance is linear in the prices
+                    counted_fills = len(self.fills)
+                    slopes = [feed.watch.position * feed.instrument.tick_value for feed in feeds]
+                    base = account.balance() - sum(map(mul, slopes, [feed.instrument.last_ticks for feed in feeds]))
+                    margin = account.margin
+                if must_close:
+                    continue
+            balance = sum(map(mul, slopes, closes), base)
+            if balance <= margin:
+                self._close(ends_ns - EDGE_NS, steps.open(step))
+                waits = account.liquidating
+            elif ends_ns >= self._sample_ns:
+                sample(pack(ends_ns, balance, margin))
+                self._sample_ns = ends_ns + MINUTE_NS
+        steps.mark_delivered(last)
+        self._unfinished = steps, player, instruments
+        for feed in feeds:
+            feed.series.clear()  # or they would build each day's bars again
+
+    def _waits(self, feeds: list[BarFeed]) -> bool:
+        """Return True if a liquidation, a roll or a request waits for a price."""
+        for feed in feeds:
+            if feed.waiting or feed.watch.carry:
+                return True
+        return bool(self.account.liquidating or self.trader.rolling.held)
+
+    def _deliver_yesterdays_last_bars(self) -> None:
+        if self._unfinished is not None:
+            steps, player, instruments = self._unfinished
+            if instruments == self.trader.strategy.instruments:  # after a roll, the bars are the new month's
+                steps.mark_delivered(len(steps.opens))
+                next(player)
+                return
+        self._deliver_all_bars()
 
     def _play_alone(self, feed: BarFeed) -> None:
         """Play the day of the only contract that trades."""
@@ -463,6 +554,7 @@ class BarEngine(BacktestHost):
         self._fills.drain()
 
     def _deliver_all_bars(self) -> None:
+        self._unfinished = None
         self.trader.deliver_all_bars([feed.watch for feed in self.feeds.values()])
 
     def _check_risk(self, balance: int) -> None:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import deque
-from itertools import groupby
-from operator import attrgetter, itemgetter
+from collections.abc import Iterator, Sequence
+from itertools import groupby, repeat
+from operator import attrgetter, itemgetter, mul, truediv
 from typing import BinaryIO, Final
 
 from node.backtest import bar_store
@@ -20,6 +21,7 @@ from node.backtest.bar_store import (
     START,
     TURNOVER,
     VOLUME,
+    PackedRows,
     Row,
     StoredContract,
     StoredDay,
@@ -30,7 +32,7 @@ from node.exchange.trading_day.calendar import day_number, is_weekday, moment
 from node.exchange.types import MONEY_SCALE
 from node.playback.disguise import LIMIT_PERCENT_MIN
 from node.recordings.model import DAILY
-from qaexchange.strategy.host import NEVER, Request, Watch
+from qaexchange.strategy.host import NEVER, BarValues, Request, Watch
 from qaexchange.strategy.records import SECOND_NS, Bar, DayPrices, Tick
 
 PRICES_MAX: Final = 10_000
@@ -64,7 +66,7 @@ class Series:
         self.bars: list[Bar] = []
         self.ends: list[int] = []
 
-    def extend(self, last: int, rows: list[Row] | None = None) -> int:
+    def extend(self, last: int, rows: Sequence[Row] | None = None) -> int:
         """Move on to the days before `last`, and return the number of new bars. `rows` are those of the last day."""
         while len(self._sizes) > 2 and len(self.bars) - self._sizes[0] >= self._wanted:
             size = self._sizes.popleft()
@@ -103,7 +105,7 @@ class Series:
         first = bisect_left(self.bars, start_ns, key=_start)
         return self.bars[first : min(first + count, bisect_right(self.ends, now_ns))]
 
-    def _read(self, day: StoredDay, rows: list[Row] | None) -> tuple[list[Bar], list[int]]:
+    def _read(self, day: StoredDay, rows: Sequence[Row] | None) -> tuple[list[Bar], list[int]]:
         if self._period % day.period and self._period != DAILY:
             return [], []
         rows = rows or bar_store.read_rows(self._file, day)
@@ -121,7 +123,7 @@ class Series:
         return bars, [day.over_ns] * len(rows) if self._period == DAILY else list(map(_ends, rows))
 
 
-def _merged(rows: list[Row], period: int, day: StoredDay) -> list[Row]:
+def _merged(rows: Sequence[Row], period: int, day: StoredDay) -> list[Row]:
     length, midnight = period * SECOND_NS, moment(day_number(day.trading_day), 0)
     longer: list[Row] = []
     for start_ns, group in groupby(rows, lambda row: midnight if period == DAILY else row[START] // length * length):
@@ -141,7 +143,7 @@ class BarFeed:
         self.days = bar_store.read_days(file, stored)
         self.place = bisect_left(self.days, (day,))  # the number of days that have begun
         self.today: StoredDay | None = None
-        self.rows: list[Row] = []  # today's
+        self.rows: Sequence[Row] = []  # today's
         self.opened = self.closed = 0  # how many of them have opened and closed
         self.row: Row = ()  # the last one that has opened
         self.priced_ns = 0
@@ -149,6 +151,8 @@ class BarFeed:
         self.due: deque[tuple[int, Bar]] = deque()  # for `on_bar`, with their ends
         self.resting: dict[str, Order] = {}
         self.waiting: deque[tuple[int, Request]] = deque()  # for the next price, with their times of arrival
+        self.packs_rows = False  # for `Steps`
+        self._money = _Money(instrument.tick_units)
         self._lots = self._interest = 0  # of the last bar before today
         self._totals = (0, 0, NEVER, 0, 0)  # the rows counted, and their high, low, volume and turnover
         if self.place:
@@ -179,7 +183,8 @@ class BarFeed:
         """Read the day's rows, and queue its bars of `period` for `on_bar`."""
         if self.place < len(self.days) and (day := self.days[self.place]).trading_day == trading_day:
             self.place += 1
-            self.today, self.rows = day, bar_store.read_rows(self._file, day)
+            read_rows = PackedRows if self.packs_rows and day.rows > 1 else bar_store.read_rows
+            self.today, self.rows = day, read_rows(self._file, day)
             if self._stored.pauses and self.rows and self.days[self.place - 2].trading_day in self._stored.pauses:
                 self.instrument.pre_close_ticks = self.instrument.pre_settlement_ticks = self.rows[0][OPEN]
             self.set_limits(day)
@@ -197,6 +202,16 @@ class BarFeed:
 
     def opening_ticks(self) -> int:
         return self.rows[0][OPEN] if self.opened else 0
+
+    def bar_values(self, rows: PackedRows) -> Iterator[BarValues]:
+        """Yield the values that today's bars have in a `Series`."""
+        instrument = self.instrument
+        if instrument.tick_units != self._money.tick_units:
+            self._money = _Money(instrument.tick_units)
+        prices = [map(self._money.__getitem__, rows.column(field)) for field in (OPEN, HIGH, LOW, CLOSE)]
+        units = map(mul, rows.column(TURNOVER), repeat(float(instrument.tick_value)))
+        turnovers = map(truediv, units, repeat(float(MONEY_SCALE)))
+        return zip(*prices, rows.column(VOLUME), turnovers, rows.column(INTEREST), strict=True)
 
     def end_day(self) -> None:
         """Set the settlement price: the files' own, or else the close."""

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import struct
+from array import array
 from bisect import bisect_left, bisect_right
+from collections.abc import Iterator, Sequence
 from operator import itemgetter
 from pathlib import Path
-from typing import BinaryIO, Final, NamedTuple
+from typing import Any, BinaryIO, Final, NamedTuple
 
 import msgspec
 
@@ -72,6 +74,29 @@ class BarIndex(msgspec.Struct):
     size: int = 0
     # The products whose only data is a series that names its months. Their days point to the rows of those months.
     series: dict[str, StoredContract] = {}
+
+
+class PackedRows(Sequence[Row]):
+    """A day's rows, which are unpacked only on request. That pays if most of them are read only by column."""
+
+    def __init__(self, file: BinaryIO, day: StoredDay) -> None:
+        file.seek(day.offset)
+        self._data = file.read(day.rows * ROW.size)
+        self._offsets = range(0, len(self._data), ROW.size)
+
+    def __len__(self) -> int:
+        return len(self._offsets)
+
+    def __iter__(self) -> Iterator[Row]:
+        return ROW.iter_unpack(self._data)
+
+    def __getitem__(self, place: Any) -> Any:
+        if type(place) is slice:
+            return [ROW.unpack_from(self._data, offset) for offset in self._offsets[place]]
+        return ROW.unpack_from(self._data, self._offsets[place])
+
+    def column(self, field: int) -> Sequence[int]:
+        return array("d" if field == TURNOVER else "q", self._data)[field :: INTEREST + 1]
 
 
 def read_days(file: BinaryIO, contract: StoredContract) -> list[StoredDay]:

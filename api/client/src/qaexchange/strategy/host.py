@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from decimal import Decimal
 from typing import Any, Final, Protocol, runtime_checkable
 
@@ -14,6 +14,11 @@ from qaexchange.strategy.records import Bar, Book, Contract, DayPrices, Funds, O
 NEVER: Final = 2**63
 
 Roll = tuple[int, str]  # the time from which a contract is its product's main contract, and its id
+BarValues = tuple[float, float, float, float, int, float, int]  # a bar's fields from `open` on
+# A faster `on_all_bars` for a whole day. It gets the start of each period, and for each of the strategy's `instruments`
+# the values of those bars, or None for a missing one. It delivers one period at each step of its result.
+# Meanwhile, the strategy must ask the host for no price or money, and have no target or stop.
+DayPlayer = Callable[[Sequence[int], Sequence[Iterator[BarValues | None]]], Iterator[None]]
 
 
 class Trigger(msgspec.Struct, eq=False):

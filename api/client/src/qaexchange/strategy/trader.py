@@ -19,7 +19,7 @@ import msgspec
 
 from qaexchange.requests import Direction, NewOrder, Offset
 from qaexchange.strategy.base import Strategy
-from qaexchange.strategy.host import Change, Host, Request, Watch
+from qaexchange.strategy.host import Change, DayPlayer, Host, Request, Watch
 from qaexchange.strategy.products import ADJUSTMENTS, Product, product_key
 from qaexchange.strategy.records import (
     HISTORY_MAX,
@@ -73,6 +73,7 @@ class Trader:
         self.takes_bars = type(strategy).on_bar is not Strategy.on_bar
         self.takes_ticks = type(strategy).on_tick is not Strategy.on_tick
         self.takes_all_bars = type(strategy).on_all_bars is not Strategy.on_all_bars
+        self.day_player: DayPlayer | None = None  # a host may use it instead of `on_all_bars`
         self.rolls_all = roll or self.takes_all_bars
         self.rolled_lots: Callable[[Watch, Watch], int] = lambda old, _: old.position + old.expired + old.carry
         self._names: dict[str, Watch] = {}
