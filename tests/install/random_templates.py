@@ -36,8 +36,8 @@ class Recorder:
     `mode` is "plain", "net" or "lock". With `crowded`, several orders may trade in one bar.
     """
 
-    parameters = ["seed", "mode", "crowded"]
-    variables = ["steps"]
+    parameters = ("seed", "mode", "crowded")
+    variables = ["steps"]  # noqa: RUF012 (vn.py copies it)
     seed = 0
     mode = "plain"
     crowded = False

@@ -5,7 +5,7 @@ Each allowance here is a row of the table in docs/backtest.md.
 
 import random
 from collections import defaultdict
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta
 from zoneinfo import ZoneInfo
 
 import polars as pl
@@ -22,6 +22,7 @@ from tests.node.backtest.conftest import own_cache  # noqa: F401 (a fixture)
 CASH = 50_000_000
 CHINA = ZoneInfo("Asia/Shanghai")
 CONTRACTS = {"rb2410.SHFE": (10, 1), "m2409.DCE": (10, 1), "IF2409.CFFEX": (300, 0.2)}  # size and tick
+TERMS = CONTRACTS | {"rb888.SHFE": (10, 1), "rb.SHFE": (10, 1)}
 COLUMNS = ["datetime", "open", "high", "low", "close", "volume", "open_interest"]
 MODES = ("plain", "net", "lock")
 SEEDS = range(6)
@@ -36,13 +37,16 @@ def times_of(interval):
 
 
 def random_bars(vt_symbol, interval):
+    """Return bars at even ticks. Even dates open at the last close, so that a roll on them has a known gap."""
     rng = random.Random(vt_symbol)
-    tick = CONTRACTS[vt_symbol][1]
+    tick = TERMS[vt_symbol][1]
     symbol, exchange = vt_symbol.split(".")
     ticks = 3_600
     bars = []
     for time in times_of(interval):
         path = []
+        if bars and time.day != bars[-1].datetime.day and time.day % 2 == 0:
+            path.append(bars[-1].close_price)
         for _ in range(5):
             ticks += 2 * rng.randint(-2, 2)
             path.append(round(ticks * tick, 1))
@@ -105,7 +109,7 @@ def in_cta_engine(vt_symbol, bars, setting):
     start = bars.index(first_played(bars))
     kind = recording(RandomCta)
     engine = CtaEngine()
-    engine.set_parameters(vt_symbol, bars[0].interval, bars[start].datetime, 0, 0, *CONTRACTS[vt_symbol], CASH)
+    engine.set_parameters(vt_symbol, bars[0].interval, bars[start].datetime, 0, 0, *TERMS[vt_symbol], CASH)
     engine.add_strategy(kind, setting)
     engine.history_data = bars[start:]
     engine.load_bar = lambda *_: bars[:start]
@@ -118,8 +122,8 @@ def in_portfolio_engine(market, setting):
     kind = recording(RandomPortfolio)
     first = next(iter(market.values()))[0]
     free = dict.fromkeys(market, 0)
-    sizes = {name: CONTRACTS[name][0] for name in market}
-    ticks = {name: CONTRACTS[name][1] for name in market}
+    sizes = {name: TERMS[name][0] for name in market}
+    ticks = {name: TERMS[name][1] for name in market}
     engine = PortfolioEngine()
     engine.set_parameters(list(market), first.interval, first.datetime, free, free, sizes, ticks, CASH)
     engine.add_strategy(kind, setting)
@@ -131,19 +135,28 @@ def in_portfolio_engine(market, setting):
     return kind.record.calls
 
 
-def in_ours(template, market, setting):
-    frames = {}
-    for bars in market.values():
-        rows = []
-        for bar in bars:
-            prices = bar.open_price, bar.high_price, bar.low_price, bar.close_price
-            rows.append((bar.datetime.replace(tzinfo=None), *prices, bar.volume, bar.open_interest))
-        frames[bars[0].symbol] = pl.DataFrame(rows, COLUMNS, orient="row")
+def frame_of(bars, shift=0):
+    rows = []
+    for bar in bars:
+        prices = [price + shift for price in (bar.open_price, bar.high_price, bar.low_price, bar.close_price)]
+        rows.append((bar.datetime.replace(tzinfo=None), *prices, bar.volume, bar.open_interest))
+    return pl.DataFrame(rows, COLUMNS, orient="row")
+
+
+def play(template, frames, start, setting, **options):
+    """Return our backtest's result, and the template's record."""
     kind = recording(template)
-    data = Data(play=frames, start=first_played(bars).datetime.date(), options=ReadOptions(stamped="begin"))
-    result = backtest(kind, data, parameters=setting, instruments=list(frames), cash=CASH)
+    data = Data(play=frames, start=start, options=ReadOptions(stamped="begin"))
+    result = backtest(kind, data, parameters=setting, **{"cash": CASH} | options)
+    return result, [call for call in kind.record.calls if call.get("status") != "WAITING"]
+
+
+def in_ours(template, market, setting):
+    frames = {bars[0].symbol: frame_of(bars) for bars in market.values()}
+    start = first_played(next(iter(market.values()))).datetime.date()
+    result, calls = play(template, frames, start, setting, instruments=list(frames))
     assert not result.rejections, result.warnings
-    return [call for call in kind.record.calls if call.get("status") != "WAITING"]
+    return calls
 
 
 def until_the_last_bar(calls):
@@ -198,3 +211,40 @@ def test_a_portfolio_sees_what_vnpy_shows_it(vt_symbols, interval, crowded):
         setting = {"seed": seed, "mode": MODES[seed % 3], "crowded": crowded}
         ours = in_ours(RandomPortfolio, market, setting)
         assert_same(ours, in_portfolio_engine(market, setting), crowded=crowded)
+
+
+def rolled(bars, layout):
+    """Return files in which rb2410 is the main contract until 21 June, and then rb2501, which costs 100 more."""
+    early = [bar for bar in bars if bar.datetime.date() < date(2024, 6, 24)]
+    if layout == "series":
+        old = frame_of(early).with_columns(dominant_id=pl.lit("RB2410"))
+        new = frame_of(bars[len(early) :], 100).with_columns(dominant_id=pl.lit("RB2501"))
+        return {"rb888": pl.concat([old, new])}
+    has_moved = pl.col("datetime") >= datetime(2024, 6, 21)
+    interest = pl.when(has_moved).then(900_001).otherwise(1)
+    return {"rb2410": frame_of(bars), "rb2501": frame_of(bars, 100).with_columns(open_interest=interest)}
+
+
+@pytest.mark.parametrize("interval", [Interval.MINUTE, Interval.DAILY])
+@pytest.mark.parametrize("template", [RandomCta, RandomPortfolio])
+@pytest.mark.parametrize("layout", ["series", "months"])
+def test_with_adjust_a_template_trades_through_a_roll_as_vnpy_does_without_one(layout, template, interval):
+    written = vt_symbol = "rb888.SHFE"
+    if layout == "months":
+        written = "rb"
+        vt_symbol = "rb2410.SHFE" if template is RandomCta else "rb.SHFE"
+    bars = random_bars(vt_symbol, interval)
+    start = first_played(bars).datetime.date()
+    rolled_lots = 0
+    for seed in SEEDS:
+        setting = {"seed": seed, "mode": MODES[seed % 3], "crowded": False}
+        result, ours = play(template, rolled(bars, layout), start, setting, instruments=[written], adjust="difference")
+        if template is RandomCta:
+            theirs = in_cta_engine(vt_symbol, bars, setting)
+        else:
+            theirs = in_portfolio_engine({vt_symbol: bars}, setting)
+        own, other = ([call for call in calls if call["call"] == "on_trade"] for calls in (ours, theirs))
+        assert own == other
+        assert not result.rejections, result.warnings
+        rolled_lots += result.statistics.rolled_volume
+    assert rolled_lots

@@ -70,8 +70,6 @@ class _Engine(Leg):
         self._only_bars = adapter.only_bars
         self._shown_stops: dict[str, StopOrder] = {}  # with adjusted prices, which a roll must not shift
         self.capital = adapter.capital
-        self.size = watch.contract.volume_multiple
-        self.pricetick = watch.contract.price_tick
         self.template = adapter.kind(self, adapter.kind.__name__, self.vt_symbol, dict(adapter.setting))
         self._variables = Variables(self.template, [self])
 
@@ -99,8 +97,7 @@ class _Engine(Leg):
         if self._only_bars:
             if self.counted != self.watch.position:
                 self.check_pos()
-            self.adapter.bar_ns = bar.start_ns
-            self.template.on_bar(self.bar_data(bar, self.scale))
+            self.template.on_bar(self.bar_data(bar, self.adapter.begin_bar(bar.start_ns), self.scale))
 
     def on_order(self, order: OrderData) -> None:
         self.template.on_order(order)
@@ -114,6 +111,14 @@ class _Engine(Leg):
     @property
     def datetime(self) -> datetime:
         return self.adapter.time()
+
+    @property
+    def size(self) -> int:
+        return self.watch.contract.volume_multiple
+
+    @property
+    def pricetick(self) -> float:
+        return self.watch.contract.price_tick
 
     def send_order(
         self,
@@ -175,10 +180,10 @@ class _Engine(Leg):
         return []
 
     def get_pricetick(self, cta: Any) -> float:
-        return self.watch.contract.price_tick
+        return self.pricetick
 
     def get_size(self, cta: Any) -> int:
-        return self.watch.contract.volume_multiple
+        return self.size
 
     def get_engine_type(self) -> EngineType:
         return self.engine_type

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
 from functools import lru_cache
-from itertools import count
+from itertools import accumulate, count
+from operator import sub
 from typing import Any, Final
 
 import msgspec
@@ -15,7 +16,7 @@ from vnpy.trader.object import BarData, OrderData, TickData, TradeData
 from vnpy.trader.utility import round_to
 
 from qaexchange.strategy import Bar, Fill, Order, Strategy, StrategyError, Tick
-from qaexchange.strategy.host import NEVER, BarHost, Watch
+from qaexchange.strategy.host import NEVER, BarHost, BarValues, Watch
 from qaexchange.strategy.products import product_key
 from qaexchange.strategy.records import HISTORY_MAX, MINUTE_NS
 from qaexchange.vnpy.bars import PERIODS
@@ -46,6 +47,17 @@ def time_of(time_ns: int) -> datetime:
     return _BASE + _MICROSECOND * ((time_ns - _BASE_NS) // 1_000)
 
 
+@lru_cache(64)
+def _duration(length_ns: int) -> timedelta:
+    return _MICROSECOND * (length_ns // 1_000)
+
+
+def times_of(times_ns: Sequence[int]) -> list[datetime]:
+    """Like `time_of`, but faster for the starts of a day's bars."""
+    gaps = map(_duration, map(sub, times_ns[1:], times_ns))
+    return list(accumulate(gaps, initial=time_of(times_ns[0])))  # type: ignore[arg-type]
+
+
 class Scale(msgspec.Struct, frozen=True):
     """Converts the market's prices to those that a template sees, which have no gaps at the rolls since its start."""
 
@@ -74,7 +86,9 @@ class Adapter(Strategy):
         self.stop_numbers = count(1)
         self.trade_numbers = count(1)
         self.bar_host: BarHost | None = None
-        self.bar_ns = 0  # on recorded bars, the start of the one that the current callback is about
+        self.bar_time: datetime | None = None  # the start of the bar that the current callback is about
+        self.has_events = True  # since the last bars, so a leg may need `check_pos`
+        self._started_ns, self._started = _BASE_NS, _BASE  # the last result of `begin_bar`
         self._has_rounded = False
         self.legs: dict[str, Leg] = {}  # by each contract that they have traded
 
@@ -86,12 +100,23 @@ class Adapter(Strategy):
 
     def time(self) -> datetime:
         """Return the time as vn.py's backtesters have it, which on recorded bars is the start of a bar."""
-        return time_of(self.bar_ns if self.bar_host and self.bar_ns else self._trader.host.now_ns())
+        return (self.bar_host and self.bar_time) or time_of(self._trader.host.now_ns())
+
+    def begin_bar(self, start_ns: int) -> datetime:
+        """Move `time` to a bar that the template is about to get, and return its start."""
+        if start_ns - self._started_ns == MINUTE_NS:
+            self._started += _MINUTE
+        elif start_ns != self._started_ns:
+            self._started = datetime.fromtimestamp(start_ns // 10**9, CHINA)
+        self._started_ns = start_ns
+        self.bar_time = self._started
+        return self._started
 
     def enter_bar(self, instrument_id: str) -> None:
-        """Move `time` to the bar in which a contract is trading."""
+        """Move `time` to the bar in which a contract is trading, for an event of that contract."""
+        self.has_events = True
         if self.bar_host:
-            self.bar_ns = self.bar_host.bar_start_ns(instrument_id)
+            self.bar_time = time_of(self.bar_host.bar_start_ns(instrument_id))
 
     def time_of_fill(self, fill: Fill) -> datetime:
         return self.time() if self.bar_host else time_of(fill.time_ns)
@@ -167,6 +192,8 @@ class Leg(ABC):
         self.product = None if watch.named else self.trader.products[product_key(watch.contract)]
         self.key = self.product.key if self.product else name
         self.symbol, self.exchange = symbol_of(self.key if by_product else name)
+        if watch.key.endswith(f".{self.exchange.value}"):  # the user wrote a vt_symbol, such as rb888.SHFE
+            self.symbol = watch.key.rpartition(".")[0]
         self.vt_symbol = f"{self.symbol}.{self.exchange.value}"
         self.orders = Orders(self)
         self.counted = watch.position  # the account's position, as far as the template's `pos` is known to fit it
@@ -174,7 +201,6 @@ class Leg(ABC):
         self.scaled_ns = self.product.rolls[-1][0] if self.product else 0  # the last roll that `scale` covers
         self.interval = adapter.interval
         self._blank_tick = vars(TickData(GATEWAY, self.symbol, self.exchange, adapter.now()))
-        self._bar_ns, self._bar_time = _BASE_NS, _BASE
         self._prices_due_ns = 0
 
     @property
@@ -198,6 +224,7 @@ class Leg(ABC):
     def roll(self, old: Watch, new: Watch) -> int:
         """Follow a roll, and return the lots that move: the template's own."""
         self.watch, self.counted = new, NEVER
+        self.adapter.has_events = True
         self.close_gaps()
         if old.contract.instrument_id != self.held_in:
             return 0
@@ -234,6 +261,15 @@ class Leg(ABC):
     def real_price(self, price: float) -> float:
         return rounded(self.scale.real(price) if self.scale else price, self.watch.contract.price_tick)
 
+    def shown_price(self, fill: Fill) -> float:
+        scale = self.scale
+        if scale is None:
+            return fill.price
+        if self.product and fill.instrument_id != self.watch.contract.instrument_id:  # an exit during a roll
+            old, new = self.product.prices_at(len(self.product.rolls) - 1)
+            scale = scale.after(self.adapter.adjust, new, old)
+        return scale.shown(fill.price)
+
     def cancels_at_once(self) -> bool:
         """Return True if an order that is cancelled now cannot trade any more."""
         host = self.adapter.bar_host
@@ -263,13 +299,9 @@ class Leg(ABC):
         fields["limit_down"], fields["limit_up"] = day.lower_limit or 0, day.upper_limit or 0
         self._prices_due_ns = tick.time_ns + MINUTE_NS if tick.volume else 0
 
-    def bar_data(self, bar: Bar, scale: Scale | None) -> BarData:
-        if bar.start_ns - self._bar_ns == MINUTE_NS:
-            self._bar_time += _MINUTE
-        else:
-            self._bar_time = datetime.fromtimestamp(bar.start_ns // 10**9, CHINA)
-        data, self._bar_ns = _new(BarData), bar.start_ns
-        data.gateway_name, data.datetime = GATEWAY, self._bar_time
+    def bar_data(self, bar: Bar, time: datetime, scale: Scale | None) -> BarData:
+        data = _new(BarData)
+        data.gateway_name, data.datetime = GATEWAY, time
         data.symbol, data.exchange = self.symbol, self.exchange
         data.vt_symbol, data.interval = self.vt_symbol, self.interval
         data.open_price, data.close_price = bar.open, bar.close
@@ -281,6 +313,34 @@ class Leg(ABC):
             shift = scale.shift * bar.volume * self.watch.contract.volume_multiple
             data.turnover = bar.turnover and bar.turnover * scale.factor + shift
         return data
+
+    def day_of_bars(self, times: Iterable[datetime], bars: Iterable[BarValues | None]) -> Iterator[BarData | None]:
+        """Like `bar_data`, but faster for many bars."""
+        symbol, exchange, vt_symbol, interval = self.symbol, self.exchange, self.vt_symbol, self.interval
+        scale = self.scale
+        for time, values in zip(times, bars, strict=True):
+            if values is None:
+                yield None
+            elif scale:
+                yield self.bar_data(Bar("", 0, *values), time, scale)
+            else:
+                data = _new(BarData)
+                data.gateway_name = GATEWAY
+                data.datetime = time
+                data.symbol = symbol
+                data.exchange = exchange
+                data.vt_symbol = vt_symbol
+                data.interval = interval
+                (
+                    data.open_price,
+                    data.high_price,
+                    data.low_price,
+                    data.close_price,
+                    data.volume,
+                    data.turnover,
+                    data.open_interest,
+                ) = values
+                yield data
 
     def history(self, interval: Interval) -> Iterator[BarData]:
         """Yield the finished bars, newest first. If prices are adjusted, each day has those of its main contract."""
@@ -299,7 +359,7 @@ class Leg(ABC):
             while page:
                 for bar in reversed(page):
                     if bar.start_ns >= start_ns:
-                        data = self.bar_data(bar, scale)
+                        data = self.bar_data(bar, time_of(bar.start_ns), scale)
                         data.interval = interval
                         yield data
                 first_ns = page[0].start_ns

@@ -8,7 +8,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import groupby
-from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 from vnpy.trader.constant import Direction, Offset, OrderType, Status
@@ -29,7 +28,6 @@ _NO_OFFSET: Final = Offset.NONE
 _SUBMITTING: Final = Status.SUBMITTING
 _NOT_TRADED: Final = Status.NOTTRADED
 _ALL_TRADED: Final = Status.ALLTRADED
-_price: Final = attrgetter("price")
 
 
 @dataclass(eq=False, slots=True)
@@ -77,11 +75,13 @@ class Orders:
         else:
             parts = offsets.plain_parts(trader, watch, side, OFFSETS[offset], lots)
         shown_price = self._leg.rounded(price)
-        limit = None if stop else self._leg.real_price(price)
+        limit = self._leg.real_price(price) if self._leg.scale else shown_price
         number = str(next(adapter.order_numbers))
         sent = SentOrder(number, direction, offset, shown_price, lots, adapter.time(), stop)
         for part_offset, part_lots in parts:
-            part = trader.submit(watch.contract.instrument_id, side, part_offset, part_lots, limit, {})
+            part = trader.submit(
+                watch.contract.instrument_id, side, part_offset, part_lots, None if stop else limit, {}
+            )
             sent.parts.append(part)
             self._owners[part] = sent
         vt_orderid = f"{GATEWAY}.{number}"
@@ -99,13 +99,13 @@ class Orders:
                 self._trader.cancel(part)
             return
         del self.active[vt_orderid]
-        bar_ns = self._adapter.bar_ns
+        bar_time = self._adapter.bar_time
         for part in parts:
             if part.status == "Pending":  # it would trade before its cancel arrived
                 self._trader.report((), [Change(part, "Cancelled", part.volume, 0, part.price, "by_client")])
             else:
                 self._trader.cancel(part)
-        self._adapter.bar_ns = bar_ns  # the report has moved it
+        self._adapter.bar_time = bar_time  # the report has moved it
         self._show(sent, Status.CANCELLED)
 
     # Called by the trader. Like vn.py, ignore the account's other orders and their fills.
@@ -157,7 +157,7 @@ class Orders:
         self._show_accepted(sent)
         fills = sent.fills
         sent.fills = []
-        for price, group in groupby(fills, _price):
+        for price, group in groupby(fills, leg.shown_price):
             lots = 0
             for fill in group:
                 lots += fill.volume
@@ -175,7 +175,7 @@ class Orders:
                 tradeid=str(next(self._adapter.trade_numbers)),
                 direction=sent.direction,
                 offset=sent.offset,
-                price=leg.scale.shown(price) if leg.scale else price,
+                price=price,
                 volume=lots,
                 datetime=self._adapter.time_of_fill(fill),
             )

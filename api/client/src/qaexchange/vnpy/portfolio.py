@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import heapq
+from collections.abc import Iterator, Sequence
 from datetime import datetime
 from itertools import groupby, islice
 from operator import attrgetter
@@ -14,8 +15,8 @@ from vnpy_portfoliostrategy import StrategyTemplate
 from vnpy_portfoliostrategy.base import EngineType
 
 from qaexchange.strategy import Bar
-from qaexchange.strategy.host import Watch
-from qaexchange.vnpy.legs import Adapter, Leg
+from qaexchange.strategy.host import BarValues, Watch
+from qaexchange.vnpy.legs import Adapter, Leg, times_of
 from qaexchange.vnpy.variables import Variables
 
 
@@ -25,9 +26,11 @@ class PortfolioAdapter(Adapter):
         kind: Any = self.kind
         self.only_bars |= kind.on_tick is StrategyTemplate.on_tick  # it would never see a price
         self._engine = _Engine(self)
+        self._legs = list(self._engine.legs.values())
         self._engine.initialize()
         self.begin_trading()
         self._trader.takes_all_bars = self.only_bars
+        self._trader.day_player = self._play_day if self.only_bars else None
         self._engine.template.on_start()
         self._engine.template.trading = True
 
@@ -36,16 +39,39 @@ class PortfolioAdapter(Adapter):
         self._engine.variables.save()
 
     def on_all_bars(self, bars: dict[str, Bar]) -> None:
+        self._check_positions()
         shown = {}
-        start_ns = 0
-        for leg in self._engine.legs.values():
+        for leg in self._legs:
+            if bar := bars.get(leg.watch.key):
+                shown[leg.vt_symbol] = leg.bar_data(bar, self.begin_bar(bar.start_ns), leg.scale)
+        self._engine.in_on_bars = True
+        self._engine.template.on_bars(shown)
+        self._engine.in_on_bars = False
+
+    def _play_day(self, starts_ns: Sequence[int], bars: Sequence[Iterator[BarValues | None]]) -> Iterator[None]:
+        engine = self._engine
+        symbols = list(engine.legs)
+        times = times_of(starts_ns)
+        columns = [leg.day_of_bars(times, own) for leg, own in zip(self._legs, bars, strict=True)]
+        for time, row in zip(times, zip(*columns, strict=True), strict=True):
+            shown = {}
+            for place, data in enumerate(row):
+                if data is not None:
+                    shown[symbols[place]] = data
+            if shown:
+                if self.has_events:
+                    self._check_positions()
+                self.bar_time = time
+                engine.in_on_bars = True
+                engine.template.on_bars(shown)
+                engine.in_on_bars = False
+            yield
+
+    def _check_positions(self) -> None:
+        self.has_events = False
+        for leg in self._legs:
             if leg.counted != leg.watch.position:
                 leg.check_pos()
-            if bar := bars.get(leg.watch.key):
-                shown[leg.vt_symbol] = leg.bar_data(bar, leg.scale)
-                start_ns = bar.start_ns
-        self.bar_ns = start_ns
-        self._engine.template.on_bars(shown)
 
 
 class _Leg(Leg):
@@ -65,7 +91,7 @@ class _Leg(Leg):
         if not super().cancels_at_once():
             return False
         host = self.trader.host
-        return bool(self.trader.delivering or host.quote(self.watch, True) or host.quote(self.watch, False))
+        return bool(self._engine.in_on_bars or host.quote(self.watch, True) or host.quote(self.watch, False))
 
     def on_order(self, order: OrderData) -> None:
         self.template.update_order(order)
@@ -89,8 +115,7 @@ class _Engine:
         self.vt_symbols = list(self.legs)
         self.capital = adapter.capital
         self.interval = adapter.interval
-        self.sizes = {leg.vt_symbol: leg.watch.contract.volume_multiple for leg in legs}
-        self.priceticks = {leg.vt_symbol: leg.watch.contract.price_tick for leg in legs}
+        self.in_on_bars = False
         self.template = adapter.kind(self, adapter.kind.__name__, list(self.legs), dict(adapter.setting))
         for leg in legs:
             leg.template = self.template
@@ -120,6 +145,14 @@ class _Engine:
     @property
     def datetime(self) -> datetime:
         return self._adapter.time()
+
+    @property
+    def sizes(self) -> dict[str, int]:
+        return {name: leg.watch.contract.volume_multiple for name, leg in self.legs.items()}
+
+    @property
+    def priceticks(self) -> dict[str, float]:
+        return {name: leg.watch.contract.price_tick for name, leg in self.legs.items()}
 
     def send_order(
         self,
