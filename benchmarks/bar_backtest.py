@@ -1,6 +1,6 @@
 """The CPU time of backtests on bars: beside vn.py and NautilusTrader, and over ten years.
 
-    python -m benchmarks.bar_backtest [--only peers|products|years] [--rounds N] [--json]
+    python -m benchmarks.bar_backtest [--only peers|portfolio|products|years] [--rounds N] [--json]
 
 It needs the RiceQuant and WonderTrader bars in $QAEXCHANGE_DATA/recordings, and `backtest_peers.txt`. Nothing of ours
 is compiled. Each figure is the median ratio of rounds in which the contenders take turns. Our time is a whole call of
@@ -32,8 +32,9 @@ from qaexchange.backtest import backtest
 from qaexchange.strategy import Bar, Contract, Strategy
 
 EXAMPLE: Final = Path(__file__).parents[1] / "examples/rolled_trend.py"
-PARTS: Final = ("peers", "products", "years")
+PARTS: Final = ("peers", "portfolio", "products", "years")
 PRODUCTS: Final = "rb m TA cu al zn au ag ru i j jm y p c cs a SR CF MA FG RM jd"
+PORTFOLIO: Final = ("rb2409", "hc2409", "fu2409", "bu2409")  # with the same hours and tick
 STOCK: Final = ("atr_rsi", "boll_channel", "double_ma", "dual_thrust", "king_keltner", "turtle_signal")
 PROGRAM: Final = """
 import re, sys, time
@@ -74,6 +75,24 @@ def write_daily(source: Path, path: Path) -> Path:
     return path
 
 
+def write_portfolio(source: Path, folder: Path) -> dict[str, Path]:
+    """Write a file for each contract of the portfolio: the same real bars, each begun at another point in time."""
+    bars = bars_of(source, "1m")[0]
+    paths = {}
+    for number, symbol in enumerate(PORTFOLIO):
+        first = number * len(bars) // len(PORTFOLIO)
+        step = bars[-1].close - bars[0].open  # joins the last bar to the first
+        lines = ["datetime,open,high,low,close,volume"]
+        for place, slot in enumerate(bars, first):
+            bar = bars[place % len(bars)]
+            shift = step if place >= len(bars) else 0
+            prices = ",".join(str(price + shift) for price in (bar.open, bar.high, bar.low, bar.close))
+            lines.append(f"{slot.time:%F %T},{prices},{bar.volume}")
+        paths[symbol] = folder / f"{symbol}.csv"
+        paths[symbol].write_text("\n".join(lines))
+    return paths
+
+
 def ratio(
     name: str,
     pairs: Sequence[Sequence[float]],
@@ -88,7 +107,9 @@ def ratio(
     return Figure(name, median(ratios), "×", gate, aim, True, note)
 
 
-def timed(kind: type, path: Path, peer: Callable[[], int], rounds: int) -> tuple[list[tuple[float, float]], str]:
+def timed(
+    kind: type, path: Path | list[Path], peer: Callable[[], int], rounds: int
+) -> tuple[list[tuple[float, float]], str]:
     """Return our CPU seconds and the peer's in each round, and a note on the fills."""
 
     def ours() -> int:
@@ -140,6 +161,28 @@ def beside_peers(minutes: Path, daily: Path, rounds: int) -> Iterator[Figure]:
         yield race("a native crossover on minute bars, beside NautilusTrader", Crossover, minutes, peer, rounds, 1, 0.3)
 
 
+def portfolios(minutes: Path, scratch: Path, rounds: int) -> Iterator[Figure]:
+    if find_spec("vnpy_portfoliostrategy") is None:
+        print("vn.py's portfolios skipped: vnpy_portfoliostrategy is not installed", file=sys.stderr)
+        return
+    from vnpy_portfoliostrategy.strategies.pair_trading_strategy import PairTradingStrategy
+    from vnpy_portfoliostrategy.strategies.trend_following_strategy import TrendFollowingStrategy
+
+    paths = write_portfolio(minutes, scratch)
+    markets = {symbol: bars_of(path, "1m") for symbol, path in paths.items()}
+    light = bar_peers.light_portfolio()
+    for name, kind, count in (
+        ("a light portfolio of two contracts", light, 2),
+        ("a light portfolio of four contracts", light, 4),
+        ("PairTradingStrategy", PairTradingStrategy, 2),
+        ("TrendFollowingStrategy with four contracts", TrendFollowingStrategy, 4),
+    ):
+        symbols = PORTFOLIO[:count]
+        peer = bar_peers.in_vnpy_portfolio(kind, {symbol: markets[symbol] for symbol in symbols})
+        pairs, fills = timed(kind, [paths[symbol] for symbol in symbols], peer, rounds)
+        yield ratio(f"{name} on minute bars, beside vn.py", pairs, 1.5, 1, more=fills)
+
+
 def in_process(cache: str, *paths: Path) -> tuple[float, float]:
     """Convert a market, and run a strategy if one is given. Return the CPU seconds and the peak memory in MiB."""
     words = [sys.executable, "-P", "-c", PROGRAM, *paths]
@@ -188,7 +231,9 @@ def main() -> None:
             figures += products(scratch, options.rounds)
         if "years" in options.only:
             figures += years(scratch, options.rounds)
-        if "peers" in options.only:  # last, because vn.py changes the working directory
+        if "portfolio" in options.only:  # these two last, because vn.py changes the working directory
+            figures[:0] = portfolios(minutes, scratch, options.rounds)
+        if "peers" in options.only:
             figures[:0] = beside_peers(minutes, daily, options.rounds)
     show("Backtests on bars", figures, options.json, compiled=False)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
 from typing import Any
 
@@ -29,6 +29,62 @@ def in_vnpy(kind: type, bars: Sequence[Bar], contract: Contract) -> Callable[[],
         )
         engine.add_strategy(kind, {})
         engine.history_data = data
+        engine.run_backtesting()
+        engine.calculate_result()
+        return len(engine.trades)
+
+    return run
+
+
+def light_portfolio() -> type:
+    """Return a template that does little besides vn.py's own rebalancing: it follows two averages of each contract."""
+    from vnpy_portfoliostrategy import StrategyTemplate
+
+    class LightPortfolio(StrategyTemplate):
+        def on_init(self) -> None:
+            self.averages: dict[str, tuple[float, float]] = {}
+
+        def on_bars(self, bars: dict[str, Any]) -> None:
+            for vt_symbol, bar in bars.items():
+                close = bar.close_price
+                fast, slow = self.averages.get(vt_symbol, (close, close))
+                fast += (close - fast) / 20
+                slow += (close - slow) / 60
+                self.averages[vt_symbol] = fast, slow
+                self.set_target(vt_symbol, 1 if fast > slow else -1)
+            self.rebalance_portfolio(bars)
+
+    return LightPortfolio
+
+
+def in_vnpy_portfolio(kind: type, markets: Mapping[str, tuple[Sequence[Bar], Contract]]) -> Callable[[], int]:
+    """Prepare the minute bars of several contracts, by their symbols."""
+    from vnpy.trader.constant import Exchange, Interval
+    from vnpy.trader.object import BarData
+    from vnpy.trader.utility import ZoneInfo
+    from vnpy_portfoliostrategy import BacktestingEngine
+
+    history, sizes, ticks = {}, {}, {}
+    for symbol, (bars, contract) in markets.items():
+        vt_symbol = f"{symbol}.SHFE"
+        sizes[vt_symbol] = contract.volume_multiple
+        ticks[vt_symbol] = contract.price_tick
+        for bar in bars:
+            time = bar.time.astimezone(ZoneInfo("Asia/Shanghai"))  # as vn.py's databases return it
+            prices = bar.open, bar.high, bar.low, bar.close
+            history[time, vt_symbol] = BarData(
+                "", symbol, Exchange.SHFE, time, Interval.MINUTE, bar.volume, 0, 0, *prices
+            )
+    times = {time for time, _ in history}
+    free = dict.fromkeys(sizes, 0)
+
+    def run() -> int:
+        engine = BacktestingEngine()
+        engine.output = engine.load_bars = lambda *_: None  # ours has no history to load either
+        engine.set_parameters(list(sizes), Interval.MINUTE, min(times), free, free, sizes, ticks)
+        engine.add_strategy(kind, {})
+        engine.history_data = history
+        engine.dts = times
         engine.run_backtesting()
         engine.calculate_result()
         return len(engine.trades)
