@@ -43,7 +43,7 @@ BENCHMARKS: Final = {
         Benchmark("market", "recorded_market", (), ("--only", "speed", "--seconds", "600"), 900),
         _of("free_money", "--only bars", 1_200),
         _of("backtest", "--only speed --rounds 1", 2_400),
-        _of("bar_backtest", "--only peers years --rounds 1", 1_200),
+        _of("bar_backtest", "--only peers portfolio years --rounds 1", 1_200),
         _of("hour", "--minutes 1", 4_500),
         _of("users", "--users 1000 --rounds 1 --seconds 1 --only latency etcd", 1_200, "--only latency etcd idle"),
         _of("workers", "--rounds 1 --seconds 1", 1_200),

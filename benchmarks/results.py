@@ -223,7 +223,8 @@ _RELEASE: Final = re.compile(r"\d+\.\d+\.\d+")  # comparisons with releases stay
 _WORKERS: Final = "CPU time of one node's matching thread per request or book change."
 _BARS: Final = (
     "CPU time without a compiled build, so less is better. The minute bars are four months of rebar, the daily ones "
-    "six years of an index future, and the ten years are random daily bars of twelve months of a product at a time."
+    "six years of an index future, and the ten years are random daily bars of twelve months of a product at a time. "
+    "Each contract of a portfolio has those minute bars, begun at another point."
 )
 _ETCD: Final = (
     "Three durable nodes each, loaded through raw sockets. qaexchange checks risk, matches and clears each order; etcd "

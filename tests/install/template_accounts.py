@@ -124,8 +124,8 @@ def ragged_market(rng):
         frames[bars[0].symbol] = frame_of(bars).with_columns(turnover=pl.col("volume") * pl.col("close") * 10)
     for name, frame in frames.items():
         share = rng.choice([1, 1, 0.9, 0.5])
-        frame = frame.filter([rng.random() < share for _ in range(frame.height)])  # noqa: PLW2901
-        frames[name] = frame.filter(pl.col("datetime").dt.day() != 20) if rng.random() < 0.2 else frame
+        kept = frame.filter([rng.random() < share for _ in range(frame.height)])
+        frames[name] = kept.filter(pl.col("datetime").dt.day() != 20) if rng.random() < 0.2 else kept
     return frames
 
 
