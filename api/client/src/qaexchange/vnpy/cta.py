@@ -5,7 +5,8 @@ from __future__ import annotations
 import dis
 from collections.abc import Callable
 from copy import copy
-from datetime import datetime, timedelta
+from datetime import datetime as Datetime  # noqa: N812 (the engine has an attribute of that name)
+from datetime import timedelta
 from functools import partial
 from itertools import takewhile
 from typing import Any, Final
@@ -109,7 +110,7 @@ class _Engine(Leg):
     # Called by the template
 
     @property
-    def datetime(self) -> datetime:
+    def datetime(self) -> Datetime:
         return self.adapter.time()
 
     @property

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Iterator, Sequence
-from datetime import datetime
+from datetime import datetime as Datetime  # noqa: N812 (the engine has an attribute of that name)
 from itertools import groupby, islice
 from operator import attrgetter
 from typing import Any
@@ -143,7 +143,7 @@ class _Engine:
     # Called by the template
 
     @property
-    def datetime(self) -> datetime:
+    def datetime(self) -> Datetime:
         return self._adapter.time()
 
     @property
