@@ -292,6 +292,8 @@ class Trader:
     def resend(self, product: Product, request: Request) -> None:
         """Send a withdrawn request to the product's new main contract, with its price shifted by the gap."""
         order, contract = request.order, product.main.contract
+        if not order.alive:  # a vn.py template cancels a pending order at once
+            return
         before, after = product.prices_at(len(product.rolls) - 1)
 
         def shifted(price: Any) -> Decimal:
