@@ -80,6 +80,7 @@ def test_stock_strategies_trade_as_in_the_backtester_of_vnpy(tmp_path: Path) -> 
     run_with(BOTH_ENGINES, tmp_path, "tests/install/cta_judge.py tests/install/portfolio_judge.py")
 
 
+@pytest.mark.timeout(600)
 def test_random_templates_see_what_the_backtesters_of_vnpy_show_them(tmp_path: Path) -> None:
     run_with(BOTH_ENGINES, tmp_path, "tests/install/template_records.py tests/install/template_accounts.py")
 
