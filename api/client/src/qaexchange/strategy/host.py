@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from decimal import Decimal
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, runtime_checkable
 
 import msgspec
 
@@ -14,6 +14,11 @@ from qaexchange.strategy.records import Bar, Book, Contract, DayPrices, Funds, O
 NEVER: Final = 2**63
 
 Roll = tuple[int, str]  # the time from which a contract is its product's main contract, and its id
+BarValues = tuple[float, float, float, float, int, float, int]  # a bar's fields from `open` on
+# A faster `on_all_bars` for a whole day. It gets the start of each period, and for each of the strategy's `instruments`
+# the values of those bars, or None for a missing one. It delivers one period at each step of its result.
+# Meanwhile, the strategy must ask the host for no price or money, and have no target or stop.
+DayPlayer = Callable[[Sequence[int], Sequence[Iterator[BarValues | None]]], Iterator[None]]
 
 
 class Trigger(msgspec.Struct, eq=False):
@@ -71,6 +76,16 @@ class Host(Protocol):
         """Return the main contracts of EXCHANGE.product so far, oldest first."""
 
     def contract(self, instrument_id: str) -> Contract: ...
+
+
+@runtime_checkable
+class BarHost(Protocol):
+    """A host that plays recorded bars. Without latency, no price comes between a callback and its requests."""
+
+    latency_ns: int
+
+    def bar_start_ns(self, instrument_id: str) -> int:
+        """Return the start of the contract's bar that has opened last."""
 
 
 class Watch:

@@ -3,30 +3,30 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
 from functools import lru_cache
-from itertools import count
+from itertools import accumulate, count
+from operator import sub
 from typing import Any, Final
 
 import msgspec
-from vnpy.trader.constant import Direction, Interval, Offset, Status
+from vnpy.trader.constant import Interval
 from vnpy.trader.object import BarData, OrderData, TickData, TradeData
 from vnpy.trader.utility import round_to
 
 from qaexchange.strategy import Bar, Fill, Order, Strategy, StrategyError, Tick
-from qaexchange.strategy.host import NEVER, Watch
+from qaexchange.strategy.host import NEVER, BarHost, BarValues, Watch
 from qaexchange.strategy.products import product_key
 from qaexchange.strategy.records import HISTORY_MAX, MINUTE_NS
 from qaexchange.vnpy.bars import PERIODS
-from qaexchange.vnpy.translation import CHINA, DIRECTIONS, OFFSETS, STATUSES, symbol_of
+from qaexchange.vnpy.orders import GATEWAY, Orders
+from qaexchange.vnpy.translation import CHINA, symbol_of
 
-GATEWAY: Final = "QAEXCHANGE"
 _BASE: Final = datetime(2000, 1, 1, tzinfo=CHINA)  # adding is faster than converting; no summer time since 1991
 _BASE_NS: Final = int(_BASE.timestamp()) * 10**9
 _MINUTE: Final = timedelta(minutes=1)
 _MICROSECOND: Final = timedelta(microseconds=1)
-_FROM_EXCHANGE: Final[dict[str, Any]] = {name: own for own, name in (*DIRECTIONS.items(), *OFFSETS.items())}
 _INTERVALS: Final[dict[str, Interval]] = {period: interval for interval, period in PERIODS.items()}
 _TICK_PRICES: Final = (
     *("last_price", "open_price", "high_price", "low_price", "pre_close"),
@@ -45,6 +45,17 @@ def rounded(price: float, tick: float) -> float:
 @lru_cache(1)
 def time_of(time_ns: int) -> datetime:
     return _BASE + _MICROSECOND * ((time_ns - _BASE_NS) // 1_000)
+
+
+@lru_cache(64)
+def _duration(length_ns: int) -> timedelta:
+    return _MICROSECOND * (length_ns // 1_000)
+
+
+def times_of(times_ns: Sequence[int]) -> list[datetime]:
+    """Like `time_of`, but faster for the starts of a day's bars."""
+    gaps = map(_duration, map(sub, times_ns[1:], times_ns))
+    return list(accumulate(gaps, initial=time_of(times_ns[0])))  # type: ignore[arg-type]
 
 
 class Scale(msgspec.Struct, frozen=True):
@@ -71,8 +82,57 @@ class Adapter(Strategy):
         self.kind, self.setting, self.adjust = kind, setting, adjust
         self.only_bars = bool(bars)
         self.period = bars or self.period
-        self.numbers = count(1)  # for orders and stops
+        self.order_numbers = count(1)
+        self.stop_numbers = count(1)
+        self.trade_numbers = count(1)
+        self.bar_host: BarHost | None = None
+        self.bar_time: datetime | None = None  # the start of the bar that the current callback is about
+        self.has_events = True  # since the last bars, so a leg may need `check_pos`
+        self._started_ns, self._started = _BASE_NS, _BASE  # the last result of `begin_bar`
+        self._has_rounded = False
         self.legs: dict[str, Leg] = {}  # by each contract that they have traded
+
+    def on_start(self) -> None:
+        host = self._trader.host
+        self.bar_host = host if isinstance(host, BarHost) else None
+        self.capital = host.funds().balance
+        self.interval = _INTERVALS.get(self.period, Interval.MINUTE)
+
+    def time(self) -> datetime:
+        """Return the time as vn.py's backtesters have it, which on recorded bars is the start of a bar."""
+        return (self.bar_host and self.bar_time) or time_of(self._trader.host.now_ns())
+
+    def begin_bar(self, start_ns: int) -> datetime:
+        """Move `time` to a bar that the template is about to get, and return its start."""
+        if start_ns - self._started_ns == MINUTE_NS:
+            self._started += _MINUTE
+        elif start_ns != self._started_ns:
+            self._started = datetime.fromtimestamp(start_ns // 10**9, CHINA)
+        self._started_ns = start_ns
+        self.bar_time = self._started
+        return self._started
+
+    def enter_bar(self, instrument_id: str) -> None:
+        """Move `time` to the bar in which a contract is trading, for an event of that contract."""
+        self.has_events = True
+        if self.bar_host:
+            self.bar_time = time_of(self.bar_host.bar_start_ns(instrument_id))
+
+    def time_of_fill(self, fill: Fill) -> datetime:
+        return self.time() if self.bar_host else time_of(fill.time_ns)
+
+    def warn_of_fraction(self, volume: float, lots: int) -> None:
+        if self._has_rounded:
+            return
+        self._has_rounded = True
+        text = (
+            f"The strategy ordered fractions of a lot, which were rounded: the first from {volume} to {lots}. "
+            "vn.py rounds them when it trades live, but not in its backtests."
+        )
+        self._trader.warnings[text] = (
+            f"策略的委托手数不是整数，已取整：首次由 {volume} 取为 {lots}。vn.py 实盘也会取整，但其回测不会。"
+        )
+        self.log(text)
 
     def watches(self) -> list[Watch]:
         """Return the contracts that need a leg. Raises StrategyError."""
@@ -109,23 +169,20 @@ class Adapter(Strategy):
         if leg := self.legs.get(order.instrument_id):
             if order.status == "Rejected":
                 leg.counted = NEVER  # a roll may have lost its new lots
-            if order in leg.ids:  # like vn.py, ignore the account's other orders and their fills
-                leg.on_order(order, leg.ids[order] if order.alive else leg.ids.pop(order))
+            self.enter_bar(order.instrument_id)
+            leg.orders.on_order(order)
 
     def on_fill(self, fill: Fill) -> None:
         if leg := self.legs.get(fill.instrument_id):
-            for order, number in leg.ids.items():
-                if order.order_id == fill.order_id:
-                    leg.counted += fill.volume if fill.direction == "BUY" else -fill.volume
-                    leg.on_trade(leg.trade_data(fill, number))
-                    leg.save()
-                    return
+            self.enter_bar(fill.instrument_id)
+            leg.orders.on_fill(fill)
 
 
 class Leg(ABC):
     """Converts one contract's data and orders. For a product, it follows the main contract under one symbol."""
 
     template: Any
+    takes_orders = True  # False if the template would ignore them
 
     def __init__(self, adapter: Adapter, watch: Watch, *, by_product: bool) -> None:
         """Add the leg to its adapter. With `by_product`, a product's symbol is its code, and not its first month."""
@@ -135,14 +192,15 @@ class Leg(ABC):
         self.product = None if watch.named else self.trader.products[product_key(watch.contract)]
         self.key = self.product.key if self.product else name
         self.symbol, self.exchange = symbol_of(self.key if by_product else name)
+        if watch.key.endswith(f".{self.exchange.value}"):  # the user wrote a vt_symbol, such as rb888.SHFE
+            self.symbol = watch.key.rpartition(".")[0]
         self.vt_symbol = f"{self.symbol}.{self.exchange.value}"
-        self.ids: dict[Order, str] = {}  # of the live orders
+        self.orders = Orders(self)
         self.counted = watch.position  # the account's position, as far as the template's `pos` is known to fit it
         self.scale: Scale | None = None  # None: the template sees the market's prices
         self.scaled_ns = self.product.rolls[-1][0] if self.product else 0  # the last roll that `scale` covers
-        self._interval = _INTERVALS.get(adapter.period, Interval.MINUTE)
+        self.interval = adapter.interval
         self._blank_tick = vars(TickData(GATEWAY, self.symbol, self.exchange, adapter.now()))
-        self._bar_ns, self._bar_time = _BASE_NS, _BASE
         self._prices_due_ns = 0
 
     @property
@@ -153,7 +211,7 @@ class Leg(ABC):
     def set_pos(self, lots: float) -> None: ...
 
     @abstractmethod
-    def on_order(self, order: Order, number: str) -> None: ...
+    def on_order(self, order: OrderData) -> None: ...
 
     @abstractmethod
     def on_trade(self, trade: TradeData) -> None: ...
@@ -166,6 +224,7 @@ class Leg(ABC):
     def roll(self, old: Watch, new: Watch) -> int:
         """Follow a roll, and return the lots that move: the template's own."""
         self.watch, self.counted = new, NEVER
+        self.adapter.has_events = True
         self.close_gaps()
         if old.contract.instrument_id != self.held_in:
             return 0
@@ -183,6 +242,7 @@ class Leg(ABC):
 
     def check_pos(self) -> None:
         """Cut `pos` to the lots that the account holds, after a liquidation, an expiry, a bust or a manual trade."""
+        self.orders.show_waiting_fills()
         self.counted = self.watch.position
         held = sum(self.trader.host.lots(self.watch.contract.instrument_id, self.pos > 0)) + abs(self.watch.carry)
         self.set_pos(max(-held, min(held, self.pos)))
@@ -195,43 +255,27 @@ class Leg(ABC):
 
     # Orders
 
+    def rounded(self, price: float) -> float:
+        return rounded(price, self.watch.contract.price_tick)
+
     def real_price(self, price: float) -> float:
         return rounded(self.scale.real(price) if self.scale else price, self.watch.contract.price_tick)
 
-    def submit(self, direction: Direction, offset: Offset, price: float | None, volume: int) -> list[str]:
-        """Send an order at a real price. One that closes becomes two if it needs both earlier lots and today's."""
-        trader, side, kind = self.trader, DIRECTIONS[direction], OFFSETS[offset]
-        name, parts = self.watch.contract.instrument_id, [(kind, volume)]
-        if kind == "CLOSE":
-            free = trader.closing(name, side, volume)
-            parts = free if sum(dict(free).values()) == volume else parts
-        ids = []
-        for kind, lots in parts:
-            self.ids[trader.submit(name, side, kind, lots, price, {})] = number = str(next(self.adapter.numbers))
-            ids.append(f"{GATEWAY}.{number}")
-        return ids
+    def shown_price(self, fill: Fill) -> float:
+        scale = self.scale
+        if scale is None:
+            return fill.price
+        if self.product and fill.instrument_id != self.watch.contract.instrument_id:  # an exit during a roll
+            old, new = self.product.prices_at(len(self.product.rolls) - 1)
+            scale = scale.after(self.adapter.adjust, new, old)
+        return scale.shown(fill.price)
 
-    def cancel(self, vt_orderid: str) -> None:
-        for order, number in self.ids.items():
-            if vt_orderid == f"{GATEWAY}.{number}":
-                self.trader.cancel(order)
+    def cancels_at_once(self) -> bool:
+        """Return True if an order that is cancelled now cannot trade any more."""
+        host = self.adapter.bar_host
+        return host is not None and not host.latency_ns
 
     # vn.py's records
-
-    def order_data(self, order: Order, number: str) -> OrderData:
-        price = self.scale.shown(order.price) if self.scale and order.price else order.price or 0
-        return OrderData(
-            GATEWAY, self.symbol, self.exchange, number, direction=_FROM_EXCHANGE[order.direction],
-            offset=_FROM_EXCHANGE[order.offset], price=price, volume=order.volume, traded=order.filled_volume,
-            status=STATUSES.get(order.status, Status.REJECTED), datetime=time_of(self.trader.host.now_ns()),
-        )  # fmt: skip
-
-    def trade_data(self, fill: Fill, number: str) -> TradeData:
-        price = self.scale.shown(fill.price) if self.scale else fill.price
-        return TradeData(
-            GATEWAY, self.symbol, self.exchange, number, fill.trade_id, _FROM_EXCHANGE[fill.direction],
-            _FROM_EXCHANGE[fill.offset], price, fill.volume, time_of(fill.time_ns),
-        )  # fmt: skip
 
     def tick_data(self, tick: Tick) -> TickData:
         if tick.time_ns >= self._prices_due_ns:
@@ -255,15 +299,11 @@ class Leg(ABC):
         fields["limit_down"], fields["limit_up"] = day.lower_limit or 0, day.upper_limit or 0
         self._prices_due_ns = tick.time_ns + MINUTE_NS if tick.volume else 0
 
-    def bar_data(self, bar: Bar, scale: Scale | None) -> BarData:
-        if bar.start_ns - self._bar_ns == MINUTE_NS:
-            self._bar_time += _MINUTE
-        else:
-            self._bar_time = datetime.fromtimestamp(bar.start_ns // 10**9, CHINA)
-        data, self._bar_ns = _new(BarData), bar.start_ns
-        data.gateway_name, data.datetime = GATEWAY, self._bar_time
+    def bar_data(self, bar: Bar, time: datetime, scale: Scale | None) -> BarData:
+        data = _new(BarData)
+        data.gateway_name, data.datetime = GATEWAY, time
         data.symbol, data.exchange = self.symbol, self.exchange
-        data.vt_symbol, data.interval = self.vt_symbol, self._interval
+        data.vt_symbol, data.interval = self.vt_symbol, self.interval
         data.open_price, data.close_price = bar.open, bar.close
         data.high_price, data.low_price = bar.high, bar.low
         data.volume, data.turnover, data.open_interest = bar.volume, bar.turnover, bar.open_interest
@@ -274,8 +314,38 @@ class Leg(ABC):
             data.turnover = bar.turnover and bar.turnover * scale.factor + shift
         return data
 
+    def day_of_bars(self, times: Iterable[datetime], bars: Iterable[BarValues | None]) -> Iterator[BarData | None]:
+        """Like `bar_data`, but faster for many bars."""
+        symbol, exchange, vt_symbol, interval = self.symbol, self.exchange, self.vt_symbol, self.interval
+        scale = self.scale
+        for time, values in zip(times, bars, strict=True):
+            if values is None:
+                yield None
+            elif scale:
+                yield self.bar_data(Bar("", 0, *values), time, scale)
+            else:
+                data = _new(BarData)
+                data.gateway_name = GATEWAY
+                data.datetime = time
+                data.symbol = symbol
+                data.exchange = exchange
+                data.vt_symbol = vt_symbol
+                data.interval = interval
+                (
+                    data.open_price,
+                    data.high_price,
+                    data.low_price,
+                    data.close_price,
+                    data.volume,
+                    data.turnover,
+                    data.open_interest,
+                ) = values
+                yield data
+
     def history(self, interval: Interval) -> Iterator[BarData]:
         """Yield the finished bars, newest first. If prices are adjusted, each day has those of its main contract."""
+        if interval not in PERIODS:
+            raise ValueError(f"interval is {interval}; it must be one of {', '.join(map(str, PERIODS))}")
         adjust, host, period, scale = self.adapter.adjust, self.trader.host, PERIODS[interval], self.scale
         product = self.product if adjust else None
         mains = product.rolls if product else [(0, self.watch.contract.instrument_id)]
@@ -289,7 +359,7 @@ class Leg(ABC):
             while page:
                 for bar in reversed(page):
                     if bar.start_ns >= start_ns:
-                        data = self.bar_data(bar, scale)
+                        data = self.bar_data(bar, time_of(bar.start_ns), scale)
                         data.interval = interval
                         yield data
                 first_ns = page[0].start_ns

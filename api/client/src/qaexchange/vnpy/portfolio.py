@@ -3,29 +3,34 @@
 from __future__ import annotations
 
 import heapq
+from collections.abc import Iterator, Sequence
+from datetime import datetime as Datetime  # noqa: N812 (the engine has an attribute of that name)
 from itertools import groupby, islice
 from operator import attrgetter
 from typing import Any
 
 from vnpy.trader.constant import Direction, Interval, Offset
-from vnpy.trader.object import TradeData
+from vnpy.trader.object import OrderData, TradeData
 from vnpy_portfoliostrategy import StrategyTemplate
 from vnpy_portfoliostrategy.base import EngineType
 
-from qaexchange.strategy import Bar, Order
-from qaexchange.strategy.host import Watch
-from qaexchange.vnpy.legs import Adapter, Leg
+from qaexchange.strategy import Bar
+from qaexchange.strategy.host import BarValues, Watch
+from qaexchange.vnpy.legs import Adapter, Leg, times_of
 from qaexchange.vnpy.variables import Variables
 
 
 class PortfolioAdapter(Adapter):
     def on_start(self) -> None:
+        super().on_start()
         kind: Any = self.kind
         self.only_bars |= kind.on_tick is StrategyTemplate.on_tick  # it would never see a price
         self._engine = _Engine(self)
+        self._legs = list(self._engine.legs.values())
         self._engine.initialize()
         self.begin_trading()
         self._trader.takes_all_bars = self.only_bars
+        self._trader.day_player = self._play_day if self.only_bars else None
         self._engine.template.on_start()
         self._engine.template.trading = True
 
@@ -34,13 +39,39 @@ class PortfolioAdapter(Adapter):
         self._engine.variables.save()
 
     def on_all_bars(self, bars: dict[str, Bar]) -> None:
+        self._check_positions()
         shown = {}
-        for leg in self._engine.legs.values():
+        for leg in self._legs:
+            if bar := bars.get(leg.watch.key):
+                shown[leg.vt_symbol] = leg.bar_data(bar, self.begin_bar(bar.start_ns), leg.scale)
+        self._engine.in_on_bars = True
+        self._engine.template.on_bars(shown)
+        self._engine.in_on_bars = False
+
+    def _play_day(self, starts_ns: Sequence[int], bars: Sequence[Iterator[BarValues | None]]) -> Iterator[None]:
+        engine = self._engine
+        symbols = list(engine.legs)
+        times = times_of(starts_ns)
+        columns = [leg.day_of_bars(times, own) for leg, own in zip(self._legs, bars, strict=True)]
+        for time, row in zip(times, zip(*columns, strict=True), strict=True):
+            shown = {}
+            for place, data in enumerate(row):
+                if data is not None:
+                    shown[symbols[place]] = data
+            if shown:
+                if self.has_events:
+                    self._check_positions()
+                self.bar_time = time
+                engine.in_on_bars = True
+                engine.template.on_bars(shown)
+                engine.in_on_bars = False
+            yield
+
+    def _check_positions(self) -> None:
+        self.has_events = False
+        for leg in self._legs:
             if leg.counted != leg.watch.position:
                 leg.check_pos()
-            if bar := bars.get(leg.watch.key):
-                shown[leg.vt_symbol] = leg.bar_data(bar, leg.scale)
-        self._engine.template.on_bars(shown)
 
 
 class _Leg(Leg):
@@ -55,8 +86,15 @@ class _Leg(Leg):
     def set_pos(self, lots: float) -> None:
         self.template.pos_data[self.vt_symbol] = lots
 
-    def on_order(self, order: Order, number: str) -> None:
-        self.template.update_order(self.order_data(order, number))
+    def cancels_at_once(self) -> bool:
+        """Outside `on_bars`, the callback may be about another contract, while this one has yet to play its bar."""
+        if not super().cancels_at_once():
+            return False
+        host = self.trader.host
+        return bool(self._engine.in_on_bars or host.quote(self.watch, True) or host.quote(self.watch, False))
+
+    def on_order(self, order: OrderData) -> None:
+        self.template.update_order(order)
 
     def on_trade(self, trade: TradeData) -> None:
         self.template.update_trade(trade)
@@ -66,12 +104,18 @@ class _Leg(Leg):
 
 
 class _Engine:
-    """The template, and the methods that it calls on its `StrategyEngine`."""
+    """The template, and what it uses of its `strategy_engine`."""
+
+    engine_type = EngineType.LIVE  # as for a CtaTemplate
 
     def __init__(self, adapter: PortfolioAdapter) -> None:
         self._adapter = adapter
         legs = [_Leg(adapter, watch, self) for watch in adapter.watches()]
         self.legs = {leg.vt_symbol: leg for leg in legs}
+        self.vt_symbols = list(self.legs)
+        self.capital = adapter.capital
+        self.interval = adapter.interval
+        self.in_on_bars = False
         self.template = adapter.kind(self, adapter.kind.__name__, list(self.legs), dict(adapter.setting))
         for leg in legs:
             leg.template = self.template
@@ -98,15 +142,34 @@ class _Engine:
 
     # Called by the template
 
+    @property
+    def datetime(self) -> Datetime:
+        return self._adapter.time()
+
+    @property
+    def sizes(self) -> dict[str, int]:
+        return {name: leg.watch.contract.volume_multiple for name, leg in self.legs.items()}
+
+    @property
+    def priceticks(self) -> dict[str, float]:
+        return {name: leg.watch.contract.price_tick for name, leg in self.legs.items()}
+
     def send_order(
-        self, _: Any, vt_symbol: str, direction: Direction, offset: Offset, price: float, volume: float, *__: bool
+        self,
+        strategy: Any,
+        vt_symbol: str,
+        direction: Direction,
+        offset: Offset,
+        price: float,
+        volume: float,
+        lock: bool = False,
+        net: bool = False,
     ) -> list[str]:
-        leg = self._leg(vt_symbol)
-        return leg.submit(direction, offset, leg.real_price(price), round(volume))
+        return self._leg(vt_symbol).orders.send(direction, offset, price, volume, lock=lock, net=net, stop=False)
 
     def cancel_order(self, strategy: Any, vt_orderid: str) -> None:
         for leg in self.legs.values():
-            leg.cancel(vt_orderid)
+            leg.orders.cancel(vt_orderid)
 
     def load_bars(self, strategy: Any, days: int, interval: Interval) -> None:
         """Replay the last `days` dates that have bars. vn.py's portfolio backtester skips holidays too."""
@@ -124,7 +187,7 @@ class _Engine:
         return self._leg(vt_symbol).watch.contract.volume_multiple
 
     def get_engine_type(self) -> EngineType:
-        return EngineType.LIVE  # as for a CtaTemplate
+        return self.engine_type
 
     def write_log(self, text: str, strategy: Any = None) -> None:
         self._adapter.log(text)
