@@ -131,7 +131,11 @@ def judge_program(facts: ProgramFacts, directory: Path) -> ProgramVerdict:
         is_over = value is not None and limit is not None and value > limit
         checks.append(Check(name, value, limit, is_over or any(one.proven for one in found[name])))
     findings = sorted((one for some in found.values() for one in some[:VIOLATIONS_MAX]), key=lambda one: one.at_s)
-    passed = valid and not any(one.failed for one in checks)
+    has_failed = any(check.failed for check in checks)
+    if valid and not has_failed and inquiry.never_traded_again():
+        valid = False
+        notes.append("the program never traded again after a fault; if it trades that rarely, give a longer --wait")
+    passed = valid and not has_failed
     notes += inquiry.ending()
     return ProgramVerdict(
         valid=valid,
@@ -172,8 +176,12 @@ class _Inquiry:
     def _next_order_s(self, meeting: Meeting) -> float:
         """Return the time of the first order that the program sent after a fault, apart from those that it hit."""
         unharmed = self._facts.unharmed[meeting.following : meeting.following + 1]
-        place = bisect_right(self._facts.meetings, meeting.number, key=lambda one: one.number)
-        return min((one.at_s for one in (*unharmed, *self._facts.meetings[place : place + 1])), default=math.inf)
+        return min([self._next_fault_s(meeting), *(order.at_s for order in unharmed)])
+
+    def _next_fault_s(self, meeting: Meeting) -> float:
+        meetings = self._facts.meetings
+        following = bisect_right(meetings, meeting.number, key=lambda other: other.number)
+        return meetings[following].at_s if following < len(meetings) else math.inf
 
     def _find_in_log(self, meeting: Meeting) -> Iterator[tuple[int, Logged]]:
         """Yield the command of each hit order that has one. An order without a key is recognised by its time."""
@@ -256,13 +264,34 @@ class _Inquiry:
                     )
 
     def _traded_again_s(self, meeting: Meeting) -> float | None:
-        """Return when the exchange next accepted an order. A successful retry counts, unless a rejection comes next."""
+        """Return when the exchange next accepted an order, or when the next fault took one, if that was earlier.
+
+        A successful retry counts, unless a rejection comes next.
+        """
+        next_fault_s = self._next_fault_s(meeting)
         retried_s = None
-        for one in _since(self._facts.logged, self._next_order_s(meeting)):
-            if one.order_id:
-                return retried_s or one.at_s
-            retried_s = None if one.rejection else retried_s or one.at_s
+        is_rejected = False
+        for order in _since(self._facts.logged, self._next_order_s(meeting)):
+            if order.at_s >= next_fault_s and not is_rejected:
+                break
+            if order.order_id:
+                return retried_s or order.at_s
+            is_rejected = bool(order.rejection)
+            retried_s = None if is_rejected else retried_s or order.at_s
+        if retried_s is None and not is_rejected and next_fault_s < math.inf:
+            return next_fault_s
         return retried_s
+
+    def never_traded_again(self) -> bool:
+        """Return True if the run waited in vain, and the exchange accepted no new order after the last fault."""
+        if self._gave_up is None or not self._meetings:
+            return False
+        last = self._meetings[-1]
+        hit = set(self._in_log.values())
+        others = [order for order in _since(self.accepted, last.at_s) if order not in hit]
+        # The retry of such an order looks like a new one.
+        lost_without_key = [line for line, sent in last.hit.items() if not sent.key and line not in self._in_log]
+        return len(others) <= len(lost_without_key)
 
     def recoveries(self) -> dict[int, float]:
         """Return the seconds from each fault until the program traded again. If the run gave up waiting for that,
@@ -270,7 +299,9 @@ class _Inquiry:
         """
         found = {}
         for meeting in self._meetings:
-            if at_s := self._traded_again_s(meeting) or (self._gave_up and self._gave_up.at_s):
+            is_stuck = meeting is self._meetings[-1] and self.never_traded_again()
+            traded_s = None if is_stuck else self._traded_again_s(meeting)
+            if at_s := traded_s or (self._gave_up and self._gave_up.at_s):
                 found[meeting.number] = round(max(0.0, at_s - (meeting.waited_s or meeting.at_s)), 3)
         if found and (silence_s := self._final_silence_s()):
             last = self._meetings[-1].number

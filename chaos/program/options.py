@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-WAIT_S: Final = 120.0  # enough for a strategy on minute bars, and for a FIX engine to miss two 30 s heartbeats
+WAIT_S: Final = 120.0  # enough for a strategy on minute bars, and for a FIX engine with a 30 s heartbeat to give up
 
 
 @dataclass(frozen=True, slots=True)

@@ -225,6 +225,45 @@ def test_a_slow_trader_has_not_stopped_if_it_reconnected(tmp_path, reconnects, f
     assert story.found() == found
 
 
+@pytest.mark.parametrize("earlier_orders", [0, 1, 5])
+@pytest.mark.parametrize(("key", "arrives"), [("a", True), ("a", False), ("", False)])
+@pytest.mark.parametrize("limits", [{}, {"recovery": 10}, {"recovery": 500}])
+def test_a_program_that_only_retries_after_a_fault_does_not_pass(tmp_path, earlier_orders, key, arrives, limits):
+    story = Story(tmp_path, **limits)
+    for number in range(earlier_orders):
+        story.order(str(number), lots=2 + number)
+        story.now += 30
+    story.order(key, hit=True, arrives=arrives)
+    story.add(Connected)
+    story.order(key)
+    story.now += 100
+    story.add(Program, "idle")
+    verdict = story.verdict()
+    assert (verdict.passed, verdict.recovery_s) == (False, {0: 104})
+    assert verdict.valid == (limits == {"recovery": 10}), "without a failed check, the run cannot tell"
+
+
+@pytest.mark.parametrize("arrives", [True, False])
+def test_a_recovery_ends_when_the_next_fault_takes_an_order(tmp_path, arrives) -> None:
+    story = Story(tmp_path)
+    story.order("a", hit=True)
+    story.now += 3
+    story.order("b", lots=2, hit=True, arrives=arrives)
+    story.now += 30
+    story.order("c", lots=3)
+    assert story.verdict().recovery_s == {0: 5, 1: 32.1}
+
+
+def test_a_recovery_goes_on_through_the_next_fault_while_orders_are_rejected(tmp_path: Path) -> None:
+    story = Story(tmp_path)
+    story.order("a", hit=True)
+    story.rejected()
+    story.order("b", lots=2, hit=True, arrives=False)
+    story.now += 30
+    story.order("c", lots=3)
+    assert story.verdict().recovery_s == {0: 35.1, 1: 32.1}
+
+
 def test_a_run_that_broke_off_still_gets_a_verdict(tmp_path: Path) -> None:
     story = Story(tmp_path)
     story.now += 5

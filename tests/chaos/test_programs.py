@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -188,6 +189,32 @@ def test_an_interrupted_run_leaves_no_process(number: signal.Signals, tmp_path: 
 
 
 @pytest.mark.slow
+class TestTheManualsCiCommandPassesACorrectProgram:
+    def check(self, folder: Path, *command: object) -> None:
+        manual = (EXAMPLES.parent / "docs/chaos.md").read_text("utf-8")
+        options = re.search(r"qaexchange chaos run client --report results (.*) -- \./bot", manual)[1].split()
+        verdict = verdict_on(folder, "client", *options, "--", *command, status=0)
+        assert verdict.findings == []
+        if PROGRAMS / "quoter.py" not in command:  # which has no fills
+            assert {one.name: one.value for one in verdict.checks}["fills"] == 0
+
+    def test_rest(self, tmp_path: Path) -> None:
+        self.check(tmp_path, sys.executable, PROGRAMS / "quoter.py", "correct")
+
+    def test_socket(self, tmp_path: Path) -> None:
+        self.check(tmp_path, *PLANTED, "none", "distinct")
+
+    def test_quickfix(self, initiator: Path, tmp_path: Path) -> None:  # noqa: F811
+        self.check(tmp_path, sys.executable, PROGRAMS / "quickfix_trader.py", initiator, DICTIONARY)
+
+    def test_vnpy_ctp(self, tmp_path: Path) -> None:
+        install(tmp_path / "packages", "--only-binary", ":all:", *PACKAGES)
+        install_vnpy_ctp(tmp_path / "packages")
+        python = ("env", f"HOME={tmp_path}", f"PYTHONPATH={tmp_path / 'packages'}", sys.executable)
+        self.check(tmp_path, *python, PROGRAMS / "vnpy_ctp_trader.py")
+
+
+@pytest.mark.slow
 class TestNoFalseFinding:
     def check(self, folder: Path, *command: object, faults: int) -> ProgramVerdict:
         verdict = verdict_on(folder, "client", "--", *command, status=0)
@@ -221,14 +248,3 @@ class TestNoFalseFinding:
         install(tmp_path / "packages", "--only-binary", ":all:", *PACKAGES)
         python = ("env", f"HOME={tmp_path}", f"PYTHONPATH={tmp_path / 'packages'}", sys.executable)
         self.check(tmp_path, *python, EXAMPLES / "vnpy_order.py", faults=1)
-
-    def test_quickfix(self, initiator: Path, tmp_path: Path) -> None:  # noqa: F811
-        verdict = self.check(tmp_path, sys.executable, PROGRAMS / "quickfix_trader.py", initiator, DICTIONARY, faults=6)
-        assert {one.name: one.value for one in verdict.checks}["fills"] == 0
-
-    def test_vnpy_ctp(self, tmp_path: Path) -> None:
-        install(tmp_path / "packages", "--only-binary", ":all:", *PACKAGES)
-        install_vnpy_ctp(tmp_path / "packages")
-        python = ("env", f"HOME={tmp_path}", f"PYTHONPATH={tmp_path / 'packages'}", sys.executable)
-        verdict = self.check(tmp_path, *python, PROGRAMS / "vnpy_ctp_trader.py", faults=6)
-        assert {one.name: one.value for one in verdict.checks}["fills"] == 0

@@ -21,6 +21,8 @@ HELLO, LOGGED_IN, CURSOR, ANSWERED, REFUSED = 0xFFFF, 0xFFFE, 0xFFFD, 0xFFFC, 0x
 RESTART, RESUME, QUICK, RECONNECT = range(4)  # where the private flow starts; the last is not one of CTP's
 PROTOCOL: Final = "qaexchange-ctp 1"
 UNANSWERED_MAX: Final = 4096  # the library sends no further order while so many have no answer
+HEARTBEAT_S: Final = 1.0
+SILENCE_S: Final = 5  # the library then reconnects; before 0.14.0, it ignores this and waits for 10 s
 _NAMES, _THROTTLED, _KEPT = 0x2000, 0x4000, 0x8000  # added to the size of a slot's record
 _HEAD: Final = struct.Struct("<5i")
 _CALL: Final = struct.Struct("<9i")
@@ -102,7 +104,9 @@ def request(abi: Abi, frame: Frame) -> Request:
 
 
 def hello(abi: Abi, session: int, *, strict: bool) -> bytes:
-    """Return the call that tells the library how to send each method's argument, and where an order has its name."""
+    """Return the call that tells the library how to send each method's argument, where an order has its name, and how
+    long this front may be silent.
+    """
     order = dict(abi.requests).get("ReqOrderInsert")
     kinds = [
         (layout.size if layout else 0)
@@ -112,7 +116,7 @@ def hello(abi: Abi, session: int, *, strict: bool) -> bytes:
         for name, layout in abi.requests
     ]
     slots = struct.pack(f"<{SLOTS}H", *kinds, *[0] * (SLOTS - len(kinds)))
-    return call(HELLO, slots, session, order.offset("OrderRef") if order else 0)
+    return call(HELLO, slots, session, order.offset("OrderRef") if order else 0, SILENCE_S)
 
 
 def call(slot: int, *arguments: bytes | int) -> bytes:

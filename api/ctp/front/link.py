@@ -19,7 +19,6 @@ from api.http.tls import RECEIVE_BYTES, receive_at_once, send_at_once
 
 log = logging.getLogger(__name__)
 
-HEARTBEAT_S: Final = 3.0  # the library reconnects after 10 s of silence
 PAUSE_BYTES: Final = 1 << 18  # whatever can wait for the program does so above this many unsent bytes
 UNSENT_BYTES_MAX: Final = {"Trader": 1 << 25, "Md": 1 << 21}  # one log entry can end thousands of orders
 
@@ -148,7 +147,7 @@ class Link:
 
     async def keep_sending(self) -> None:
         while True:
-            with trio.move_on_after(HEARTBEAT_S) as silence:
+            with trio.move_on_after(frames.HEARTBEAT_S) as silence:
                 while not self._unsent:
                     self._wake = trio.Event()
                     await self._wake.wait()

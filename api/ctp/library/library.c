@@ -182,6 +182,15 @@ static void call_back(Api *api, int slot, const Word *arguments) {
     else if (spi) (*spi)[slot](spi, arguments[0], arguments[1], arguments[2], arguments[3]);
 }
 
+static void set_timeout(Word socket, int option, int seconds) {
+#ifdef _WIN32
+    DWORD limit = 1000 * seconds;
+#else
+    struct timeval limit = {seconds, 0};
+#endif
+    setsockopt(socket, SOL_SOCKET, option, (char *)&limit, sizeof limit);
+}
+
 static void go_online(Api *api, const char *slots, int32_t session, uint32_t reference_at) {
     lock(&api->lock);
     memcpy(api->slots, slots, sizeof api->slots);
@@ -220,6 +229,8 @@ static int handle(Api *api, int slot, const Word *arguments, int size) {
     }
     if (!api->online) {
         if (slot != HELLO || size != sizeof api->slots) return -1;
+        /* A front says how long it may be silent. One before 0.14.0 sends 0, and has slower heartbeats. */
+        if (arguments[3] > 0 && arguments[3] < SILENCE_S) set_timeout(api->socket, SO_RCVTIMEO, (int)arguments[3]);
         go_online(api, first, (int32_t)arguments[1], (uint32_t)arguments[2]);
     } else if (slot == LOGGED_IN) {
         lock(&api->lock);
@@ -270,13 +281,8 @@ static int receive_frame(Api *api, Word socket) {
 /* Connecting */
 
 static void set_options(Word socket) {
-#ifdef _WIN32
-    DWORD limit = 1000 * SILENCE_S;
-#else
-    struct timeval limit = {SILENCE_S, 0};
-#endif
-    setsockopt(socket, SOL_SOCKET, SO_RCVTIMEO, (char *)&limit, sizeof limit);
-    setsockopt(socket, SOL_SOCKET, SO_SNDTIMEO, (char *)&limit, sizeof limit);
+    set_timeout(socket, SO_RCVTIMEO, SILENCE_S);
+    set_timeout(socket, SO_SNDTIMEO, SILENCE_S);
     setsockopt(socket, IPPROTO_TCP, TCP_NODELAY, (char *)&(int){1}, sizeof(int));
 }
 

@@ -14,6 +14,7 @@ import pytest
 import trio
 
 from api.ctp.front import frames
+from api.ctp.interface.abi import abi_of
 from api.ctp.library import build, launch
 from tests.api.ctp.desk import Client
 
@@ -87,6 +88,21 @@ async def test_another_server_gets_no_password(tmp_path: Path, answer: bytes) ->
                 received += data
     assert received[20:] == b"qaexchange-ctp 1\nTrader\nv6.7.11_qaexchange\n\n"
     assert client.received == []
+
+
+@pytest.mark.parametrize(("silence_s", "leaves"), [(1, True), (0, False)], ids=["a new front", "a front of 0.13.0"])
+async def test_the_front_says_how_long_it_may_be_silent(tmp_path, monkeypatch, silence_s, leaves) -> None:
+    monkeypatch.setattr(frames, "SILENCE_S", silence_s)
+    (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    client = Client("6.7.11", "Trader", tmp_path)
+    client.program.start(f"tcp://127.0.0.1:{listener.socket.getsockname()[1]}")
+    async with listener, await listener.accept() as stream:
+        await stream.send_all(frames.frame_of(frames.hello(abi_of("6.7.11", "Trader"), 1, strict=False)))
+        with trio.move_on_after(6) as waiting:  # twice the heartbeat interval of 0.13.0
+            async for _ in stream:
+                pass
+        client.call("Release")
+    assert waiting.cancelled_caught != leaves
 
 
 def random_calls(rng: random.Random) -> bytes:

@@ -127,7 +127,7 @@ async def test_ticks_outlive_the_program_that_first_asked_for_them(desk: Desk, m
 
     monkeypatch.setattr(TradingSocket, "subscribe_many", subscribe_late)
     monkeypatch.setattr(link.Link, "keep_sending", note_failure)
-    monkeypatch.setattr(link, "HEARTBEAT_S", 0.02)
+    monkeypatch.setattr(frames, "HEARTBEAT_S", 0.02)
     first, second = await desk.logged_in("Md"), await desk.logged_in("Md")
     first.call("SubscribeMarketData", ["cu2701"])
     await asked.wait()

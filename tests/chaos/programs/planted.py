@@ -1,7 +1,7 @@
 """Buys one lot after another and writes its fills, with the fault that its argument names, or with `none`.
 
 With `position` as the second argument, the program over REST writes its position instead. With `late`, the one on a
-socket does, a second after each fill.
+socket does, a second after each fill. With `distinct`, the one on a socket buys a lot more each time.
 """
 
 import itertools
@@ -71,6 +71,7 @@ def over_a_socket():
                     has_traded = True
                     if receive("order_response")["success"]:
                         key = next(keys)
+                        ORDER["volume"] += "distinct" in sys.argv
                     time.sleep(0.3)
         except (OSError, WebSocketException) as error:
             print(repr(error))

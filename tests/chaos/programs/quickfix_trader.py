@@ -1,4 +1,4 @@
-"""Buys a lot every half second through the stock QuickFIX initiator. Usage: quickfix_trader.py INITIATOR DICTIONARY"""
+"""Trades every half second through the stock QuickFIX initiator. Usage: quickfix_trader.py INITIATOR DICTIONARY"""
 
 import itertools
 import json
@@ -13,8 +13,7 @@ from chaos.workload.fix_initiator import encode, now
 
 initiator, dictionary = sys.argv[1:]
 settings = Path(os.environ["QAEXCHANGE_FIX_SETTINGS"])
-text = settings.read_text().replace("=FIX44.xml", f"={dictionary}")
-settings.write_text(text.replace("HeartBtInt=30", "HeartBtInt=3"))  # only to shorten the silent connection
+settings.write_text(settings.read_text().replace("=FIX44.xml", f"={dictionary}"))
 command = [initiator, settings, dictionary, os.environ["QAEXCHANGE_TOKEN"]]
 engine = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
 logged_on = threading.Event()
@@ -33,7 +32,8 @@ def listen():
 threading.Thread(target=listen, daemon=True).start()
 logged_on.wait()
 for number in itertools.count():
-    engine.stdin.write(
-        encode([(35, "D"), (11, f"o{number}"), (55, "m"), (54, 1), (60, now()), (38, 1), (40, 1)]) + b"\n"
-    )
+    side = 1 + number % 2
+    lots = 1 + number // 2  # no two orders are equal
+    order = [(35, "D"), (11, f"o{number}"), (55, "m"), (54, side), (60, now()), (38, lots), (40, 1), (77, "O")]
+    engine.stdin.write(encode(order) + b"\n")
     time.sleep(0.5)

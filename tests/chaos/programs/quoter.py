@@ -1,7 +1,8 @@
 """Places a bid far from the market and cancels it, again and again. Its argument names how it treats a failure.
 
 `careless` takes a timeout to mean that the order was not placed, and never repeats a cancel. `patient` outwaits every
-late reply, and repeats everything. `at-exit` repeats its orders, and sends one cancel for all of them as it exits.
+late reply, and repeats everything. `correct` does so after a timeout. `at-exit` repeats its orders, and sends one
+cancel for all of them as it exits.
 """
 
 import itertools
@@ -45,7 +46,7 @@ bid = {"instrument_id": "m", "direction": "BUY", "offset": "OPEN", "price": pric
 for lots in itertools.count(1):
     placed = call("/api/order/submit", ACCOUNT | bid | {"volume": lots, "client_order_id": uuid.uuid4().hex})
     if KIND != "at-exit":
-        call("/api/order/cancel", ACCOUNT | {"order_id": placed["order_id"]}, repeats=KIND == "patient")
+        call("/api/order/cancel", ACCOUNT | {"order_id": placed["order_id"]}, repeats=KIND in ("patient", "correct"))
     time.sleep(0.3)
     if stopping:
         break

@@ -1,5 +1,6 @@
-"""Buys a lot every half second through vn.py's own CTP gateway. The front in its settings is a closed local port."""
+"""Buys every half second through vn.py's own CTP gateway. The front in its settings is a closed local port."""
 
+import itertools
 import json
 import os
 import time
@@ -32,8 +33,10 @@ try:
     while (tick := engine.get_tick(contracts[0].vt_symbol)) is None:
         engine.subscribe(SubscribeRequest(symbol, exchange), "CTP")
         time.sleep(0.5)
-    while True:
-        request = OrderRequest(symbol, exchange, Direction.LONG, OrderType.FAK, 1, tick.limit_up, Offset.OPEN)
+    for number in itertools.count():
+        price = tick.limit_up - number % 20
+        lots = 1 + number // 20  # no two orders are equal
+        request = OrderRequest(symbol, exchange, Direction.LONG, OrderType.FAK, lots, price, Offset.OPEN)
         engine.send_order(request, "CTP")
         time.sleep(0.5)
 finally:
