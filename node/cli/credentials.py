@@ -4,12 +4,14 @@ The first of these is used: `--as`, the token in $QAEXCHANGE_TOKEN, the login sa
 Cluster management commands also prompt for an administrator if the current user is not one.
 
 With $QAEXCHANGE_URL, the client connects to that address, such as a proxy's, instead of the nodes in `cluster.toml`.
+It then needs that file only for a saved login, or for the cluster's own CA.
 """
 
 from __future__ import annotations
 
 import hashlib
 import os
+import ssl
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -21,7 +23,7 @@ import typer
 
 from node.cli.cluster import RequestFailed, fetch_overview
 from node.cli.saved_logins import state_dir
-from node.config.loader import ClusterConfig, load_config
+from node.config.loader import ClusterConfig, find_config, load_config
 from node.errors import ConfigError, SecretsError
 from node.observability.cluster_status import explain
 from node.security import client_tls, private_files
@@ -62,10 +64,17 @@ def connected(
     manage the cluster. Raises ConfigError, and converts any ClientError inside the block to RequestFailed, whose
     advice names `--id` only with `has_id_option`.
     """
-    config = load_config(path)
-    urls = [*([first] if first else []), *(node.api_url for node in config.nodes)]
-    trust = client_tls.trust(config)
-    if (url := chosen_url()) is not None:
+    url = chosen_url()
+    is_named = path is not None or bool(os.environ.get("QAEXCHANGE_CONFIG"))
+    if url is not None and not is_named and not find_config().exists():
+        config = None
+        urls = []
+        trust = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    else:
+        config = load_config(path)
+        urls = [*([first] if first else []), *(node.api_url for node in config.nodes)]
+        trust = client_tls.trust(config)
+    if url is not None:
         urls = [url]
         trust.load_default_certs()  # a proxy's certificate may come from a public CA
     with SyncClient(urls, timeout_s=timeout_s, ssl_context=trust) as client:
@@ -86,13 +95,15 @@ def chosen_url() -> str | None:
         raise ConfigError(f"${URL}: {error}") from None
 
 
-def authenticate(client: SyncClient, config: ClusterConfig, user: str | None = None, *, operates: bool = False) -> None:
+def authenticate(
+    client: SyncClient, config: ClusterConfig | None, user: str | None = None, *, operates: bool = False
+) -> None:
     """Authenticate the client with the first available credentials. Raises SecretsError, ClientError, RequestFailed."""
     if user is not None:
         log_in(client, user, ask_password(f"password for {user}"))
         return
     token = os.environ.get(TOKEN)
-    kept = None if token else load(config)
+    kept = None if token or config is None else load(config)
     if token or kept:
         client.use_token(token or kept.token)  # type: ignore[union-attr]
         if operates and MANAGE_CLUSTER not in (me := client.me()).permissions:
@@ -181,11 +192,11 @@ def forget(config: ClusterConfig) -> None:
     path_of(config).unlink(missing_ok=True)
 
 
-def _error_message(error: ClientError, config: ClusterConfig, user: str | None, has_id_option: bool) -> str:
+def _error_message(error: ClientError, config: ClusterConfig | None, user: str | None, has_id_option: bool) -> str:
     """Return the error as one line, with a suggested remedy."""
     message = f"{error.message} ({error.name}, {error.code})" if error.code else error.message
     if error.name == "PERMISSION_DENIED" and user is None:
-        kept = None if os.environ.get(TOKEN) else load(config)
+        kept = None if os.environ.get(TOKEN) or config is None else load(config)
         return f"{message}. {f'You are {kept.username}. ' if kept else ''}{AS_ADMIN_HINT}"
     if error.name == "LOGIN_FAILED":
         return (
@@ -206,6 +217,6 @@ def _error_message(error: ClientError, config: ClusterConfig, user: str | None, 
         if has_id_option and error.sent_id:
             advice = f"retry with --id {error.sent_id} so that it runs at most once"
         return f"{message}. The request may have been executed; {advice}"
-    if isinstance(error, Unavailable) and chosen_url() is None:
+    if isinstance(error, Unavailable) and config is not None and chosen_url() is None:
         return f"{message}. {explain(fetch_overview(config))}"
     return f"{message}; request {error.request_id}" if isinstance(error, ServerError) else message

@@ -1,8 +1,8 @@
 """The parent of a test exchange's nodes: `python -m node.testing.host DIRECTORY NODES TRADING_DAY`.
 
 It runs the CTP front and, for several nodes, the address that follows the leader. It writes a line of JSON when the
-exchange is ready, and one in answer to each fault that it reads. It kills the nodes at an empty line, or when its input
-ends, as it does however the test's process ends.
+exchange is ready, and one in answer to each fault or plan that it reads. It kills the nodes at an empty line, or when
+its input ends, as it does however the test's process ends.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
 import trio
 
 from api.settings import PASSWORD_COST_MIN
@@ -26,6 +27,7 @@ from node.local import fault_socket, faults
 from node.local.cluster import Launch, LocalCluster, loopback_nodes
 from node.security import disk_identity, secrets
 from node.terms.listings import state_day
+from node.testing import plan
 from node.testing.clock import ShiftedClock, opening_ns
 
 LOOPBACK: Final = "127.0.0.1"
@@ -56,7 +58,9 @@ def configure(directory: Path, nodes: int, day: date) -> tuple[ClusterConfig, st
     path = directory / "cluster.toml"
     path.write_text(to_toml(tables), "utf-8")
     config = load_config(path, environ={})
-    ShiftedClock.create(directory, opening_ns(state_day(day)))
+    # The clock jumps to the opening when the exchange is ready, so a slow start uses none of the first minute.
+    ShiftedClock.create(directory, opening_ns(state_day(day)) - int(READY_S * 1e9))
+    plan.write(directory, plan.Plan())
     password = secrets.initialise(config)
     disk_identity.create_founders(config)
     return config, password
@@ -119,7 +123,12 @@ async def _run(cluster: LocalCluster, password: str) -> None:
         nursery.start_soon(_serve, cluster, password, requests, nursery)
         # The test waits for each answer, so a read returns one line.
         while line := (await trio.to_thread.run_sync(os.read, 0, 4_096, abandon_on_cancel=True)).strip():
-            await send.send(json.loads(line))
+            name, argument = json.loads(line)
+            if name == "plan":
+                plan.write(cluster.config.path.parent, msgspec.convert(argument, plan.Plan))
+                _say()
+            else:
+                await send.send((name, argument))
         nursery.cancel_scope.cancel()
 
 

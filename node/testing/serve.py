@@ -10,7 +10,6 @@ import argparse
 import random
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from copy import copy
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -24,30 +23,33 @@ from node import open_files
 from node.app import Node, run_node
 from node.config.loader import ClusterConfig, load_config
 from node.exchange.codec import decode_command, encode_command
-from node.exchange.commands import AdvanceClock, PlaceOrder
+from node.exchange.commands import AdvanceClock, Command, PlaceOrder
 from node.exchange.execution.trading import PASSED_NS
 from node.exchange.funds import risk_monitor
 from node.exchange.machine import Machine
-from node.exchange.markets.market_account import MarketSide
-from node.exchange.trading_day import timers
+from node.exchange.stops import triggers
+from node.exchange.trading_day import sessions, timers
 from node.live.leader import LivePrices
 from node.runtime import log_file, logs, parent_watch
 from node.runtime.clock import SystemClock
+from node.testing import plan, rolls, snapshots
 from node.testing.clock import ShiftedClock, opening_ns
 from qaexchange.bodies.admin.live import LiveSnapshot
 
 POLL_S: Final = 0.01
 WORK_S: Final = 60.0  # as long as a test waits for a quote
+STOPS_MAX: Final = 100  # in one jump of the clock; any later timers run at its end
 
 
 class ShiftedNode(Node):
     """A node whose prices and trading days change only when a test says so."""
 
     def __init__(self, config: ClusterConfig, name: str) -> None:
-        self._shifted = ShiftedClock(config.path.parent)
+        self._directory = config.path.parent
+        self._shifted = ShiftedClock(self._directory)
         super().__init__(config, name, clock=self._shifted, rng=random.SystemRandom())
         self._caught_up_day = 0
-        quotes = _Quotes(self._live, self.machine, self._catch_up)
+        quotes = _Quotes(self._live, self.machine, self._catch_up, self._submit)
         self.context = replace(self.context, clock=SystemClock(), live=quotes)
         self.replica.screen = lambda commands: [self._with_real_deadline(raw) for raw in commands]
 
@@ -57,18 +59,45 @@ class ShiftedNode(Node):
         return tasks
 
     async def _catch_up(self) -> None:
-        """Finish the settlement, stops, risk checks and liquidations that are due. Raises ConsensusError."""
+        """Carry out the test's plan, and finish the settlement, stops, risk checks and liquidations that are due.
+
+        Raises ConsensusError.
+        """
         machine = self.machine
+        planned = plan.read(self._directory)
         await self._run_due_work()
+        if planned.main_contracts:
+            await self._submit(rolls.planned_roll(machine, planned))
+            await self._run_due_work()
         if machine.trading_day != self._caught_up_day:
             is_first_day = not machine.settlements.results
             await self._advance_to(opening_ns(machine.trading_day))
             for commands in () if is_first_day else filter(None, self._rollover.batches()):
-                await self.replica.submit([encode_command(command) for command in commands])
+                await self._submit(commands)
             self._caught_up_day = machine.trading_day
+        if machine.time_ns < planned.time_ns:
+            await self._pass_time(planned.time_ns)
         # Risk checks run once a second. Skip the wait, so that a test can play many quotes.
         if 0 < (due_ns := risk_monitor.due_ns(machine)) <= self._shifted.wall_ns() + risk_monitor.ROUND_NS:
             await self._advance_to(max(due_ns, machine.monitor.round_ns + risk_monitor.ROUND_NS))
+
+    async def _pass_time(self, until_ns: int) -> None:
+        """Jump to a time and close the bars before it. Stop on the way for whatever must happen at its own time."""
+        machine = self.machine
+        for _ in range(STOPS_MAX):
+            moments = (sessions.due_ns(machine), triggers.due_ns(machine), self._clock_advancer._tick_due_ns())
+            stop_ns = min([until_ns, *filter(None, moments)])
+            if stop_ns == until_ns:
+                break
+            await self._advance_to(stop_ns)
+            await self._submit([AdvanceClock()])
+        await self._advance_to(until_ns)
+        await self._submit([AdvanceClock()])
+        self.history.settle()
+
+    async def _submit(self, commands: Sequence[Command]) -> None:
+        if commands:
+            await self.replica.submit([encode_command(command) for command in commands])
 
     async def _advance_to(self, wall_ns: int) -> None:
         self._shifted.advance_to(wall_ns)
@@ -78,7 +107,7 @@ class ShiftedNode(Node):
 
     async def _run_due_work(self) -> None:
         while 0 < timers.due_ns(self.machine) <= self.replica.log_time_ns():
-            await self.replica.submit([encode_command(AdvanceClock())])
+            await self._submit([AdvanceClock()])
 
     def _with_real_deadline(self, raw: bytes) -> bytes:
         """Replace an order's deadline with one that has passed, or with none."""
@@ -100,40 +129,39 @@ def _is_repeat(machine: Machine, order: PlaceOrder, raw: bytes) -> bool:
     return first is not None and first.fingerprint == crc32(raw)
 
 
-def _replenished(machine: Machine, snapshot: LiveSnapshot) -> LiveSnapshot:
-    """Add the lots that the exchange will withhold because users have taken them, so that a quote offers its volume."""
-    instrument = machine.instruments.get(snapshot.instrument_id)
-    if instrument is None or instrument.played is None:
-        return snapshot
-    played = copy(instrument.played)
-    played.number += 1
-
-    def levels(side: MarketSide, shown: Sequence[tuple[int, int]]) -> list[tuple[int, int]]:
-        withheld = dict(side.taken)
-        played.return_lots(withheld, side.taken, 0, 0)
-        return [(price, lots + withheld.get(side.direction * price, 0)) for price, lots in shown]
-
-    bids, asks = levels(played.bids, snapshot.bids), levels(played.asks, snapshot.asks)
-    return msgspec.structs.replace(snapshot, bids=bids, asks=asks)
-
-
 class _Quotes:
     """Implements `api.ports.LivePort`. A request returns only when everything that it caused has happened."""
 
-    def __init__(self, live: LivePrices, machine: Machine, catch_up: Callable[[], Awaitable[None]]) -> None:
+    def __init__(
+        self,
+        live: LivePrices,
+        machine: Machine,
+        catch_up: Callable[[], Awaitable[None]],
+        submit: Callable[[Sequence[Command]], Awaitable[None]],
+    ) -> None:
         self._live = live
         self._machine = machine
         self._catch_up = catch_up
+        self._submit = submit
         self._lock = trio.Lock()
 
     async def play(self, request: PlayLive, by: str) -> dict[str, str]:
         with trio.fail_after(WORK_S):
             async with self._lock:
                 await self._catch_up()
-                snapshots = [_replenished(self._machine, one) for one in request.snapshots]
-                skipped = await self._live.play(msgspec.structs.replace(request, snapshots=snapshots), by)
+                fitted = [self._fitted(snapshot) for snapshot in request.snapshots]
+                skipped = await self._live.play(msgspec.structs.replace(request, snapshots=fitted), by)
+                # Only now, because an earlier snapshot would make the request's look like a repeat.
+                await self._submit(rolls.keep_main_contracts(self._machine))
                 await self._catch_up()
         return skipped
+
+    def _fitted(self, snapshot: LiveSnapshot) -> LiveSnapshot:
+        instrument = self._machine.instruments.get(snapshot.instrument_id)
+        if instrument is None:
+            return snapshot
+        open_interest = snapshot.open_interest or rolls.open_interest(self._machine, instrument)
+        return msgspec.structs.replace(snapshots.fitted(instrument, snapshot), open_interest=open_interest)
 
     async def stop(self, instrument_ids: Sequence[str]) -> None:
         await self._live.stop(instrument_ids)

@@ -75,6 +75,19 @@ def test_second(module_exchange):
     assert not (tmp_path / "mine").exists() and not processes_in(tmp_path)
 
 
+def test_a_test_that_passed_leaves_only_its_text_logs(tmp_path):
+    tests = """
+def test_fails(exchange):
+    assert False
+def test_passes(exchange):
+    pass
+"""
+    assert "1 failed, 1 passed" in (output := run(tmp_path, tests)), output
+    left = {path.name for path in (tmp_path / "tmp/qaexchange1").rglob("*") if path.is_file()}
+    assert left == {"host.log", "node.log"}
+    assert list((tmp_path / "tmp/qaexchange0").rglob("*.wal"))
+
+
 def test_a_mark_that_the_shared_exchange_would_ignore_is_an_error(tmp_path):
     tests = """
 import pytest
@@ -108,13 +121,24 @@ def test_an_installed_plugin_leaves_the_users_modules_and_fixtures_alone(tmp_pat
         "wheel-1.dist-info/entry_points.txt": "[pytest11]\nqaexchange = qaexchange._pytest_plugin",
         "wheel-1.dist-info/RECORD": "api/__init__.py,,\nqaexchange/__init__.py,,",
         "api/__init__.py": "assert True",
-        "mine.py": "import pytest\n@pytest.fixture\ndef exchange():\n    return 'mine'",
+        "mine.py": """
+import pytest
+@pytest.fixture(name="exchange", scope="session", params=["mine"])
+def first(request):
+    return request.param
+@pytest.fixture(name="module_exchange")
+def second():
+    return "mine too"
+""",
         "test_mine.py": """
-import api, qaexchange.errors
+import api, pytest, qaexchange.errors
 def test_nothing_is_rewritten():
     assert "@pytest_ar" not in vars(api) | vars(qaexchange.errors)
 def test_my_fixture_wins(exchange):
     assert exchange == "mine"
+@pytest.mark.qaexchange("my own meaning")
+def test_my_shared_fixture_wins(module_exchange):
+    assert module_exchange == "mine too"
 """,
     }
     for name, text in files.items():
@@ -123,4 +147,4 @@ def test_my_fixture_wins(exchange):
     program = "import qaexchange, pytest; pytest.main('-p mine -p no:schemathesis --basetemp tmp'.split())"
     environ = ENVIRON | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": ""}
     output = subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path, env=environ, text=True)
-    assert " 2 passed in" in output, output
+    assert " 3 passed in" in output, output

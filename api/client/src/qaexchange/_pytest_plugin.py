@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import inspect
 import sys
 from collections.abc import Generator, Iterator
+from types import FunctionType
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -20,8 +22,20 @@ def pytest_addoption(pluginmanager: pytest.PytestPluginManager) -> None:
     # That makes each import of a backtest slow, and pytest has no public way to turn it off.
     getattr(pluginmanager.rewrite_hook, "_must_rewrite", set()).difference_update(("qaexchange", *RESERVED))
     # The last plugin's fixture wins, and those from `-p` come before this one.
-    if not any(hasattr(plugin, "exchange") for plugin in pluginmanager.get_plugins()):
+    taken = {name for plugin in pluginmanager.get_plugins() for name in _fixture_names(plugin)}
+    if "exchange" not in taken:
         pluginmanager.register(_ExchangeFixture(), "qaexchange-fixture")
+    if "module_exchange" not in taken:
+        pluginmanager.register(_ModuleFixture(), "qaexchange-module-fixture")
+
+
+def _fixture_names(plugin: object) -> Iterator[str]:
+    """Yield the names of a plugin's fixtures. pytest has no public way to list them."""
+    for attribute, value in inspect.getmembers_static(plugin):
+        if type(value).__name__ == "FixtureFunctionDefinition":  # from pytest 8.4
+            yield getattr(value, "name", attribute)
+        elif type(value) is FunctionType and (marker := getattr(value, "_pytestfixturefunction", None)):
+            yield marker.name or attribute
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -32,32 +46,40 @@ class _ExchangeFixture:
     @pytest.fixture
     def exchange(self, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Exchange]:
         """A new qaexchange for this test. Give it options with @pytest.mark.qaexchange(nodes=3, trading_day=...)."""
-        with _new_exchange(request, tmp_path_factory) as running:
-            yield running
+        yield from _run_exchange(request, tmp_path_factory)
 
 
-@pytest.fixture(scope="module")
-def module_exchange(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Exchange]:
-    """A qaexchange that the tests of this module share. It takes its options from the module's `pytestmark`."""
-    with _new_exchange(request, tmp_path_factory) as running:
-        yield running
+class _ModuleFixture:
+    @pytest.fixture(scope="module")
+    def module_exchange(
+        self, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+    ) -> Iterator[Exchange]:
+        """A qaexchange that the tests of this module share. It takes its options from the module's `pytestmark`."""
+        yield from _run_exchange(request, tmp_path_factory)
 
 
-def _new_exchange(request: pytest.FixtureRequest, factory: pytest.TempPathFactory) -> Exchange:
+def _run_exchange(request: pytest.FixtureRequest, factory: pytest.TempPathFactory) -> Iterator[Exchange]:
     from qaexchange.testing import Exchange
+    from qaexchange.testing._host import keep_only_logs
 
     options: dict[str, Any] = {}
     for mark in request.node.iter_markers("qaexchange"):  # the closest comes first
         if mark.args:
             raise TypeError(f"@pytest.mark.qaexchange takes keywords, such as nodes=3, not {mark.args[0]!r}")
         options = {**mark.kwargs, **options}
-    return Exchange(**options, directory=factory.mktemp("qaexchange"))
+    directory = factory.mktemp("qaexchange")
+    earlier_failures = request.session.testsfailed
+    with Exchange(**options, directory=directory) as running:
+        yield running
+    if request.session.testsfailed == earlier_failures:
+        keep_only_logs(directory)
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Reject the mark of a test or class if it would have no effect, because the module's exchange cannot see it."""
-    fixtures = getattr(item, "fixturenames", ())
-    if "module_exchange" not in fixtures or "exchange" in fixtures:
+    fixtures = getattr(getattr(item, "_fixtureinfo", None), "name2fixturedefs", {})
+    shared = fixtures.get("module_exchange")
+    if not shared or shared[-1].func.__module__ != __name__ or "exchange" in fixtures:
         return
     for node, _ in item.iter_markers_with_node("qaexchange"):
         if isinstance(node, pytest.Function | pytest.Class):

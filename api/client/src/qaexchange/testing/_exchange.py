@@ -5,8 +5,10 @@ from __future__ import annotations
 import os
 import secrets
 import tempfile
-from contextlib import ExitStack
-from datetime import date, datetime
+import warnings
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal, InvalidOperation
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self
@@ -25,7 +27,11 @@ TIMEOUT_S: Final = 60.0  # for a call, including a failover on a busy machine
 ATTEMPT_TIMEOUT_S: Final = 15.0
 FAULT_S_MAX: Final = 600
 VOLUME_MAX: Final = 1_000_000
+VOLUME: Final = 1_000  # that a quote offers by default
 FULL_DEPTH: Final = 10  # a snapshot of this depth replaces every earlier level
+CHINA: Final = timezone(timedelta(hours=8))
+OPENING: Final = time(9, 30)  # of each trading day, as in `node.testing.clock`
+DAY_S: Final = 86_400
 
 Number = Decimal | int | float | str
 
@@ -82,7 +88,8 @@ class Exchange:
             self._volumes: dict[str, int] = {}  # of each contract's last quote
             self._last_prices: dict[str, Decimal] = {}  # of the contracts that were quoted today
             self._log_index = 0
-            self._today = str(self._first_day)
+            self._today = ""
+            self._target: datetime  # of the last `advance` today
             self._play()
             self._host, self._stack = host, stack.pop_all()
         RUNNING.append(self)
@@ -138,18 +145,21 @@ class Exchange:
         *,
         bid: Number | None = None,
         ask: Number | None = None,
-        volume: int = 1_000,
+        volume: int | None = None,
     ) -> str:
         """Let a contract trade at `price`, and return its id. A product code stands for its main contract.
 
-        The market then offers `volume` lots at `bid` and at `ask`, by default one tick from the price. When this
-        returns, the waiting orders that the price has reached are filled, and stops have been placed. The first quote
-        of a contract that nobody has used also sets its previous settlement price, and so its limits.
+        When this returns, the waiting orders that the price has reached are filled, and stops have been placed. The
+        market then offers 1,000 lots at `bid` and at `ask`, by default one tick from the price. With `volume`, that
+        many lots trade and are offered, so waiting orders get no more. A bid at the upper limit, or an ask at the lower
+        one, locks the market: the orders that wait on that side stay.
+
+        The first quote of a contract that nobody has used also sets its previous settlement price, and so its limits.
 
         Raises ValueError if the quote cannot be played, as outside the day's limits.
         """
         self._running()
-        if type(volume) is not int or not 1 <= volume <= VOLUME_MAX:
+        if volume is not None and (type(volume) is not int or not 1 <= volume <= VOLUME_MAX):
             raise ValueError(f"volume must be a whole number from 1 to {VOLUME_MAX:,}, not {volume!r}")
         terms = self._instrument(instrument)
         name, last = terms.instrument_id, _ticks("price", price, terms)
@@ -159,37 +169,70 @@ class Exchange:
             shown = [ticks * terms.price_tick for ticks in (best_bid, last, best_ask)]
             raise ValueError("bid {}, price {} and ask {} must be in this order, with bid below ask".format(*shown))
         if name not in self._volumes:
-            self._play(LiveSnapshot(name, [], [], [], pre_settlement=last))
-            terms = self._instrument(name)
+            terms = self._start_at(name, last)
         for field, value in (("price", price), ("bid", bid), ("ask", ask)):
             if value is not None:
                 _check_limits(field, _number(field, value), terms)
+        offered = volume or VOLUME
         # The market's own lots from the last quote are ahead of users' orders at their price.
-        lots = volume + self._volumes.get(name, 0)
-        bids = [(best_bid, volume)] if best_bid else []
-        self._play(
-            LiveSnapshot(name, bids, [(best_ask, volume)], [(last, lots, -1), (last, lots, 1)], depth=FULL_DEPTH)
-        )
-        self._volumes[name] = volume
+        lots = offered + self._volumes.get(name, 0)
+        is_locked = terms.upper_limit == best_bid * terms.price_tick or terms.lower_limit == best_ask * terms.price_tick
+        if volume or is_locked:
+            trades = [(last, volume or 2 * lots, 0)]  # the node fits a trade without a direction to the book
+        else:
+            trades = [(last, lots, -1), (last, lots, 1)]
+        bids = [(best_bid, offered)] if best_bid else []
+        self._play(LiveSnapshot(name, bids, [(best_ask, offered)], trades, depth=FULL_DEPTH))
+        self._volumes[name] = offered
         self._last_prices[name] = last * terms.price_tick
         return name
 
-    def settle(self) -> None:
+    def advance(self, *, minutes: float = 0, seconds: float = 0, to: time | str | None = None) -> None:
+        """Put the clock forward by a length of time, or `to` a time of the same day, such as "14:55" (China time).
+
+        When this returns, bars have closed and due work is done. The clock keeps running, but a length counts from the
+        previous target, which is 9:30 at the start of each day. So the same steps give the same bars.
+
+        Raises ValueError for a target before the previous one, or on another day.
+        """
+        host = self._running()
+        clock = self._play()
+        target = _target(self._target, minutes, seconds, to)
+        step = target - self._target
+        if clock >= target and step >= timedelta(minutes=1):
+            message = f"the clock had passed {target:%X} by itself, and is at {clock:%X}, so bars may differ"
+            warnings.warn(message, RuntimeWarning, stacklevel=2)
+        host.ask("plan", {"time_ns": round(target.timestamp() * 10**6) * 1_000})
+        self._target = target
+        self._play()
+
+    def settle(self, *, roll: str | Sequence[str] = ()) -> None:
         """End the trading day, and open the next one. A contract that was quoted today settles at its last quote.
 
-        The new day has no quotes until you give one.
+        `roll` names the next main contract of a product, such as "rb2705", or several. The new day has no quotes until
+        you give one.
+
+        Raises ValueError unless each of those is a later month than its product's main contract.
         """
-        self._running()
+        host = self._running()
         self._play()
-        chosen = {one.instrument_id for one in self.admin.settlement_prices().prices if one.settlement_price}
+        day = self._today
+        main_contracts = self._next_main_contracts(roll)
+        chosen = self._chosen_prices()
         prices = [
             SettlementPrice(instrument_id=name, settlement_price=price)
             for name, price in self._last_prices.items()
             if name not in chosen  # through `admin`
         ]
         if prices:
-            self.admin.set_settlement_prices(prices, trading_day=self._today)
-        self.admin.settle(self._today)
+            self.admin.set_settlement_prices(prices, trading_day=day)
+        if main_contracts:
+            host.ask("plan", {"roll_day": int(day.replace("-", "")), "main_contracts": main_contracts})
+            try:
+                self._play()
+            finally:
+                host.ask("plan", {})
+        self.admin.settle(day)  # after a roll, this only raises the error if the day could not be settled
         self._play()
 
     def drop_reply(self) -> None:
@@ -220,28 +263,82 @@ class Exchange:
     def _client(self) -> SyncClient:
         return SyncClient(self.urls, timeout_s=TIMEOUT_S, attempt_timeout_s=ATTEMPT_TIMEOUT_S)
 
-    def _instrument(self, name: str) -> Instrument:
+    def _chosen_prices(self) -> dict[str, Decimal]:
+        """Return the settlement prices that the test has set for today."""
+        prices = self.admin.settlement_prices().prices
+        return {price.instrument_id: price.settlement_price for price in prices if price.settlement_price}
+
+    def _start_at(self, name: str, ticks: int) -> Instrument:
+        """Make a price an unused contract's previous settlement price, and return its new terms."""
+        chosen = self._chosen_prices().get(name)
+        self._play(LiveSnapshot(name, [], [], [], pre_settlement=ticks))
+        terms = self._instrument(name)
+        if chosen is not None:  # the contract has been listed again, without it
+            _check_limits("the settlement price", chosen, terms)
+            self.admin.set_settlement_price(name, chosen)
+        return terms
+
+    def _next_main_contracts(self, roll: str | Sequence[str]) -> list[str]:
+        by_product: dict[str, str] = {}
+        for name in roll if isinstance(roll, Sequence) and not isinstance(roll, str) else [roll]:
+            new = self._instrument(name, "roll to")
+            product = f"{new.exchange_id}.{new.product}"
+            main = self.admin.instrument(product)
+            if (new.expiry_day or "") <= (main.expiry_day or ""):
+                raise ValueError(f"cannot roll to {name}: name a later month than {main.instrument_id}, the main one")
+            if product in by_product:
+                raise ValueError(f"cannot roll to both {by_product[product]} and {new.instrument_id}; name one")
+            by_product[product] = new.instrument_id
+        return list(by_product.values())
+
+    def _instrument(self, name: str, action: str = "quote") -> Instrument:
         if not isinstance(name, str):
             raise ValueError(f"instrument must be a contract or a product code, not {name!r}")  # noqa: TRY004
         try:
             terms = self.admin.instrument(name)
         except (NotFound, Rejected) as error:
-            raise ValueError(f"cannot quote {name!r} on {self._today}: {error.message}") from None
+            raise ValueError(f"cannot {action} {name!r} on {self._today}: {error.message}") from None
         if terms.status != "active":
-            raise ValueError(f"cannot quote {terms.instrument_id} on {self._today}: it is {terms.status}")
+            raise ValueError(f"cannot {action} {terms.instrument_id} on {self._today}: it is {terms.status}")
         return terms
 
-    def _play(self, *snapshots: LiveSnapshot) -> None:
-        """Play snapshots. Even without one, the node answers only when it has finished the work that is due."""
+    def _play(self, *snapshots: LiveSnapshot) -> datetime:
+        """Play snapshots, and return the time. Even without one, the node first finishes the work that is due."""
         day = self._today if snapshots else None
         status = self.admin.play_live(trading_day=day, after_index=self._log_index, snapshots=snapshots, any_time=True)
         self._log_index = status.log_index
         if status.trading_day != self._today:
             self._today, self._last_prices = status.trading_day or "", {}
+            self._target = datetime.combine(date.fromisoformat(self._today), OPENING, CHINA)
             if snapshots:  # the test has settled through `admin`
                 return self._play(*snapshots)
         for name, reason in status.skipped.items():
             raise ValueError(f"cannot quote {name} on {self._today}: {reason or 'it is not in continuous trading'}")
+        return datetime.fromtimestamp(status.time_ns / 10**9, CHINA)
+
+
+def _target(previous: datetime, minutes: float, seconds: float, to: time | str | None) -> datetime:
+    for field, value in (("minutes", minutes), ("seconds", seconds)):
+        if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= DAY_S:
+            raise ValueError(f"{field} must be a number from 0 to the end of the day, not {value!r}")
+    length = timedelta(minutes=minutes, seconds=seconds)
+    if to is not None and length:
+        raise ValueError("give either `to`, or `minutes` and `seconds`")
+    target = previous + length if to is None else datetime.combine(previous.date(), _time_of_day(to), CHINA)
+    if target < previous:
+        raise ValueError(f"cannot go back from {previous:%X} to {target:%X}; settle() opens the next day at 9:30")
+    if target.date() != previous.date():
+        raise ValueError(f"cannot advance by {length} from {previous:%X}, past midnight; only settle() ends a day")
+    return target
+
+
+def _time_of_day(value: time | str) -> time:
+    if isinstance(value, time) and value.tzinfo is None:
+        return value
+    for pattern in ("%H:%M", "%H:%M:%S"):
+        with suppress(TypeError, ValueError):
+            return datetime.strptime(value, pattern).replace(tzinfo=CHINA).time()  # type: ignore[arg-type]
+    raise ValueError(f"to must be a time of day without a zone, such as '14:55' or '14:55:30', not {value!r}")
 
 
 def _day(value: date | str) -> date:

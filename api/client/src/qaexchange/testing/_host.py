@@ -73,6 +73,16 @@ class Host:
         return "\n".join(parts)
 
 
+def keep_only_logs(directory: Path) -> None:
+    """Delete a stopped exchange's files, apart from its text logs."""
+    for path in sorted(directory.rglob("*"), reverse=True):  # a folder's files come before it
+        if path.is_dir():
+            with suppress(OSError):  # it has a log
+                path.rmdir()
+        elif ".log" not in path.suffixes:
+            path.unlink(missing_ok=True)
+
+
 def _environment() -> dict[str, str]:
     """Return the variables of the server's processes, in which its packages come before any of the user's."""
     if sys.platform != "linux":

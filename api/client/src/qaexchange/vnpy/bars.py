@@ -63,7 +63,7 @@ async def bars(client: TrioClient, request: HistoryRequest, gateway_name: str) -
 
 
 async def _range(client: TrioClient, request: HistoryRequest) -> tuple[int, int | None]:
-    """Return the requested times on the exchange's clock, which shows a recording's dates while that is played.
+    """Return the requested times on the exchange's clock, which may show the dates of a recording or of a test.
 
     A request that ends at the computer's present ends at the exchange's. Its start moves too if it was counted back in
     whole days, as `load_bar` does, or if it is in the exchange's future.
@@ -74,10 +74,10 @@ async def _range(client: TrioClient, request: HistoryRequest) -> tuple[int, int 
         return start_ns, end_ns
     try:
         playback = await client.playback()
+        exchange_ns = playback.time_ns if playback.recorded_time else (await client.time()).time_ns
     except NotFound:  # a release without playbacks
         return start_ns, end_ns
-    exchange_ns = playback.time_ns if playback.recorded_time else None
-    if exchange_ns is None:
+    if exchange_ns is None or (not playback.recorded_time and abs(exchange_ns - now_ns) <= _PRESENT_NS):
         return start_ns, end_ns
     length_ns = (end_ns or now_ns) - start_ns
     if start_ns > exchange_ns or length_ns % _DAY_NS < 10**9:
