@@ -33,7 +33,7 @@ FileLogPath=fix-log
 BeginString=FIX.4.4
 SenderCompID={sender}
 TargetCompID={target}
-# QuickFIX leaves a silent leader after 2.4 intervals. The exchange leaves a silent client, as in a debugger, as soon.
+# Either side disconnects after 2.4 intervals of silence. Raise this to use a debugger; failover may then be slower.
 HeartBtInt=2
 # The session day starts at 20:00 in Shanghai, before the night session. These times are in UTC.
 StartTime={start}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 import time
@@ -11,7 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.api.diff.packages import PYTHON_VERSIONS
 from tests.examples.programs import EXAMPLES
+from tests.install.pythons import uv
 
 pytestmark = pytest.mark.integration
 
@@ -36,6 +39,25 @@ def processes_in(folder: Path) -> list[str]:
 
 def test_the_example_passes(tmp_path):
     assert " 3 passed" in (output := run(tmp_path, (EXAMPLES / "test_bot.py").read_text())), output
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize(
+    ("example", "packages"),
+    [
+        ("test_vnpy_strategy.py", ("vnpy==4.5.0", "vnpy_ctastrategy==1.4.1", "vnpy_sqlite")),
+        ("test_tqsdk_breakout.py", (f"tqsdk=={PYTHON_VERSIONS[-1]}",)),
+    ],
+    ids=["vn.py", "TqSdk"],
+)
+def test_the_examples_with_real_strategies_pass(tmp_path, example, packages):
+    if not uv("pip", "install", "--python", sys.executable, "--quiet", "--target", tmp_path / "packages", *packages):
+        pytest.skip(f"cannot install {packages}")
+    shutil.copy(EXAMPLES / "tqsdk_breakout.py", tmp_path)
+    tests = (EXAMPLES / example).read_text("utf-8")
+    output = run(tmp_path, tests, HOME=str(tmp_path), PYTHONPATH=str(tmp_path / "packages"))
+    assert " 1 passed" in output, output
 
 
 def test_the_guide_passes(tmp_path):

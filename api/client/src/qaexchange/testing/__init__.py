@@ -1,4 +1,4 @@
-"""A real exchange for your tests, in which only the test moves prices and ends days (docs/testing.md).
+"""A real exchange for your tests, in which only the test moves prices, skips time and ends days (docs/testing.md).
 
 With pytest, use the fixture `exchange`. Otherwise, use `Exchange` as a context manager.
 """
