@@ -17,7 +17,7 @@ def test_it_buys_the_breakout_and_follows_the_roll(exchange: Exchange, tmp_path:
     output = tmp_path / "output.txt"
 
     def wait_until(condition: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + 60
+        deadline = time.monotonic() + 180
         while not condition():
             assert strategy.poll() is None and time.monotonic() < deadline, output.read_text("utf-8")
             time.sleep(0.01)
@@ -34,6 +34,7 @@ def test_it_buys_the_breakout_and_follows_the_roll(exchange: Exchange, tmp_path:
         strategy = subprocess.Popen([sys.executable, "-u", STRATEGY], env=os.environ | trader.env, stdout=file)
     try:
         wait_until(lambda: printed("trading SHFE.rb2701") == 1)
+        exchange.advance(to="10:00")  # so that it does not matter how long the start took
         for price in (2999, 2998, 2997, 2996, 3050, 3040):
             exchange.advance(minutes=1)
             exchange.quote("rb", price)

@@ -6,6 +6,7 @@ It needs vnpy, vnpy_ctastrategy and vnpy_sqlite.
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 from unittest.mock import Mock
 
 import pytest
@@ -37,7 +38,7 @@ class RunningStrategy:
         self.symbol = symbol
         self.handled_volume = -1  # the day's volume in the last tick that the strategy has handled
         self.cancels = main.cancel_order = Mock(wraps=main.cancel_order)
-        self.cta = main.add_app(CtaStrategyApp)
+        self.cta: Any = main.add_app(CtaStrategyApp)
         self.cta.init_engine()
         # Handlers run in order, so this one runs after the strategy's.
         main.event_engine.register(EVENT_TICK, lambda event: setattr(self, "handled_volume", event.data.volume))
@@ -49,6 +50,7 @@ class RunningStrategy:
         wait_until(lambda: any(message.startswith("Connected") for message in messages))
         # A subscription repeats the last tick. Let it pass, or only some runs would make a bar of it.
         contract = main.get_contract(symbol)
+        assert contract is not None
         main.subscribe(SubscribeRequest(contract.symbol, contract.exchange), "QAEXCHANGE")
         wait_until(lambda: self.handled_volume >= 0)
 
@@ -90,6 +92,7 @@ def test_it_buys_the_rise_and_reverses_in_the_fall(exchange: Exchange, main: Mai
         exchange.advance(minutes=1)
     trader = exchange.trader()
     strategy = RunningStrategy(main, trader, "DoubleMaStrategy", "rb2701.SHFE")
+    exchange.advance(to="13:30")  # so that it does not matter how long the start took
 
     for price in [3030] * 12 + [2980] * 12:
         exchange.quote("rb", price)

@@ -274,7 +274,9 @@ def test_quotes_and_days_survive_the_loss_of_leaders():
             fault(seconds=8)
             buy(trader, "rb", 1)
             terms.append(trader.client.cluster()["term"])  # `admin` may still ask the isolated node
-        exchange.settle()
-        exchange.quote("rb", 3010)
+        exchange.advance(to="14:55")
+        assert datetime.fromtimestamp(trader.client.time().time_ns // 10**9, SHANGHAI).hour == 14
+        exchange.settle(roll="rb2705")
+        assert exchange.quote("rb", 3010) == "SHFE.rb2705"
         assert terms[0] < terms[1] < terms[2]
         assert [one.volume_long for one in trader.positions()] == [2]
