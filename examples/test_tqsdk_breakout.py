@@ -31,7 +31,8 @@ def test_it_buys_the_breakout_and_follows_the_roll(exchange: Exchange, tmp_path:
     exchange.quote("rb", 3000)
     exchange.quote("rb2705", 3100)
     with output.open("w") as file:
-        strategy = subprocess.Popen([sys.executable, "-u", STRATEGY], env=os.environ | trader.env, stdout=file)
+        command = [sys.executable, "-u", str(STRATEGY)]
+        strategy = subprocess.Popen(command, env=os.environ | trader.env, stdout=file)  # noqa: S603
     try:
         wait_until(lambda: printed("trading SHFE.rb2701") == 1)
         exchange.advance(to="10:00")  # so that it does not matter how long the start took

@@ -226,7 +226,10 @@ class TestNoFalseFinding:
 
     def test_moving_average(self, tmp_path: Path) -> None:
         strategy = (sys.executable, "-m", "node", "run", EXAMPLES / "moving_average.py", "--trade", "m")
-        self.check(tmp_path, *strategy, faults=1)
+        often = ("--set", "fast=1", "--set", "slow=2")  # it must trade again after the fault
+        (tmp_path / "one.toml").write_text('[[faults]]\nfault = "drop-reply"\n')
+        verdict = verdict_on(tmp_path, tmp_path / "one.toml", "--wait", 600, "--", *strategy, *often, status=0)
+        assert (verdict.findings, verdict.faults) == ([], 1)
 
     def test_the_fix_example_is_told_only_what_its_docstring_admits(self, tmp_path: Path) -> None:
         (tmp_path / "one.toml").write_text('[[faults]]\nfault = "delay-reply"\nseconds = 3\n')
