@@ -6,7 +6,7 @@ It needs vnpy, vnpy_ctastrategy and vnpy_sqlite.
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 from unittest.mock import Mock
 
 import pytest
@@ -38,7 +38,7 @@ class RunningStrategy:
         self.symbol = symbol
         self.handled_volume = -1  # the day's volume in the last tick that the strategy has handled
         self.cancels = main.cancel_order = Mock(wraps=main.cancel_order)
-        self.cta: Any = main.add_app(CtaStrategyApp)
+        self.cta = cast(Any, main.add_app(CtaStrategyApp))
         self.cta.init_engine()
         # Handlers run in order, so this one runs after the strategy's.
         main.event_engine.register(EVENT_TICK, lambda event: setattr(self, "handled_volume", event.data.volume))
