@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 import time
@@ -11,7 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.api.diff.packages import PYTHON_VERSIONS
 from tests.examples.programs import EXAMPLES
+from tests.install.pythons import uv
 
 pytestmark = pytest.mark.integration
 
@@ -36,6 +39,25 @@ def processes_in(folder: Path) -> list[str]:
 
 def test_the_example_passes(tmp_path):
     assert " 3 passed" in (output := run(tmp_path, (EXAMPLES / "test_bot.py").read_text())), output
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize(
+    ("example", "packages"),
+    [
+        ("test_vnpy_strategy.py", ("vnpy==4.5.0", "vnpy_ctastrategy==1.4.1", "vnpy_sqlite")),
+        ("test_tqsdk_breakout.py", (f"tqsdk=={PYTHON_VERSIONS[-1]}",)),
+    ],
+    ids=["vn.py", "TqSdk"],
+)
+def test_the_examples_with_real_strategies_pass(tmp_path, example, packages):
+    if not uv("pip", "install", "--python", sys.executable, "--quiet", "--target", tmp_path / "packages", *packages):
+        pytest.skip(f"cannot install {packages}")
+    shutil.copy(EXAMPLES / "tqsdk_breakout.py", tmp_path)
+    tests = (EXAMPLES / example).read_text("utf-8")
+    output = run(tmp_path, tests, HOME=str(tmp_path), PYTHONPATH=str(tmp_path / "packages"))
+    assert " 1 passed" in output, output
 
 
 def test_the_guide_passes(tmp_path):
@@ -75,6 +97,19 @@ def test_second(module_exchange):
     assert not (tmp_path / "mine").exists() and not processes_in(tmp_path)
 
 
+def test_a_test_that_passed_leaves_only_its_text_logs(tmp_path):
+    tests = """
+def test_fails(exchange):
+    assert False
+def test_passes(exchange):
+    pass
+"""
+    assert "1 failed, 1 passed" in (output := run(tmp_path, tests)), output
+    left = {path.name for path in (tmp_path / "tmp/qaexchange1").rglob("*") if path.is_file()}
+    assert left == {"host.log", "node.log"}
+    assert list((tmp_path / "tmp/qaexchange0").rglob("*.wal"))
+
+
 def test_a_mark_that_the_shared_exchange_would_ignore_is_an_error(tmp_path):
     tests = """
 import pytest
@@ -108,13 +143,24 @@ def test_an_installed_plugin_leaves_the_users_modules_and_fixtures_alone(tmp_pat
         "wheel-1.dist-info/entry_points.txt": "[pytest11]\nqaexchange = qaexchange._pytest_plugin",
         "wheel-1.dist-info/RECORD": "api/__init__.py,,\nqaexchange/__init__.py,,",
         "api/__init__.py": "assert True",
-        "mine.py": "import pytest\n@pytest.fixture\ndef exchange():\n    return 'mine'",
+        "mine.py": """
+import pytest
+@pytest.fixture(name="exchange", scope="session", params=["mine"])
+def first(request):
+    return request.param
+@pytest.fixture(name="module_exchange")
+def second():
+    return "mine too"
+""",
         "test_mine.py": """
-import api, qaexchange.errors
+import api, pytest, qaexchange.errors
 def test_nothing_is_rewritten():
     assert "@pytest_ar" not in vars(api) | vars(qaexchange.errors)
 def test_my_fixture_wins(exchange):
     assert exchange == "mine"
+@pytest.mark.qaexchange("my own meaning")
+def test_my_shared_fixture_wins(module_exchange):
+    assert module_exchange == "mine too"
 """,
     }
     for name, text in files.items():
@@ -123,4 +169,4 @@ def test_my_fixture_wins(exchange):
     program = "import qaexchange, pytest; pytest.main('-p mine -p no:schemathesis --basetemp tmp'.split())"
     environ = ENVIRON | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": ""}
     output = subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path, env=environ, text=True)
-    assert " 2 passed in" in output, output
+    assert " 3 passed in" in output, output
