@@ -27,6 +27,7 @@ from node.exchange.trading_day import sessions
 
 POLL_S: Final = 0.002
 WAIT_SHARE: Final = 2 / 3  # of a command's timeout; it is then proposed anyway, and the rest is for its commit
+HALTING_COMMANDS_MAX: Final = 3  # a longer proposal is not searched for a settlement
 SOON_NS: Final = 100_000_000  # a change of session that is this near may be in the entry of an AdvanceClock
 
 # The commands that wait.
@@ -67,7 +68,7 @@ class HoldingReplica(Replica):
     def propose(self, commands: Sequence[bytes], done: Done, *, timeout_s: float | None = None) -> None:
         if (self._held or self._is_halted()) and self.leads() and self._must_wait(commands):
             self._hold(commands, done, self._timeout_s if timeout_s is None else timeout_s)
-        elif commands and self._may_halt(commands[-1]):
+        elif len(commands) <= HALTING_COMMANDS_MAX and any(map(self._may_halt, commands)):
             super().propose(commands, partial(self._halt_applied, done), timeout_s=timeout_s)
             self._halting += 1
         else:
