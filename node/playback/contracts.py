@@ -29,12 +29,14 @@ def terms_of(contract: Contract, pre_settlement_ticks: int, configured: Configur
     expires. Raises TermError.
 
     The tick and multiplier are the recording's. Margins, fees and limits are those that the configuration gives the
-    product, or else those of the product table.
+    product, or else those of the product table. Such a product also trades at the median price, as its exchange does.
     """
     exchange = contract.instrument_id.partition(".")[0]
     known = shipped().products.get(f"{exchange}.{contract.product}")
     own = _configured(contract, configured)
     fields: dict[str, Any] = {} if own is None else {name: getattr(own, name) for name in TermsConfig.__struct_fields__}
+    if own is None and known is not None:  # otherwise the rest of a large order would fill at its own limit
+        fields["trade_price"] = "median"
     for side in ("margin_long", "margin_short"):
         names = f"{side}_rate", f"{side}_amount"
         if all(fields.get(name) is None and getattr(known, name, None) is None for name in names):

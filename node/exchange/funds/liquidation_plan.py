@@ -118,23 +118,48 @@ class Group:
         chosen: Chosen = []
         counted = change = 0
         for total, holdings in zip(self.totals, self.holdings, strict=True):
-            for holding in holdings:
-                excess, margin = total - most, holding.side.margin
-                if excess <= 0 or margin == 0:
-                    break
-                lots = holding.lots if margin <= excess else -(-excess * holding.lots // margin)
-                rest, money = holding.after(lots)
-                total -= margin - rest
-                change += money
-                chosen.append((holding, lots))
-            counted = max(counted, total)
+            closed, margin, money = _cut_side(holdings, total, most)
+            chosen += closed
+            counted = max(counted, margin)
+            change += money
         return chosen, counted, change
+
+    def lots_beyond_hedge(self) -> dict[Holding, int]:
+        """Return, for each holding that has a counterparty, the most lots whose closing frees margin while the other
+        side's holdings without a counterparty stay open.
+        """
+        allowed: dict[Holding, int] = {}
+        liquid = [[holding for holding in holdings if holding.opposite_ticks] for holdings in self.holdings]
+        for index, holdings in enumerate(liquid if len(liquid) > 1 else ()):
+            stuck = self.totals[1 - index] - sum(holding.side.margin for holding in liquid[1 - index])
+            if stuck > 0:
+                allowed |= dict.fromkeys(holdings, 0)
+                allowed |= dict(_cut_side(holdings, self.totals[index], stuck)[0])
+        return allowed
 
     def all_lots(self) -> Chosen:
         """Return all lots that may be closed now."""
         if self.least:
             return self.cut(1, 1)[0]
         return [(holding, holding.lots) for holdings in self.holdings for holding in holdings]
+
+
+def _cut_side(holdings: list[Holding], total: int, most: int) -> tuple[Chosen, int, int]:
+    """Simulate closing lots until a side's margin has fallen from `total` to `most`. Return the lots to close, the
+    resulting margin, and the change in the account's balance.
+    """
+    chosen: Chosen = []
+    change = 0
+    for holding in holdings:
+        excess, margin = total - most, holding.side.margin
+        if excess <= 0 or margin == 0:
+            break
+        lots = holding.lots if margin <= excess else -(-excess * holding.lots // margin)
+        rest, money = holding.after(lots)
+        total -= margin - rest
+        change += money
+        chosen.append((holding, lots))
+    return chosen, total, change
 
 
 def holds_lots(account: Account) -> bool:
@@ -160,20 +185,24 @@ def closings(
 
     If `everything` is true, all positions are closed. The first attempt closes the largest margin first. Retries put
     positions without a counterparty last, so that a market locked at its price limit does not keep the account from
-    closing elsewhere. With `spares_hedges`, an account that has equity left keeps the lots that hedge waiting ones.
+    closing elsewhere. With `spares_hedges`, an account that has equity left keeps the lots that hedge those
+    which wait or have no counterparty.
     """
     groups, halted = _groups(account, paused)
     groups.sort(key=lambda group: (retries > 0 and not group.liquid, -group.counted))
-    if spares_hedges and halted and not everything and account.marked_balance() > 0:
+    allowed: dict[Holding, int] = {}
+    if spares_hedges and not everything and account.marked_balance() > 0:
         for group in groups:
             group.keep_hedge()
+            allowed |= group.lots_beyond_hedge()
     chosen: Chosen = []
     if not everything:
         chosen, everything = _needed(parameters, account, groups)
     if everything:
         chosen = [closed for group in groups for closed in group.all_lots()]
     found: list[Closing] = []
-    for holding, lots in chosen:
+    for holding, planned in chosen:
+        lots = min(planned, allowed.get(holding, planned))
         played = holding.instrument.played
         steps = min(retries + 1, PLAYED_STEPS) if played is not None and played.mark_ticks else retries + 1
         found += _orders(holding, lots, parameters.liquidation_step_ticks * steps)

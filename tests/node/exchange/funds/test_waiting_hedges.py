@@ -64,6 +64,19 @@ def test_a_suspended_month_keeps_its_hedge_too():
     assert spread.lots() == (100, 100)
 
 
+@pytest.mark.parametrize("bids", [[], [(7_700, 500)]], ids=["an empty book", "a locked limit"])
+def test_a_month_without_a_counterparty_keeps_its_hedge_until_it_has_been_cut(bids):
+    spread = Spread()
+    spread.do(commands.SetLive([FAR], False))
+    spread.do(commands.PlaySnapshot(FAR, next_number(spread.machine, FAR), bids, [], []))
+    spread.quote(NEAR)
+    spread.let_pass(5)
+    assert spread.lots() == (100, 100) and spread.ada.liquidating
+    spread.quote(FAR)
+    long, short = spread.lots()
+    assert abs(long - short) <= 1 and long < 100 and not spread.ada.liquidating
+
+
 def test_an_account_whose_equity_runs_out_while_it_waits_is_closed_out():
     spread = Spread()
     spread.quote(NEAR)
