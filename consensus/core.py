@@ -20,6 +20,7 @@ import logging
 import random
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 
 from consensus import lease
 from consensus.cluster_clock import BROADCAST_S, ClusterClock
@@ -45,8 +46,9 @@ from consensus.membership import Membership
 from consensus.membership_changes import Change, ChangeDone, MembershipChanges
 from consensus.network.peer_admission import PeerInfo
 from consensus.overload import WINDOW_MIN, AdmissionController
-from consensus.peers import PeerSet
-from consensus.ports import LoggedEntry, PeerStatus, ReplicaStatus, Role, StateMachine
+from consensus.peers import Peer, PeerSet
+from consensus.poor_links import PoorLinks
+from consensus.ports import STALLED_S, LoggedEntry, PeerStatus, ReplicaStatus, Role, StateMachine
 from consensus.raft import Raft
 from consensus.reads import ReadDone, Reads
 from consensus.slow_leader import SlowLeader
@@ -83,7 +85,7 @@ _BUSY_COMMANDS = 10  # while a leader applies this many commands, more have prob
 _READ_S = 0.001  # ...and it waits at most this long to read them
 _AHEAD_PACE = 0.1  # speed of log time while it is ahead of the clocks, so that they catch up and timers still fire
 _HELD_S = 0.5  # interval between broadcasts of the index that all members have on disk
-_HAND_OVER_S = 2.0  # time for another node to take over from a leader whose disk is slow
+_HAND_OVER_S = 2.0  # time for another node to take over from a leader whose disk or link is slow
 _NOT_DUE = float("inf")
 _REPLAY_ENTRIES = 1000  # a node with more entries to apply does not stand for election...
 _REPLAY_PATIENCE_S = 10.0  # ...for this long after its start; after that a slow leader is better than none
@@ -147,7 +149,9 @@ class Core:
         )
         self._lease_s = lease.lease_s(self._min_s)
         self.clocks = ClusterClock(config.node, self.peer_set, clock_ns, now)
-        self.transport = Transport(self.peer_set, journal, self.elections, now, self._wake, self.clocks, self._min_s)
+        self.transport = Transport(
+            self.peer_set, journal, self.elections, now, self._wake, self.clocks, self._patience_s
+        )
         self.transfers = Transfers(config.node, self.transport, self._heartbeat_s, self._min_s)
         self.changes = MembershipChanges(
             config.me,
@@ -160,16 +164,24 @@ class Core:
             extends=extends,
         )
         self.health = Health(
-            config.node, self.peer_set, journal, now, self._patience_s, submit_timeout_s=config.submit_timeout_ms / 1000
+            config.node,
+            self.peer_set,
+            journal,
+            now,
+            self._patience_s,
+            submit_timeout_s=config.submit_timeout_ms / 1000,
+            election_min_s=self._min_s,
         )
         self.changes.member_faults = self.health.member_faults
+        self.changes.lacks = self.transport.lacks
         self._slow_leader: SlowLeader  # replaced in each term that this node leads
+        self._poor_links: PoorLinks  # likewise
         self._member_listeners: list[Callable[[], None]] = []
         self._guests_seen_at = 0  # commit index at the last check of non-member peers
         self.batch = Batch(config)
         self._fanout = Fanout(self.peer_set)
         self.admission = AdmissionController()
-        self._answered = lease.NEVER  # send time of the newest request that a majority has answered
+        self.round_trip_s = 0.0  # the usual one to a majority, while this node leads
         self.reads = Reads()
         self._replayed_to = journal.last_index  # entries up to here were logged before this start
         self._applied_before = journal.getRaftCommitIndex()  # and those up to here were applied
@@ -197,12 +209,12 @@ class Core:
         self._led_at = started  # when this node last heard a leader, or heard a majority as the leader
         self.may_propose = False  # cached for this step: this node leads and hears a majority
         self._lapse: lease.LeaseLapse | None = None
-        self._slow_warning_term = 0  # the term in which the slow round trip was last logged
         self.commands_applied = 0
         self.raft = Raft(
             config, journal, self.transport, self.elections, self._apply, now, sound[0].header.index if sound else 0
         )
         self.transport.awaits_answers = self._awaits_answers
+        self.transport.asked_to_transfer = self._transfer_for_follower
         self.transport.on_copy = self._wake_to_commit
         self.transport.on_append = self._appended
         self.elections.votes = bool(self.peer_set.own_vote)
@@ -257,6 +269,32 @@ class Core:
         self.transfers.begin(target, done, now, timeout_s, self.raft.term, self._journal.last_index)
         self._send_to_all()  # the target may lack the last entries (`fanout`)
         self._wake()
+
+    def ask_leader_to_transfer(self, target: str | None, command: bytes) -> None:
+        """Pass a request for a leadership transfer on to the leader, which logs `command` first. There is no reply.
+
+        Raises NotLeader or TransferRefused with nothing sent.
+        """
+        name = self.leader(self._now())
+        leader = self.peer_set.peers.get(name or "")
+        if leader is None or not leader.outgoing or leader.round_trip.report is None:  # old releases send no reports
+            raise NotLeader(name, self.raft.term)
+        if target == name:
+            raise TransferRefused(f"{target} is already the leader")
+        voters = self.peer_set.membership.voters
+        if target is not None and target not in voters:
+            raise TransferRefused(f"{target!r} is not a voter; the voters are {', '.join(sorted(voters))}")
+        self.transport.ask_for_transfer(leader, target, command)
+        self._wake()
+
+    def _transfer_for_follower(self, target: str | None, command: bytes) -> None:
+        done = partial(_log_handover, "a follower passed on an administrator's request")
+        try:
+            self.propose([command], _ignore, _HAND_OVER_S)
+            self._log_entries()  # before the transfer holds it back
+            self.transfer(target, done, _HAND_OVER_S)
+        except ConsensusError as error:
+            done(error)
 
     def change_members(self, change: Change, done: ChangeDone, timeout_s: float) -> None:
         """Start a membership change.
@@ -498,10 +536,16 @@ class Core:
         An entry costs as much as a dozen commands, on every node. So a few commands wait briefly for more while an
         earlier entry is in flight, as in Nagle's algorithm. They also wait for the requests that arrived while the
         leader was applying entries, which would otherwise need an entry of their own a moment later.
+
+        Over a long link, entries are spread over the round trip. Otherwise the first few milliseconds would use up
+        `entries_in_flight_max`, and later commands would wait for a second round trip.
         """
         batch = self.batch
         if not batch.queued or batch.in_flight >= self._config.entries_in_flight_max:
             return _NOT_DUE
+        spacing_s = self.round_trip_s / self._config.entries_in_flight_max
+        if spacing_s > _GATHER_S and batch.in_flight and batch.queued < self._config.entry_commands_max:
+            return self._logged_at + spacing_s
         if batch.queued >= _GATHER_COMMANDS:
             return lease.NEVER
         if self._reads_first:
@@ -530,7 +574,8 @@ class Core:
                 self.raft.send_now()  # before earlier entries are applied
                 self.send_early()
             self.sending.lead(now)
-        elif self._replaying(now) or not self.peer_set.may_campaign() or self.health.is_disk_stalled():
+            self._step_down_if_stuck(now)
+        elif self._replaying(now) or not self.peer_set.may_campaign() or self._waits_for_disk():
             self.elections.postpone(now)
             if now - self._led_at > self._patience_s:  # the links have had time to connect
                 self.peer_set.formation.report(now)
@@ -553,6 +598,7 @@ class Core:
             self.snapshot_turns.announce()
         self.transport.ping_silent(now, self._quiet_s / 2)
         self.transport.broadcast_clock(now, 0.0 if self.clocks.was_set() else BROADCAST_S)
+        self.transport.broadcast_report(now)
         self.clocks.watch(now, self._applied_time_ns)
         self._journal.write()
         self.health.sample(self.raft.term if self.raft.is_leader else None, self.batch.admitted)
@@ -564,6 +610,10 @@ class Core:
             self._quiet_until = lease.NEVER
         steady = self._caught_up_once and self.elections.hears_leader(now) and self.peer_set.settled()
         self._follows = self.transport.following if steady else None
+
+    def _waits_for_disk(self) -> bool:
+        """Return True if this node's disk is stalled, or has not synced its last vote, which is therefore unsent."""
+        return not self._journal.hard_state_durable or self.health.is_disk_stalled()
 
     def _leads_steadily(self) -> bool:
         """Return True if this node is a leader that has applied an entry of its own term, and has no read, leadership
@@ -619,11 +669,13 @@ class Core:
             self._logged_time_ns, self._logged_at = self._journal.last_time_ns(), now
             self.admission.lead(now)
             self._slow_leader = SlowLeader(self.peer_set, self._journal, self._log_no_op)
+            self._poor_links = PoorLinks(self.peer_set, self._min_s)
         if now >= self._heartbeat_at or now >= self._notice_at:
             self._send_to_all()
             self._heartbeat_at = now + self._heartbeat_s
             self._notice_at = _NOT_DUE
         self._watch_majority(now)
+        self._watch_round_trip(now)
         self._watch_own_disk(now)
         if not (self.transfers.running or self.batch.waiting) and self._lapse is None:
             self.health.probe_if_due(self.raft.raftCommitIndex, self._log_no_op)
@@ -641,9 +693,47 @@ class Core:
         if self.transfers.running or self._lapse is not None:
             return
         if self._slow_leader.should_hand_over(self.health.running_s()):
-            with suppress(TransferRefused):
-                last_index = self._journal.last_index
-                self.transfers.begin(None, _log_handover, now, _HAND_OVER_S, self.raft.term, last_index, drains=False)
+            self._hand_over(None, "this node's disk is hung or slow; check the disk", now, drains=False)
+
+    def _watch_round_trip(self, now: float) -> None:
+        """Follow the round trip to a majority, and hand over if it is too long here and not elsewhere."""
+        round_trip_s = self.peer_set.majority_round_trip_s(now, self._patience_s)
+        if round_trip_s is None:
+            return
+        self.round_trip_s = round_trip_s
+        self.admission.record_round_trip(round_trip_s, now)
+        nearer = self._poor_links.nearer_leader(round_trip_s, self.health.running_s())
+        if nearer is not None:
+            why = f"this node's round trip to a majority is {round_trip_s * 1000:.0f} ms, above raft.election_min_ms"
+            self._hand_over(nearer.member.name, why, now, drains=True)
+
+    def _hand_over(self, target: str | None, why: str, now: float, *, drains: bool) -> None:
+        done = partial(_log_handover, why)
+        last_index = self._journal.last_index
+        with suppress(TransferRefused):
+            self.transfers.begin(target, done, now, _HAND_OVER_S, self.raft.term, last_index, drains=drains)
+
+    def _step_down_if_stuck(self, now: float) -> None:
+        """Step down if this node cannot commit, and its heartbeats keep the others from trying (`poor_links`)."""
+        commit_index = self.raft.raftCommitIndex
+        if self._poor_links.is_unanswered(self._lapse is None, self.health.running_s()):
+            log.warning(
+                "stepping down: for seconds, no majority has answered within %d ms. Find out what is slow, or set "
+                "raft.election_min_ms on all nodes to at least 1.5 times the round trip between them",
+                self._config.election_max_ms,
+            )
+            self.raft.step_down()
+        elif self.health.uncommitted_s(commit_index) >= STALLED_S + self.round_trip_s:
+            better = self._poor_links.better_connected(commit_index, partial(self._is_usable, now))
+            if better is not None:
+                log.warning("stepping down: nothing commits here, and %s reaches other voters", better.member.name)
+                self.raft.step_down()
+
+    def _is_usable(self, now: float, peer: Peer) -> bool:
+        """Return True if this leader can get its entries to `peer` in time."""
+        if self.sending.occupies(peer) and self.health.is_disk_stalled():
+            return False  # the snapshot that it needs is on this disk
+        return now - peer.progress.answered_at < self._patience_s and peer.round_trip.value < self._min_s
 
     def _lead_members(self, now: float) -> None:
         if not self._applied_own_term() or self.transfers.holding or self._lapse is not None:
@@ -655,22 +745,17 @@ class Core:
                 self.transfers.begin(None, _ignore, now, self._min_s, self.raft.term, self._journal.last_index)
 
     def _watch_majority(self, now: float) -> None:
-        """Stop appending to the Raft log while the leader lease has expired, and reject the queued commands if a
-        majority stays silent (hazard P8).
+        """Stop appending to the Raft log while a majority's answers are overdue, and reject the queued commands if it
+        stays silent (hazard P8).
 
-        The outcome of any command that a partitioned leader appends would be unknown.
+        Safety does not need this. But the outcome of any command that a partitioned leader appends would be unknown.
         """
-        answered = self.peer_set.confirmed()
-        if answered > self._answered:
-            self._answered = answered
-            self.admission.round_trip.add(max(0.0, now - answered), now)
-        if now - answered < self._lease_s:
+        if self._hears_majority(now):
             self._lapse = None
         elif self._lapse is None:
             self._lapse = lease.LeaseLapse(now, self._min_s, self._patience_s)
             self.raft.send_soon()
         elif self._cut_off(now):
-            self._warn_of_slow_round_trip(now)
             self.batch.refuse_queued(self._no_quorum(now))
 
     def _awaits_answers(self) -> bool:
@@ -678,21 +763,6 @@ class Core:
         their responses can be processed with the next heartbeat.
         """
         return len(self.reads) > 0 or self._lapse is not None or self.transfers.running
-
-    def _warn_of_slow_round_trip(self, now: float) -> None:
-        """Warn once per term if the round trip to the peers is longer than the leader lease, because the leader can
-        then never commit.
-        """
-        late_s = now - self.peer_set.confirmed()
-        if late_s < self._min_s and self._slow_warning_term != self.raft.term:
-            self._slow_warning_term = self.raft.term
-            log.warning(
-                "the newest request that a majority answered is %d ms old, but a leader needs answers within %d "
-                "ms. Set raft.election_min_ms on all nodes to at least four times the round trip between them, or "
-                "find out what is slow",
-                late_s * 1000,
-                self._lease_s * 1000,
-            )
 
     def _log_entries(self) -> bool:
         """Append the queued commands to the log. Return True if any entry was appended."""
@@ -871,10 +941,12 @@ class Core:
         )
 
     def _hears_majority(self, now: float) -> bool:
-        """Return True if a majority of voters has responded recently: to a request no older than the length of the
-        leader lease.
+        """Return True unless a majority's answers are overdue by the length of the lease.
+
+        Heartbeats are answered at the same intervals over any distance. So this counts from the arrival of an answer,
+        whereas the lease counts from the sending of the request.
         """
-        return now - self.peer_set.confirmed() < self._lease_s
+        return now - self.peer_set.answered_at() < self._lease_s
 
     def _cut_off(self, now: float) -> bool:
         return self._lapse is not None and self._lapse.too_long(now)
@@ -928,6 +1000,11 @@ class Core:
         leading = self.raft.is_leader
         newest = self.snapshots.newest
         clocks_off_ms = {name: off_ns / 1e6 for name, off_ns in self.clocks.off_ns().items()}
+        missing_links = self.health.missing_links() if leading else {}
+        faults = self.health.member_faults() if leading else {}
+        for name in missing_links:
+            faults[name] = "unlinked"
+        majority_round_trip_s = self.peer_set.majority_round_trip_s(now, self._patience_s)
         peers = tuple(
             PeerStatus(
                 name=peer.member.name,
@@ -936,6 +1013,7 @@ class Core:
                 match_index=peer.progress.acked if leading else None,
                 clock_off_ms=clocks_off_ms.get(peer.member.name),
                 silent_ms=(now - (peer.silent_since if peer.heard is None else peer.heard)) * 1000,
+                round_trip_ms=self._round_trip_ms(peer, now),
             )
             for peer in self.peer_set.members
         )
@@ -979,12 +1057,29 @@ class Core:
             leaderless_ms=(now - self._led_at) * 1000,
             snapshot_entries=self._config.snapshot_entries,
             stalled=self.health.stall(self.raft.raftCommitIndex) if leading else None,
-            member_faults=self.health.member_faults() if leading else {},
+            member_faults=faults,
             unsynced_ms=self.health.unsynced_s() * 1000,
             disk_stalled=self.health.is_disk_stalled(),
             backpressure=self.health.lasting_backpressure(),
             keeps_up=self.health.keeps_up(),
+            election_min_ms=self._config.election_min_ms,
+            majority_round_trip_ms=majority_round_trip_s * 1000 if majority_round_trip_s else None,
+            missing_links=missing_links,
+            reached_apis=self._reached_apis(now),
+            usual_sync_ms=self.admission.sync.value * 1000,
         )
+
+    def _reached_apis(self, now: float) -> dict[str, dict[str, bool]]:
+        reached = {self._config.node: self.transport.reaches_api} if self.peer_set.own_vote else {}
+        for peer in self.peer_set.voters:
+            if peer.round_trip.report is not None and peer.is_reachable(now, self._patience_s):
+                reached[peer.member.name] = peer.round_trip.report.reaches_api
+        return reached
+
+    def _round_trip_ms(self, peer: Peer, now: float) -> float | None:
+        if not (peer.round_trip.value and peer.is_reachable(now, self._patience_s)):
+            return None
+        return peer.round_trip.value * 1000
 
     def _check_leads(self, now: float) -> None:
         reachable = self.reachable(now)
@@ -1019,12 +1114,12 @@ class Core:
                 listener(*role)
 
 
-def _log_handover(outcome: str | ConsensusError) -> None:
+def _log_handover(why: str, outcome: str | ConsensusError) -> None:
     if isinstance(outcome, str):
-        log.warning("transferred leadership to %s, because this node's disk is hung or slow; check the disk", outcome)
+        log.warning("transferred leadership to %s, because %s", outcome, why)
     else:
-        log.warning("this node's disk is hung or slow, and the leadership transfer failed: %s", outcome)
+        log.warning("%s. The leadership transfer failed: %s", why, outcome)
 
 
 def _ignore(outcome: object) -> None:
-    """Discard the result of a leadership transfer that no client requested."""
+    """Discard a result for which no client is waiting."""

@@ -19,7 +19,7 @@ from consensus import lease
 LogPosition = tuple[int, int]  # (term, index) of the last entry, which compares in Raft's order of recency
 
 _CRASH_JITTER_S = 0.012  # spreads out followers that see the leader's connections close at the same moment
-_TIE_S = 0.03  # candidacies closer than this would split the vote
+_TIE_S = 0.03  # candidacies closer than this, plus their round trip, would split the vote
 _GUARANTEE_SLACK_S = 0.003  # extra wait, because the other followers' lease guarantees may end slightly later
 _RETRY_S = (
     2 * _TIE_S
@@ -130,19 +130,25 @@ class Elections:
     def _count(self) -> None:
         self.gate_open = len(self._granted) >= self.quorum and self._required <= self._granted
 
-    def consider(self, candidate: str, term: int, theirs: LogPosition, mine: LogPosition, now: float) -> bool:
-        """Decide whether to grant a pre-vote. The grant is not binding; PySyncObj casts the real vote."""
+    def consider(
+        self, candidate: str, term: int, theirs: LogPosition, mine: LogPosition, now: float, round_trip_s: float = 0.0
+    ) -> bool:
+        """Decide whether to grant a pre-vote. The grant is not binding; PySyncObj casts the real vote.
+
+        `round_trip_s` is the usual round trip to the candidate.
+        """
+        tie_s = _TIE_S + round_trip_s
         if theirs < mine or not self.leader_gone(now):
             return False
         if self._round is not None and self._round >= term:
             # Two simultaneous candidates would split the vote and lose a whole timeout, so only the better one
-            # continues. After `_TIE_S`, this node's round counts as failed, because a node that reaches only some
+            # continues. After `tie_s`, this node's round counts as failed, because a node that reaches only some
             # members must not block one that reaches all.
-            if now - self._asked <= _TIE_S and (theirs, candidate) < (mine, self._me):
+            if now - self._asked <= tie_s and (theirs, candidate) < (mine, self._me):
                 return False
             self._round = None
             self.gate_open = False
-        self.deadline = max(self.deadline, now + self._min_s / 2)
+        self.deadline = max(self.deadline, now + max(self._min_s / 2, tie_s))  # time for its request for the vote
         return True
 
     def granted(self, voter: str, term: int, current_term: int) -> None:

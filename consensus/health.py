@@ -7,13 +7,16 @@ paused does not count. Writes may time out sooner, so a leader on which they all
 A very slow disk completes a sync now and then. So a node whose log has stalled counts again only once its wait is below
 `CAUGHT_UP_S`, or an operator who polls for "can lose 1 more" would see it sooner or later.
 
+Any majority of the voters that count must be able to elect a leader. So they must all reach each other, with round
+trips below the election timeout.
+
 The results are part of `ReplicaStatus`, on which the health checks, the command line and the metrics rely.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable
 from math import inf
 from operator import itemgetter
@@ -62,6 +65,7 @@ class Health:
         heard_within_s: float,
         *,
         submit_timeout_s: float,
+        election_min_s: float = inf,
     ) -> None:
         self.backpressure: Callable[[], Overloaded | None] = lambda: None  # see `Replica`
         self._node = node
@@ -69,6 +73,7 @@ class Health:
         self._journal = journal
         self._now = now
         self._heard_within_s = heard_within_s
+        self._election_min_s = election_min_s
         self._paused_s = 0.0
         self._sample_at = -inf
         self._written = Arrivals()  # positions in the write-ahead log
@@ -142,9 +147,13 @@ class Health:
 
     # The cluster, which only the leader can judge.
 
+    def uncommitted_s(self, commit_index: int) -> float:
+        """Return how long the oldest uncommitted entry has waited."""
+        return self._logged.waited_s(commit_index, self.running_s())
+
     def stall(self, commit_index: int) -> str | None:
         """Return why this leader makes no progress, or None if it does or has nothing to do."""
-        waited_s = self._logged.waited_s(commit_index, self.running_s())
+        waited_s = self.uncommitted_s(commit_index)
         if waited_s >= STALLED_S:
             return f"a log entry has waited {waited_s:.0f} s to commit; {self._holdouts(commit_index)}"
         if (why := self.lasting_backpressure()) is not None:
@@ -183,21 +192,46 @@ class Health:
         return " and ".join(causes) or "the leader may be short of CPU"
 
     def member_faults(self) -> dict[str, MemberFault]:
-        """Return the voters that could not help to form the next majority, each with the reason."""
+        """Return the voters that could not help this leader to form the next majority, each with the reason."""
         faults: dict[str, MemberFault] = {}
         if self._peer_set.own_vote and self.is_disk_stalled():
             faults[self._node] = "unsynced"
         for peer in self._peer_set.voters:
             if not peer.is_reachable(self._now(), self._heard_within_s):
                 faults[peer.member.name] = "unreachable"
+            elif peer.round_trip.value >= self._election_min_s:
+                faults[peer.member.name] = "distant"
             elif not self._is_in_sync(peer):
                 faults[peer.member.name] = "unsynced"
         return faults
 
+    def missing_links(self) -> dict[str, tuple[str, ...]]:
+        """Return the followers to leave out so that all others without a fault reach each other, each with those that
+        it does not reach in time. A follower that sends no reports is assumed to reach all.
+        """
+        faults = self.member_faults()
+        followers = {peer.member.name: peer for peer in self._peer_set.voters if peer.member.name not in faults}
+        missing: dict[str, set[str]] = defaultdict(set)
+        for name, peer in followers.items():
+            if peer.round_trip.report is None:
+                continue
+            for other in followers.keys() - {name}:
+                if peer.reported_round_trips_s().get(other, inf) >= self._election_min_s:
+                    missing[name].add(other)
+                    missing[other].add(name)
+        left_out = {}
+        while any(missing.values()):
+            worst = max(missing, key=lambda name: (len(missing[name]), name))
+            left_out[worst] = tuple(sorted(missing.pop(worst)))
+            for others in missing.values():
+                others.discard(worst)
+        return left_out
+
     def _is_in_sync(self, peer: Peer) -> bool:
-        if self._now() - peer.progress.confirmed >= STALLED_S:
+        if self._now() - peer.progress.confirmed >= STALLED_S + peer.round_trip.value:
             return False  # a follower answers nothing until it has synced the leader's term
         return not self._lags(peer)
 
     def _lags(self, peer: Peer) -> bool:
-        return self._logged.waited_s(peer.progress.acked, self.running_s()) >= self._limit_s(peer.member.name)
+        waited_s = self._logged.waited_s(peer.progress.acked, self.running_s())
+        return waited_s >= self._limit_s(peer.member.name) + peer.round_trip.value

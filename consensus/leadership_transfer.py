@@ -29,6 +29,7 @@ TransferDone = Callable[[str | ConsensusError], None]
 
 _HOLD_BELOW = 64  # new submissions are held back once the target lags by at most this many entries
 _ELECTION_S = 0.3  # after stepping down, how long queued requests wait for the new leader's name
+_ROUND_TRIPS = 4  # to the target: one to catch up, two for its election, and one to spare
 
 
 @dataclass(slots=True)
@@ -41,6 +42,10 @@ class _Running:
     repeat_at: float | None = None  # when to send TIMEOUT_NOW next; None before the hand-over phase
     phase: str = "catching up"  # named in the error if the deadline passes now
     deposed_at: float | None = None
+
+    @property
+    def election_s(self) -> float:
+        return _ELECTION_S + self.target.round_trip.value
 
 
 class Transfers:
@@ -73,7 +78,8 @@ class Transfers:
         drains: bool = True,
     ) -> None:
         """Start a leadership transfer; this node must be the leader. Calls `done` once, with the new leader's name or
-        an error. Without `drains`, the transfer does not wait for logged entries to commit here.
+        an error. Without `drains`, the transfer does not wait for logged entries to commit here. The round trips
+        that it needs are added to `timeout_s`.
 
         Raises TransferRefused, and changes nothing, if the transfer cannot start.
         """
@@ -86,7 +92,8 @@ class Transfers:
                 f"{peer.member.name} lacks {behind} of {last_index} entries, more than {BEHIND_MAX}; let it catch up "
                 "first (`qaexchange status` shows the lag)"
             )
-        self._running = _Running(peer, term, now + timeout_s, done, drains)
+        deadline = now + timeout_s + _ROUND_TRIPS * peer.round_trip.value
+        self._running = _Running(peer, term, deadline, done, drains)
 
     def _named(self, target: str, now: float) -> Peer:
         if target == self._node:
@@ -130,7 +137,7 @@ class Transfers:
             return
         if running.repeat_at is None:
             behind = last_index - target.progress.acked
-            if behind <= _HOLD_BELOW:
+            if behind <= _HOLD_BELOW or self._transport.lacks(target) <= _HOLD_BELOW:
                 self.holding = True
             if behind == 0 and (idle or not running.drains):
                 running.repeat_at, running.phase = now, "its election"
@@ -172,7 +179,7 @@ class Transfers:
         yet.
         """
         running = self._running
-        return running is not None and running.deposed_at is not None and now - running.deposed_at <= _ELECTION_S
+        return running is not None and running.deposed_at is not None and now - running.deposed_at <= running.election_s
 
     def follow(self, now: float, leader: str | None, term: int) -> None:
         """Complete the leadership transfer in which this node stepped down. Followers and candidates call this in every
@@ -189,7 +196,7 @@ class Transfers:
             self._end(leader)
         elif leader is not None:
             self._end(TransferFailed(f"{leader} leads term {term} now, not {target}"))
-        elif now >= max(running.deadline, running.deposed_at + _ELECTION_S):
+        elif now >= max(running.deadline, running.deposed_at + running.election_s):
             self._end(TransferFailed(f"this node stepped down for {target}, but no leader is known yet"))
 
     def outlived(self, term: int) -> bool:

@@ -24,6 +24,7 @@ LEASE_SHARE = 0.9  # allows clock rates to differ by a tenth; real clocks differ
 NEVER = float("-inf")
 _GRAIN_S = 0.002  # requests sent within this interval share the send time of the first
 _number = itemgetter(0)
+_Mark = tuple[int, float, int]  # the first request of an interval: its number, its send time, and the last log index
 
 
 def guarantee_s(election_min_s: float) -> float:
@@ -67,13 +68,13 @@ class SentTimes:
     def __init__(self, kept_s: float) -> None:
         self._kept_s = kept_s
         self._newest = 0
-        self._marks: deque[tuple[int, float]] = deque()  # (first request number, send time) of each 2 ms interval
+        self._marks: deque[_Mark] = deque()
 
-    def sent(self, sequence: int, now: float) -> None:
+    def sent(self, sequence: int, now: float, last_index: int = 0) -> None:
         self._newest = sequence
         marks = self._marks
         if not marks or now - marks[-1][1] >= _GRAIN_S:
-            marks.append((sequence, now))
+            marks.append((sequence, now, last_index))
             while now - marks[0][1] > self._kept_s:
                 marks.popleft()
 
@@ -87,3 +88,8 @@ class SentTimes:
             return self._marks[-1][1]
         position = bisect_right(self._marks, sequence, key=_number) - 1
         return self._marks[position][1] if position >= 0 else NEVER
+
+    def last_index_at(self, sequence: int) -> int | None:
+        """Return where the leader's log ended when it sent request number `sequence`, or None if that is too old."""
+        position = bisect_right(self._marks, sequence, key=_number) - 1
+        return self._marks[position][2] if position >= 0 else None

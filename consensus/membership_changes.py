@@ -62,6 +62,7 @@ class MembershipChanges:
         and token keys.
         """
         self.member_faults: Callable[[], Mapping[str, MemberFault]] = dict  # see `Health.member_faults`
+        self.lacks: Callable[[Peer], int] = lambda peer: journal.last_index - peer.progress.acked  # `Transport.lacks`
         self._remembers = remembers
         self._extends = extends
         self._loopback_only = loopback_only
@@ -165,19 +166,16 @@ class MembershipChanges:
         close = {}
         for peer in self._peer_set.learners:
             name = peer.member.name
-            if self._lacks(peer) <= CAUGHT_UP_ENTRIES and peer.heard_within(now, self._heard_within_s):
+            if self.lacks(peer) <= CAUGHT_UP_ENTRIES and peer.heard_within(now, self._heard_within_s):
                 close[name] = self._close_since.get(name, now)
         self._close_since = close
-
-    def _lacks(self, peer: Peer) -> int:
-        return self._journal.last_index - peer.progress.acked
 
     def learning(self, now: float) -> tuple[LearnerStatus, ...]:
         """Return, for each learner, the reason why it is not a voter yet."""
         return tuple(self._learning(peer, now) for peer in self._peer_set.learners)
 
     def _learning(self, peer: Peer, now: float) -> LearnerStatus:
-        name, lacks = peer.member.name, self._lacks(peer)
+        name, lacks = peer.member.name, self.lacks(peer)
         if not peer.outgoing:
             why = "is not connected: check that it is running and that its address is right"
         elif not peer.heard_within(now, self._heard_within_s):

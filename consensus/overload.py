@@ -47,6 +47,7 @@ _RELAX: Final = 1.2
 _TIGHTEN: Final = 0.997
 _ADJUST_S: Final = 0.1
 _USUAL_S: Final = 10.0  # window of the minimum round trip and minimum sync time
+_DETOUR_S: Final = 0.03  # a round trip that grows by this much has taken another path; load adds less
 
 
 class WindowedMinimum:
@@ -61,6 +62,9 @@ class WindowedMinimum:
         if now - self._since > self._window_s:
             self._since, self._before, self._least = now, self._least, inf
         self._least = min(self._least, value)
+
+    def forget(self) -> None:
+        self._least = self._before = inf
 
     @property
     def value(self) -> float:
@@ -109,6 +113,12 @@ class AdmissionController:
         ones.
         """
         return self._slowdown * self.usual_s
+
+    def record_round_trip(self, seconds: float, now: float) -> None:
+        """Record the usual round trip to a majority. It jumps when a far node takes the place of a near one."""
+        if seconds > self.round_trip.value + _DETOUR_S:
+            self.round_trip.forget()
+        self.round_trip.add(seconds, now)
 
     def lead(self, now: float) -> None:
         """Reset admission control for a new leader. All clients of the old leader arrive at once, so load shedding

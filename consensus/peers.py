@@ -27,11 +27,13 @@ from consensus.membership import Membership
 from consensus.network import protocols
 from consensus.network.outbox import Outbox
 from consensus.network.peer_admission import PeerInfo, PeerRejection, Standing, classify_peer, is_disk_of
-from consensus.ports import Member
+from consensus.ports import STALLED_S, Member
+from consensus.round_trips import RoundTrip, to_majority_s
 
 PEERS_MAX: Final = 16  # members and non-member peers; more are rejected
 RETIRED_S: Final = 5.0  # time for a removed leader to hand over before its followers disconnect it
 _confirmed_at: Final = attrgetter("progress.confirmed")
+_answered_at: Final = attrgetter("progress.answered_at")
 
 
 class NamedNode(str, Node):  # type: ignore[misc]
@@ -63,6 +65,7 @@ class Peer:
     told: int = -1  # membership version last sent on that link
     clock: PeerClock = field(default_factory=PeerClock)
     progress: Progress = field(default_factory=Progress)
+    round_trip: RoundTrip = field(default_factory=RoundTrip)
 
     def heard_within(self, now: float, within_s: float) -> bool:
         return self.incoming and self.heard is not None and now - self.heard <= within_s
@@ -70,6 +73,11 @@ class Peer:
     def is_reachable(self, now: float, within_s: float) -> bool:
         """Return True if both links are up, and this peer was heard within the last `within_s` seconds."""
         return self.outgoing and self.heard_within(now, within_s)
+
+    def reported_round_trips_s(self) -> dict[str, float]:
+        """Return this peer's round trips to the voters that it reaches, or nothing if it sends no reports."""
+        report = self.round_trip.report
+        return {} if report is None else report.round_trips_s
 
     def trusted_s(self) -> float:
         """Return how long after a response this peer promises not to vote for another leader. The leader lease relies
@@ -343,6 +351,23 @@ class PeerSet:
             return self._now()
         return self._of_majority(list(map(_confirmed_at, self.voters)), NEVER)
 
+    def answered_at(self) -> float:
+        """Return the latest time T such that a majority of voters, including this node, has given an answer that
+        arrived at T or later and was not too late. Unlike `confirmed`, this proves nothing about other leaders.
+        """
+        if self.membership.quorum <= self.own_vote:
+            return self._now()
+        return self._of_majority(list(map(_answered_at, self.voters)), NEVER)
+
+    def round_trips_s(self, now: float, heard_within_s: float = STALLED_S) -> dict[str, float]:
+        """Return the usual round trip to each reachable voter; 0 if it is not measured yet."""
+        reachable = (peer for peer in self.voters if peer.is_reachable(now, heard_within_s))
+        return {peer.member.name: peer.round_trip.value for peer in reachable}
+
+    def majority_round_trip_s(self, now: float, heard_within_s: float) -> float | None:
+        """Return the usual round trip to the nearest majority, or None if this node reaches none."""
+        return to_majority_s(self.round_trips_s(now, heard_within_s), self.membership.quorum - self.own_vote)
+
     def leased_until(self, lease_s: float) -> float:
         """Return when the leader lease ends. Until then, a majority of voters, including this node, has promised not to
         vote for another leader.
@@ -364,8 +389,8 @@ class PeerSet:
         return sorted(moments, reverse=True)[others - 1] if others <= len(moments) else NEVER
 
     def answering(self, since: float) -> int:
-        """Count the voters, including this node, that answered a request sent at `since` or later."""
-        return self.own_vote + sum(peer.progress.confirmed >= since for peer in self.voters)
+        """Count the voters, including this node, whose last answer in time arrived at `since` or later."""
+        return self.own_vote + sum(peer.progress.answered_at >= since for peer in self.voters)
 
     def reachable(self, now: float, within_s: float) -> int:
         """Count the voters, including this node, that are reachable (`Peer.is_reachable`)."""

@@ -17,10 +17,11 @@ from storage.added_fields import added_field
 
 BEHIND_MAX = 5_000  # a node that lags by more entries is reported, and cannot be a transfer target
 STALLED_S = 3.0  # work that has waited this long is stalled (`consensus.health`)
+ROUND_TRIP_SHARE = 2 / 3  # steady round trips up to this share of `election_min_ms` disturb nothing
 
 Role = Literal["leader", "follower", "candidate"]
 # Why a voter could not help to form the next majority (`consensus.health`).
-MemberFault = Literal["unreachable", "unsynced"]
+MemberFault = Literal["unreachable", "unsynced", "distant", "unlinked"]
 ReadBasis = Literal["lease", "barrier"]  # what made a read linearizable: `consensus.lease` or `consensus.reads`
 
 
@@ -187,6 +188,7 @@ class PeerStatus:
     match_index: int | None  # on the leader: the last index that is durable on the peer
     clock_off_ms: float | None = None  # how far its clock is ahead of the majority's; None if it sends no readings
     silent_ms: float | None = None  # time since its last frame on any link, or since it became known
+    round_trip_ms: float | None = None  # the usual one; None if it is unreachable or not measured
 
 
 @dataclass(frozen=True, slots=True)
@@ -255,6 +257,14 @@ class ReplicaStatus:
     backpressure: str | None = None  # why its state machine has accepted no command for seconds
     keeps_up: bool = True  # its state machine accepts commands, and has not stalled for minutes
     sheds: bool = False  # it `refuses` only because of backpressure, which has not lasted for seconds
+    election_min_ms: int = 0
+    majority_round_trip_ms: float | None = None  # what the network adds to a commit if this node leads
+    # for each voter with the fault "unlinked", the voters to which it has no link, or one that is too slow
+    missing_links: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    # by voter, including this node: whether it reached each API that it has tried lately (`Replica.report_apis`)
+    reached_apis: Mapping[str, Mapping[str, bool]] = field(default_factory=dict)
+    usual_sync_ms: float = 0.0  # the shortest of the latest WAL syncs
+    snapshot_running_ms: float = 0.0  # how long this node has been writing its current snapshot
 
     @property
     def in_sync(self) -> int:

@@ -35,7 +35,7 @@ PRIVATE_ATTRIBUTES = (
     "_SyncObj__raftCommitIndex",  # read
     "_SyncObj__raftLastApplied",  # written when applying entries
     "_SyncObj__raftNextIndex",  # kept from moving back on an acknowledgement (P5), or to before the start of the log
-    "_SyncObj__lastResponseTime",  # adjusted after a stall of this process; initialised for a new member
+    "_SyncObj__lastResponseTime",  # adjusted after a stall or a rejection, for a new member, and to step down
     "_SyncObj__otherNodes",  # the voters: replaced when the membership changes
     "_SyncObj__readonlyNodes",  # the learners, which PySyncObj sends entries to but never counts
     "_SyncObj__raftMatchIndex",  # initialised for a new member, deleted for a removed one
@@ -247,6 +247,16 @@ class Raft(SyncObj):  # type: ignore[misc]
         Only a rejection may move it back.
         """
         return _NextIndexKept(self._SyncObj__raftNextIndex, node)
+
+    def record_response(self, node: Node) -> None:
+        """Count a response that PySyncObj is not shown, so that it does not step down for lack of responses."""
+        self._SyncObj__lastResponseTime[node] = syncobj.monotonicTime()
+
+    def step_down(self) -> None:
+        """Become a follower in the same term, as PySyncObj does when no majority responds."""
+        for node in self._SyncObj__lastResponseTime:
+            self._SyncObj__lastResponseTime[node] = -_NEVER
+        self.doTick(0)
 
     def discount_stall(self, stall_s: float, nodes: list[Node]) -> None:
         """Move the last response times of `nodes` forward by the time that this process was paused, so that they do not

@@ -15,7 +15,7 @@ import trio
 from consensus import raft
 from consensus.config import ReplicaConfig
 from consensus.core import Core, RoleListener
-from consensus.errors import ConsensusError, Fatal, NoQuorum, NotLeader, Overloaded, SnapshotFailed
+from consensus.errors import ConsensusError, Fatal, NoQuorum, NotLeader, Overloaded, SnapshotFailed, TransferFailed
 from consensus.group_commit import Done, Outcome
 from consensus.latency import Histogram
 from consensus.log.flusher import Flusher
@@ -24,6 +24,7 @@ from consensus.log.recovery import Opened, open_node
 from consensus.network import addresses
 from consensus.network.links import Links
 from consensus.network.tls import LinkSecurity
+from consensus.peers import PeerSet
 from consensus.ports import (
     Changed,
     LoggedEntry,
@@ -52,6 +53,7 @@ STALL_S = 0.06  # a step that starts this late counts as a stall: frames that ar
 _LAG_WINDOW_S = 10.0
 _SNAPSHOT_POLL_S = 0.5
 _SNAPSHOT_RETRY_S = 30.0
+_PASSED_ON_S = 4.0  # time for a leadership transfer that a follower has asked for
 
 
 class Replica:
@@ -93,6 +95,8 @@ class Replica:
         # Called with the commands of each proposal before they are queued. What it proposes is logged ahead of them.
         self.before_proposal: Callable[[Sequence[bytes]], None] | None = None
         self._core: Core | None = None
+        self._last_peer_set: PeerSet | None = None  # outlives `_core`
+        self._snapshot_since = inf
         self._unshipped_after: int | None = None
         self._flusher: Flusher
         self._links: Links
@@ -180,6 +184,7 @@ class Replica:
         core.screen = self.screen
         core.health.backpressure = self._pressed
         self._core = core
+        self._last_peer_set = core.peer_set
         failed = True
         try:
             async with trio.open_nursery() as nursery:
@@ -305,7 +310,7 @@ class Replica:
         """Wait until everything committed before this call is applied here, and return the applied index.
 
         A read of the state machine right afterwards is linearizable. It costs one round of messages and no log write.
-        Raises NotLeader, Overloaded, or NoQuorum, which also signals a timeout.
+        Raises NotLeader, Overloaded, or NoQuorum, which also signals that the round trip was `timeout_s` late.
         """
         core = self._core
         if core is None:
@@ -320,7 +325,7 @@ class Replica:
         self._notice_stall(core)
         core.read(done)
         try:
-            with trio.move_on_after(timeout_s):
+            with trio.move_on_after(timeout_s + core.round_trip_s):
                 await finished.wait()
         finally:
             core.reads.forget(done)
@@ -343,14 +348,15 @@ class Replica:
         return "barrier"
 
     def members(self, *, committed: bool = False) -> tuple[Member, ...]:
-        """Return the current members, or those of the newest committed membership; empty while the replica is not
-        running.
+        """Return the current members, or those of the newest committed membership; empty until the replica runs.
+
+        A replica that has stopped keeps its last members, because requests in progress still need their keys.
 
         The same tuple object is returned until the membership changes.
         """
-        if self._core is None:
+        peer_set = self._last_peer_set
+        if peer_set is None:
             return ()
-        peer_set = self._core.peer_set
         return (peer_set.committed() if committed else peer_set.membership).members
 
     def leads(self) -> bool:
@@ -403,6 +409,30 @@ class Replica:
         if isinstance(outcome, ConsensusError):
             raise outcome
         return outcome
+
+    async def transfer_through_leader(self, target: str | None, command: bytes) -> str:
+        """On a follower, ask the leader over the Raft link to log `command` and then to `transfer`. Return the new
+        leader's name.
+
+        Raises NotLeader or TransferRefused with nothing started, or TransferFailed.
+        """
+        core = self._core
+        if core is None:
+            raise NotLeader(None, 0)
+        old = core.leader(self._now())
+        core.ask_leader_to_transfer(target, command)
+        with trio.move_on_after(_PASSED_ON_S + 3 * self._config.election_min_ms / 1000):
+            while (leader := core.leader(self._now())) in (None, old):
+                await self.pulse()
+            if target in (None, leader):
+                return str(leader)
+            raise TransferFailed(f"{leader} leads term {core.raft.term} now, not {target}")
+        raise TransferFailed(f"{old} was asked over the Raft link, but did not hand over; its log has the reason")
+
+    def report_apis(self, reached: dict[str, bool]) -> None:
+        """Tell the other members whose API this node has just reached, and whose not (`ReplicaStatus.reached_apis`)."""
+        if self._core is not None:
+            self._core.transport.reaches_api = reached
 
     def entry(self, index: int) -> LoggedEntry | None:
         """Return the Raft log entry at `index`, or None if it is not applied yet or was compacted away."""
@@ -522,8 +552,9 @@ class Replica:
                 syncs=self._flusher.count,
                 sync_p50_ms=syncs[0],
                 sync_p99_ms=syncs[1],
+                snapshot_running_ms=max(0.0, self._now() - self._snapshot_since) * 1000,
             )
-        first = self._config.first_membership()
+        first = self._config.first_membership() if self._last_peer_set is None else self._last_peer_set.membership
         return ReplicaStatus(
             node=self._config.node,
             role="follower",
@@ -691,6 +722,7 @@ class Replica:
             # This is the result if the task is cancelled, which means that the node is stopping.
             outcome: int | ConsensusError = NotLeader(None, 0)
             header, draft = core.begin_snapshot(), None
+            self._snapshot_since = self._now()
             core.snapshot_turns.writing = True
             core.snapshot_turns.announce()
             self._links.flush()  # before the fork, which blocks this thread
@@ -708,6 +740,7 @@ class Replica:
                 core.snapshot_stored(snapshot)
                 outcome = snapshot.header.index
             finally:
+                self._snapshot_since = inf
                 core.snapshot_turns.writing = False
                 if draft is not None:
                     draft.abort()

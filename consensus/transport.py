@@ -25,6 +25,7 @@ from consensus.log.journal import Journal
 from consensus.network import outbox, protocols, wire
 from consensus.network.wire import Frame, Message
 from consensus.peers import Peer, PeerSet
+from consensus.round_trips import REPORT_S, Report
 from consensus.sync_barrier import SyncBarrier
 
 if TYPE_CHECKING:
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 # Frequent messages, which mostly need no step. Their handlers ask for one when they do.
-_ROUTINE = frozenset(("append_entries", "next_node_idx", "ping", "clock", "held", "snapshotting"))
+_ROUTINE = frozenset(("append_entries", "next_node_idx", "ping", "clock", "held", "snapshotting", "report"))
 
 
 class Library(Protocol):
@@ -55,6 +56,8 @@ class Library(Protocol):
     def send_soon(self) -> None: ...
 
     def skip_ahead(self, node: Node) -> None: ...
+
+    def record_response(self, node: Node) -> None: ...
 
     def next_index_kept(self, node: Node) -> AbstractContextManager[None]: ...
 
@@ -88,7 +91,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         remembered_s: float,
     ) -> None:
         """Create the transport between PySyncObj and the peer connections. Responses to requests older than
-        `remembered_s` do not extend the leader lease.
+        `remembered_s` are too late: they neither extend the lease nor let the leader go on logging.
         """
         super().__init__(None, None, None)
         self.peer_set = peer_set
@@ -101,13 +104,19 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         self.on_append: Callable[[int], None] = lambda _: wake()  # an append was accepted; gets the size of its entries
         self.held = 0  # every reachable member has the log up to this index, so it may be trimmed (`snapshots`)
         self.heard_snapshotting: Callable[[], None] = lambda: None  # a peer says that it is writing a snapshot
+        # a follower passes on a request for a transfer: the target or None, and a command to log first
+        self.asked_to_transfer: Callable[[str | None, bytes], None] = lambda _target, _command: None
         self.sequence = 0  # counts the append_entries sent, over all peers
+        self.reaches_api: dict[str, bool] = {}  # see `Report`
         self._journal = journal
         self._elections = elections
         self._now = now
         self._wake = wake
         self._clocks = clocks
         self._clock_told = 0.0
+        self._report_at = lease.NEVER
+        self._reported_voters: set[str] = set()  # those that this node reached at its last report
+        self._remembered_s = remembered_s
         self._barrier = SyncBarrier()
         self._votes = Votes()
         self._sent_times = lease.SentTimes(remembered_s)
@@ -127,6 +136,8 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
             "clock": self._on_clock,
             "card": self._on_card,
             "note": self._on_note,
+            "report": self._on_report,
+            "transfer": self._on_transfer,
             "timeout_now": self._on_timeout_now,
             "held": self._on_held,
             "snapshotting": self._on_snapshotting,
@@ -183,6 +194,10 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         """
         self._post(peer, self._encode({"type": "timeout_now", "term": self._raft.term}, self.sequence))
 
+    def ask_for_transfer(self, leader: Peer, target: str | None, command: bytes) -> None:
+        """Ask the leader of this term to hand over. The link must have protocol 3."""
+        self._post(leader, self._encode({"type": "transfer", "target": target or "", "command": command}))
+
     def ask_prevote(self, term: int) -> None:
         question = {
             "type": "prevote",
@@ -209,6 +224,18 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
     def _send_clock(self, peer: Peer) -> None:
         if peer.protocol >= protocols.EXTENSIBLE:
             self._post(peer, self._encode({"type": "clock", "time_ns": self._clocks.own_ns()}), replaces="clock")
+
+    def broadcast_report(self, now: float) -> None:
+        """Tell the peers about this node's links (`round_trips`), at intervals and when it gains or loses a voter."""
+        round_trips_s = self.peer_set.round_trips_s(now)
+        if now < self._report_at and round_trips_s.keys() == self._reported_voters:
+            return
+        self._report_at = now + REPORT_S
+        self._reported_voters = set(round_trips_s)
+        for peer in self.peer_set.members:
+            if peer.protocol >= protocols.EXTENSIBLE:
+                report = Report(now, peer.round_trip.echo(now), round_trips_s, self.reaches_api)
+                self._post(peer, self._encode({"type": "report", "report": report}), replaces="report")
 
     def broadcast_note(self, data: bytes) -> None:
         """Broadcast a small application message to the peers. Delivery is best effort: peers on protocol 2, for
@@ -261,7 +288,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
 
     def _send_append(self, peer: Peer, message: Message) -> None:
         self.sequence += 1
-        self._sent_times.sent(self.sequence, self._now())
+        self._sent_times.sent(self.sequence, self._now(), self._journal.last_index)
         if self._sending.occupies(peer):
             message = message | {"entries": []}  # they would be rejected, and would compete with the snapshot
         elif message["entries"] and message["entries"][0][1] <= self._journal.compressed_to:
@@ -385,7 +412,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
             return  # P6: it belongs to an earlier term, or the peer has left the membership
         if message["success"]:
             progress.acknowledge(message["next_node_idx"] - 1, self._journal.last_index)
-            progress.answered(frame.sequence, self._sent_times.at(frame.sequence))
+            self._record_answer(peer, frame.sequence)
             self._count(peer)
             if not self.peer_set.own_vote:
                 self._count_all()  # this leader has no vote, so more of the other members' copies may count now
@@ -393,9 +420,13 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
             raise wire.MalformedFrame(
                 f"a follower asked for entry {message['next_node_idx']}, but this leader's log is shorter"
             )
-        elif progress.admit_refusal(frame.sequence, self.sequence):
+        else:
+            # A follower rejects everything while it gets a snapshot, and it may be needed for the majority.
+            self._record_answer(peer, frame.sequence)
+            raft.record_response(peer.node)
+            if not progress.admit_refusal(frame.sequence, self.sequence):
+                return
             self._wake()
-            progress.answered(frame.sequence, self._sent_times.at(frame.sequence))
             asked, first = message["next_node_idx"], self._journal.first_index
             # A member may already have the log's base entry, so probe at that index before sending a snapshot.
             base_refused, progress.asked_before = progress.asked_before and asked < first, asked < first
@@ -404,6 +435,28 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
                 return
             self._inject(peer, message | {"next_node_idx": max(first, asked)})
             raft.send_soon()
+
+    def _record_answer(self, peer: Peer, sequence: int) -> None:
+        progress = peer.progress
+        if sequence <= progress.echoed:
+            return
+        sent = self._sent_times.at(sequence)
+        progress.answered(sequence, sent)
+        now = self._now()
+        if now - sent < self._remembered_s:
+            progress.answered_at = now
+            peer.round_trip.add(now - sent, now)
+
+    def lacks(self, peer: Peer) -> int:
+        """Return the number of entries that a follower lacks, without those that are only on their way to it.
+
+        Under load, a far follower is always a round trip's worth of entries behind.
+        """
+        last_index = self._journal.last_index
+        progress = peer.progress
+        if self._now() - progress.confirmed < 2 * peer.round_trip.value:
+            last_index = self._sent_times.last_index_at(progress.echoed) or last_index
+        return max(0, last_index - progress.acked)
 
     def _count_all(self) -> None:
         bound = self.peer_set.countable(self._journal.durable_index)
@@ -478,10 +531,17 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         mine = (self._journal.last_term, self._journal.last_index)
         if theirs == mine and self.peer_set.formation.obstacle() is not None:
             return  # the candidate has no history either, and its release may not wait for every member
-        if not self._raft.is_leader and self._elections.consider(
-            peer.member.name, message["term"], theirs, mine, self._now()
+        if self._raft.is_leader or not self._elections.consider(
+            peer.member.name, message["term"], theirs, mine, self._now(), peer.round_trip.value
         ):
-            self._post(peer, self._encode({"type": "prevote_ok", "term": message["term"]}))
+            return
+        grant = partial(self._post, peer, self._encode({"type": "prevote_ok", "term": message["term"]}))
+        if self._journal.hard_state_durable:
+            grant()
+        else:
+            # This node's last vote still waits for the disk. A grant that overtook it would make the candidate give up
+            # the term that it is about to win, again and again.
+            self._barrier.after(self._journal.hard_state_position, grant)
 
     def _on_prevote_granted(self, peer: Peer, frame: Frame) -> None:
         if not self._raft.is_leader and peer.member.voter:
@@ -531,6 +591,13 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
     def _on_note(self, peer: Peer, frame: Frame) -> None:
         self.heard_note(frame.message["data"])
 
+    def _on_report(self, peer: Peer, frame: Frame) -> None:
+        peer.round_trip.record(frame.message["report"], self._now())
+
+    def _on_transfer(self, peer: Peer, frame: Frame) -> None:
+        if self._raft.is_leader and frame.term == self._raft.term and not peer.guest:
+            self.asked_to_transfer(frame.message["target"] or None, frame.message["command"])
+
     def _on_card(self, peer: Peer, frame: Frame) -> None:
         info = frame.message["card"]
         if info.member.name != peer.member.name:
@@ -558,10 +625,12 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
             self._sending.link_changed(peer)
             if outgoing:
                 peer.protocol, peer.told = protocol, -1
+                self._report_at = lease.NEVER
                 self._send_clock(peer)  # before any vote, so that a new leader knows the clocks of its voters
                 self.broadcast_membership()  # it may have changed since the hello
         if incoming is not None:
             peer.incoming = incoming
+            peer.round_trip.report = None
             if not incoming:
                 peer.silent_since = peer.silent_since if peer.heard is None else peer.heard
                 peer.heard = None

@@ -46,7 +46,7 @@ groups:
           runbook_url: docs/alerts.md#exchangenodedown
       - alert: ExchangeMemberUnheard
         expr: >-
-          (qaexchange_raft_peer_heard_seconds > 5 or max without (cause) (qaexchange_raft_member_fault{cause="unreachable"}) == 1)
+          (qaexchange_raft_peer_heard_seconds > 5 or max without (cause) (qaexchange_raft_member_fault{cause=~"unreachable|distant|unlinked"}) == 1)
           and on (job, instance) qaexchange_raft_can_commit == 1
         for: 1m
         labels: {severity: critical}

@@ -68,10 +68,28 @@ def member_fault(status: ReplicaStatus, member: Member) -> str | None:
             f"the leader {status.node} cannot reach it at {member.host}:{member.port}, so it does not count towards "
             "the majority. The logs of both give the cause, such as a firewall, a certificate or a lost disk"
         )
+    if fault == "distant":
+        return (
+            f"its round trip to the leader {status.node} is above raft.election_min_ms ({status.election_min_ms}), so "
+            "it does not count towards the majority"
+        )
+    if fault == "unlinked":
+        return (
+            f"has no link to {', '.join(status.missing_links.get(member.name, ()))}, or one slower than "
+            f"raft.election_min_ms ({status.election_min_ms}). They could not replace the leader {status.node}, so it "
+            "does not count towards the majority"
+        )
     return (
         f"has not synced the entries of the leader {status.node}, so it does not count towards the majority. It is "
         "catching up, or its disk or network is hung or slow"
     )
+
+
+def is_leaders_api_closed(status: ReplicaStatus) -> bool:
+    """Return True if this node follows a leader whose API it has just failed to reach."""
+    if status.leader in (None, status.node):
+        return False
+    return status.reached_apis.get(status.node, {}).get(status.leader or "") is False
 
 
 def being_installed(status: ReplicaStatus) -> list[str]:

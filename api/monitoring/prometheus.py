@@ -161,7 +161,7 @@ LISTED: Final = (
            ("peer",),
            _peer_silences),
     Family("raft_member_fault", "gauge",
-           "on the leader: 1 if a voter could not help to form the next majority, being `unreachable` or `unsynced`",
+           "on the leader: 1 if a voter could not help to form the next majority, with the cause",
            ("peer", "cause"), _member_faults),
     Family("raft_links_refused", "counter", "peer connections rejected, by reason", ("kind",),
            lambda seen: [((kind,), count) for kind, count in seen.status.refused_links.items()]),

@@ -43,6 +43,7 @@ DECLINED_S = 1.0  # pause before redialling a peer that rejected the link
 # Redial an unanswered connect ourselves: the kernel retries after 1, 3 and 7 s, which is slow after a partition heals.
 CONNECT_S = 0.5
 HELLO_S = 2.0  # timeout of the hello exchange, including the TLS handshake
+_STRETCH_FROM_MS = 600  # a longer `election_min_ms` allows longer round trips, so those two timeouts grow with it
 CONFIRM_S = 0.05  # interval between checks that other nodes confirm a peer's membership claim
 CONFIRM_CHECKS = 10
 UNIDENTIFIED_MAX = 32  # unidentified connections; a new one evicts the oldest
@@ -88,6 +89,7 @@ class Links:
         # called with True before a read, and with False after its frames are delivered
         self.on_reading: Callable[[bool], None] = lambda _: None
         self._config = config
+        self._stretch = max(1.0, config.election_min_ms / _STRETCH_FROM_MS)
         self._security = security
         self._transport = transport
         self._drained = drained
@@ -102,6 +104,10 @@ class Links:
         self._unidentified = HandshakeSlots()
         self._isolations = 0  # calls of `isolate` in progress
         self._hung_up: dict[str, int] = {}  # peer name -> incarnation that closed its previous link itself
+
+    @property
+    def _hello_s(self) -> float:
+        return HELLO_S * self._stretch
 
     async def run(self, listener: socket.socket) -> None:
         """Accept connections from peers, and connect to them, until cancelled."""
@@ -175,11 +181,11 @@ class Links:
             known = (peer.member.host, peer.member.port)
             host, port = self._elsewhere.get(peer.member.name, known) if number % 2 == 0 else known
             try:
-                with trio.fail_after(HELLO_S):
+                with trio.fail_after(self._hello_s):
                     sock = await self._connect(peer, host, port, number)
             except (ssl.SSLError, LinkRejected, MalformedFrame, trio.TooSlowError) as error:
                 where = f"{peer.member.name} ({host}:{port})"
-                self.refusals.note(explain_member(error, HELLO_S), "no link to", where, peer.member.name)
+                self.refusals.note(explain_member(error, self._hello_s), "no link to", where, peer.member.name)
                 pause_s = DECLINED_S if isinstance(error, LinkRejected) else REDIAL_S
             except OSError as error:  # the peer is down
                 log.debug("no link to %s: %s", peer.member.name, error)
@@ -195,13 +201,13 @@ class Links:
             pause_s = DECLINED_S
             try:
                 if member.name not in self._transport.peers:  # a second connection would replace a peer's link
-                    with trio.fail_after(HELLO_S):
+                    with trio.fail_after(self._hello_s):
                         sock, answer = await self._greet(member.name, member.host, member.port, number)
                     sock.close()
                     if (told := answer.refusal or answer.card) is not None:
                         formation.heard(member.name, told.version)
             except (ssl.SSLError, LinkRejected, MalformedFrame, trio.TooSlowError) as error:
-                self.refusals.note(explain_member(error, HELLO_S), "no answer from", member.name, member.name)
+                self.refusals.note(explain_member(error, self._hello_s), "no answer from", member.name, member.name)
             except OSError:  # it is down
                 pause_s = REDIAL_S
             await trio.sleep(pause_s)
@@ -215,7 +221,7 @@ class Links:
             try:
                 sock.connect(address)
             except BlockingIOError:
-                with trio.move_on_after(CONNECT_S) as patience:
+                with trio.move_on_after(CONNECT_S * self._stretch) as patience:
                     await trio.lowlevel.wait_writable(sock)
                 if patience.cancelled_caught:
                     raise OSError(errno.ETIMEDOUT, f"connecting to {address}") from None
@@ -317,12 +323,12 @@ class Links:
     async def _serve_incoming(self, sock: socket.socket) -> None:
         caller = _caller(sock)
         try:
-            with self._unidentified.place(UNIDENTIFIED_MAX, HELLO_S):
+            with self._unidentified.place(UNIDENTIFIED_MAX, self._hello_s):
                 sock, identity = await self._identify(sock)
                 hello = await _receive_hello(sock)
                 peer = await self._admit(hello, identity, sock)
         except (OSError, LinkRejected, MalformedFrame, trio.TooSlowError) as error:
-            self.refusals.note(explain(error, HELLO_S), "rejected a connection from", caller)
+            self.refusals.note(explain(error, self._hello_s), "rejected a connection from", caller)
             sock.close()
             return
         except BaseException:
@@ -335,7 +341,7 @@ class Links:
             self._hung_up[peer.member.name] = hello.incarnation
         except (MalformedFrame, ssl.SSLError) as error:
             self.refusals.note(
-                explain_member(error, HELLO_S), "dropping the link from", peer.member.name, peer.member.name
+                explain_member(error, self._hello_s), "dropping the link from", peer.member.name, peer.member.name
             )
         except (OSError, trio.ClosedResourceError):
             pass

@@ -15,9 +15,12 @@ import struct
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+import msgspec
+
 from consensus.log import entry
 from consensus.network import peer_admission, protocols
 from consensus.network.peer_admission import PeerInfo, PeerRejection
+from consensus.round_trips import REPORT_BYTES_MAX, Report
 from storage.release import RELEASE
 
 FRAME_BYTES_MAX = 2 * 1024 * 1024
@@ -55,6 +58,8 @@ _KINDS = {
     "card": 14,  # since protocol 3
     "note": 15,  # since protocol 3
     "snapshotting": 16,  # since protocol 3; releases before 0.10.0 ignore it
+    "report": 17,  # since protocol 3; releases before 0.14.0 ignore it
+    "transfer": 18,  # likewise
 }
 _NAMES = {kind: name for name, kind in _KINDS.items()}
 
@@ -147,6 +152,11 @@ def encode(message: Message, term: int, sequence: int) -> bytes:
         body = b""
     elif kind == "note":
         body = message["data"]
+    elif kind == "transfer":
+        target = message["target"].encode()
+        body = bytes([len(target)]) + target + message["command"]
+    elif kind == "report":
+        body = msgspec.msgpack.encode(message["report"])
     elif kind == "card":
         body = peer_admission.encode(message["card"], protocols.EXTENSIBLE)
     elif kind == "clock":
@@ -212,6 +222,13 @@ def _decode(data: bytes) -> Frame:
         (message["time_ns"],) = _CLOCK.unpack(body)
     elif name == "card":
         message["card"] = _decode_card(body)
+    elif name == "transfer":
+        if not body or body[0] >= len(body) or len(body) > NOTE_BYTES_MAX:
+            raise MalformedFrame(f"the peer sent an invalid request for a transfer, of {len(body)} bytes")
+        end = 1 + body[0]
+        message |= {"target": body[1:end].decode(), "command": body[end:]}
+    elif name == "report":
+        message["report"] = _decode_report(body)
     elif name == "note":
         if len(body) > NOTE_BYTES_MAX:
             raise MalformedFrame(f"the peer sent a broadcast of {len(body)} bytes; the limit is {NOTE_BYTES_MAX}")
@@ -251,6 +268,15 @@ def _decode_card(body: bytes) -> PeerInfo:
         return peer_admission.decode_peer_info(body, None, protocols.EXTENSIBLE)
     except ValueError as error:
         raise MalformedFrame(str(error)) from error
+
+
+def _decode_report(body: bytes) -> Report:
+    if len(body) > REPORT_BYTES_MAX:
+        raise MalformedFrame(f"the peer sent a report of {len(body)} bytes; the limit is {REPORT_BYTES_MAX}")
+    try:
+        return msgspec.msgpack.decode(body, type=Report)
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise MalformedFrame(f"the peer's report cannot be read: {error}") from error
 
 
 def _encode_append(message: Message) -> bytes:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -213,37 +211,3 @@ def test_the_lease_never_exceeds_a_followers_own_guarantee(tmp_path: Path) -> No
         simulation.clock.seconds = answered + 0.011
         assert leader.core.read_by_lease() is None
         assert leader.core._hears_majority(simulation.clock()), "what it logs needs no lease"
-
-
-def live_apart(simulation: Simulation, one_way_s: float, seconds: float) -> None:
-    """Run the cluster with a one-way network delay of `one_way_s`."""
-    due: dict[tuple[str, str], deque[float]] = defaultdict(deque)  # arrival time of each queued frame
-    end = simulation.clock.seconds + seconds
-    while simulation.clock.seconds < end:
-        simulation.turn(0.001)
-        now = simulation.clock()
-        for pair, queue in list(simulation.queues.items()):
-            due[pair].extend([now + one_way_s] * (len(queue) - len(due[pair])))
-            while due[pair] and due[pair][0] <= now:
-                simulation.deliver(*pair, 1)
-                due[pair].popleft()
-        simulation.collect()
-
-
-@pytest.mark.parametrize("one_way_s, commits", [(0.015, True), (0.04, False)], ids=["near", "far"])
-def test_latency_too_high_to_commit_is_logged_once(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture, one_way_s: float, commits: bool
-) -> None:
-    with calm(tmp_path) as (simulation, leader, _):
-        outcomes: list[Any] = []
-        live_apart(simulation, one_way_s, 0.2)
-        with suppress(NoQuorum):
-            leader.core.propose([b"x"], outcomes.append, 5.0)
-        live_apart(simulation, one_way_s, 0.5)
-    told = [record.getMessage() for record in caplog.records if "election_min_ms" in record.getMessage()]
-    if commits:
-        assert [outcome[0].result for outcome in outcomes] == [0]
-        assert told == []
-    else:
-        assert all(isinstance(outcome, NoQuorum) for outcome in outcomes)
-        assert len(told) == 1

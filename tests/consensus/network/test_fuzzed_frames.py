@@ -24,6 +24,7 @@ from consensus.network import peer_admission, protocols, wire
 from consensus.network.peer_admission import PeerInfo, PeerRejection
 from consensus.network.wire import Hello, MalformedFrame, Message
 from consensus.ports import Member
+from consensus.round_trips import Report
 from storage.snapshot_store import Header, decode_header, encode_header
 from tests.consensus.manual_cluster import Simulation
 
@@ -55,6 +56,8 @@ def samples(term: int, last_index: int, last_term: int) -> list[Message]:
         {"type": "held", "index": last_index},
         {"type": "ping"},
         {"type": "snapshotting"},
+        {"type": "report", "report": Report(7.5, 3.25, {"a": 0.001, "c": 0.2}, {"a": False})},
+        {"type": "transfer", "target": "c", "command": b"for the audit trail"},
         {"type": "note", "data": b"7 of a trace"},
         {"type": "clock", "time_ns": 1_790_000_000_000_000_000},
         {"type": "card", "card": CARD},
@@ -141,7 +144,7 @@ def test_a_mutated_frame_is_malformed_or_canonical(rounds: int) -> None:
             continue
         taken += 1
         again = wire.encode(frame.message, frame.term, frame.sequence)[wire.LENGTH.size :]
-        if frame.message["type"] == "card":  # may contain unknown keys
+        if frame.message["type"] in ("card", "report"):  # may contain unknown keys
             assert wire.decode(again) == frame
         else:
             assert again == data
