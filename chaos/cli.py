@@ -408,6 +408,13 @@ def sim(
             help="Inject the known bug with this name into the simulated nodes, to test that the checkers detect it.",
         ),
     ] = None,
+    liveness: Annotated[
+        bool,
+        typer.Option(
+            "--liveness",
+            help="Instead of passing faults, give each link and disk a lasting speed, and check that commits resume.",
+        ),
+    ] = False,
 ) -> None:
     """Simulate clusters on a virtual clock, network and disk, with seeded faults.
 
@@ -422,7 +429,7 @@ def sim(
         raise typer.BadParameter("--trace needs a single run; choose one with --seed N")
     if mutation is not None:
         mutation = _known_bug(mutation, "--mutation")
-    settings = Settings(nodes, seconds, "exchange" if machine == "exchange" else "chain")
+    settings = Settings(nodes, seconds, "exchange" if machine == "exchange" else "chain", liveness)
     if mutations:
         passed = cli.hunt_all()
     else:

@@ -11,7 +11,7 @@ from typing import Any
 
 import typer
 
-from chaos.sim import tracing
+from chaos.sim import liveness, tracing
 from chaos.sim.clock import virtual_time
 from chaos.sim.mutations import MUTATIONS, SEEDS_MAX, hunt, named
 from chaos.sim.world import Settings, Verdict, simulate
@@ -26,6 +26,7 @@ def run(seeds: range, settings: Settings, trace: bool, mutation: str | None) -> 
     planted: AbstractContextManager[Any] = nullcontext()
     if mutation is not None:
         planted = named(mutation).plant()
+    run_one = liveness.simulate if settings.liveness else simulate
     began = reported_at = time.monotonic()
     simulated_s, totals, failed, invalid = 0.0, Counter[str](), 0, 0
     faults, injected = Counter[str](), Counter[str]()
@@ -33,7 +34,7 @@ def run(seeds: range, settings: Settings, trace: bool, mutation: str | None) -> 
         typer.echo(tracing.HEADER)
     with virtual_time(), planted:
         for done, seed in enumerate(seeds, 1):
-            verdict = simulate(seed, settings, typer.echo if trace else None)
+            verdict = run_one(seed, settings, typer.echo if trace else None)
             simulated_s += verdict.simulated_s
             totals.update(
                 acknowledged=verdict.acknowledged,
@@ -75,6 +76,7 @@ def _print_failure(verdict: Verdict, settings: Settings, mutation: str | None) -
     for line in verdict.evidence:
         typer.echo(f"  {line}")
     again = f"qaexchange chaos sim --seed {verdict.seed} --nodes {settings.nodes} --seconds {settings.seconds:g}"
+    again += " --liveness" if settings.liveness else ""
     planted = f" --mutation {mutation}" if mutation else ""
     typer.echo(f"  repeat it with: {again} --machine {settings.kind}{planted} --trace")
 

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from chaos.sim.process import Process
 
 IN_FLIGHT_BYTES_MAX = 256 * 1024  # per link, modelling the socket buffers of both ends
+RETRANSMIT_S = 0.2  # Linux's shortest retransmission timeout
 _RECENT_FRAMES = 48  # kept per link, to be duplicated
 _REPEATED_FRAMES = 6
 
@@ -35,6 +36,7 @@ class Conditions:
     jitter_s: float = 0.0001  # mean of an added exponential delay
     reset: float = 0.0  # probability of a reset per burst of frames
     duplicate: float = 0.0  # probability of duplicated frames per new link; a tenth of it per burst
+    loss: float = 0.0  # probability that a packet is lost, which holds up its link until it is retransmitted
 
 
 @dataclass(slots=True)
@@ -63,6 +65,7 @@ class Network:
         self._links: dict[tuple[str, str], Link] = {}
         self.cuts: set[tuple[str, str]] = set()  # (from, to): packets vanish
         self.conditions = Conditions()
+        self.routes: dict[tuple[str, str], Conditions] = {}  # (from, to): its own delay and loss
         self.injected: Counter[str] = Counter()  # counts of the faults that took effect
         self.tap: Callable[[str, str, bytes], None] | None = None  # called with each frame sent
 
@@ -111,7 +114,7 @@ class Network:
         """
         for link in self._links.values():
             if link.target == name and link.source_up:
-                self._timeline.after(self._delay(), partial(self._refused, link, link.number))
+                self._timeline.after(self._delay(link), partial(self._refused, link, link.number))
             if link.source == name:
                 self._dial_soon(link, 0.0)
 
@@ -129,7 +132,7 @@ class Network:
                 link.queue.clear()
                 link.size = 0
                 if not silent:
-                    self._timeline.after(self._delay(), partial(self._refused, link, link.number))
+                    self._timeline.after(self._delay(link), partial(self._refused, link, link.number))
                 self._watch(link)
 
     def members_changed(self, name: str) -> None:
@@ -147,7 +150,7 @@ class Network:
                     link.target_up = False
                     link.queue.clear()
                     link.size = 0
-                    self._timeline.after(self._delay(), partial(self._refused, link, link.number))
+                    self._timeline.after(self._delay(link), partial(self._refused, link, link.number))
                     self._watch(link)
 
     def collect(self, process: Process) -> None:
@@ -167,7 +170,7 @@ class Network:
             for frame in node.take_frames(peer):
                 if not link.target_up:
                     continue  # the target is gone, and the source has not noticed yet
-                arrives = now + self._delay()
+                arrives = now + self._delay(link)
                 if link.queue:
                     arrives = max(arrives, link.queue[-1][0])
                 link.queue.append((arrives, frame))
@@ -182,9 +185,13 @@ class Network:
 
     # One link.
 
-    def _delay(self) -> float:
-        conditions = self.conditions
-        return conditions.delay_s + self._rng.expovariate(1.0) * conditions.jitter_s
+    def _delay(self, link: Link) -> float:
+        conditions = self.routes.get((link.source, link.target), self.conditions)
+        delay_s = conditions.delay_s + self._rng.expovariate(1.0) * conditions.jitter_s
+        if conditions.loss and self._rng.random() < conditions.loss:
+            self.injected["packet retransmitted"] += 1
+            delay_s += RETRANSMIT_S
+        return delay_s
 
     def _is_cut(self, link: Link) -> bool:
         return (link.source, link.target) in self.cuts or (link.target, link.source) in self.cuts
@@ -201,7 +208,7 @@ class Network:
         if not known or source.paused or target.paused or target.node is None or self._is_cut(link):
             self._dial_soon(link, REDIAL_S)
         else:
-            self._timeline.after(2 * self._delay(), partial(self._accept, link, run))
+            self._timeline.after(2 * self._delay(link), partial(self._accept, link, run))
 
     def _accept(self, link: Link, run: int) -> None:
         source, target = self._processes[link.source], self._processes[link.target]
@@ -225,7 +232,7 @@ class Network:
         link.target_up = True
         target.link_changed(link.source, incoming=True)
         self._expect(link)
-        self._timeline.after(self._delay(), partial(self._establish, link, link.number, run, card))
+        self._timeline.after(self._delay(link), partial(self._establish, link, link.number, run, card))
 
     def _declined(self, link: Link, refusal: PeerRejection) -> None:
         """Tell a connecting node that its connection was rejected, and schedule its next attempt."""
@@ -250,7 +257,7 @@ class Network:
         link.source_up = True
         source.link_changed(link.target, outgoing=True)
         if not link.target_up:  # the target stopped during the handshake
-            self._timeline.after(self._delay(), partial(self._refused, link, number))
+            self._timeline.after(self._delay(link), partial(self._refused, link, number))
             self._watch(link)
 
     def _expect(self, link: Link) -> None:
@@ -265,7 +272,7 @@ class Network:
         """
         if link.recent and self._rng.random() < probability:
             first = self._rng.randrange(len(link.recent))
-            arrives = max(self._timeline.now + self._delay(), link.queue[-1][0] if link.queue else 0.0)
+            arrives = max(self._timeline.now + self._delay(link), link.queue[-1][0] if link.queue else 0.0)
             for frame in list(link.recent)[first : first + _REPEATED_FRAMES]:
                 self.injected["frame repeated"] += 1
                 link.queue.append((arrives, frame))
@@ -324,7 +331,7 @@ class Network:
 
     def _finish(self, link: Link) -> None:
         """Tell the receiving node that a connection was closed, after the messages in flight have arrived."""
-        arrives = self._timeline.now + self._delay()
+        arrives = self._timeline.now + self._delay(link)
         if link.queue:
             arrives = max(arrives, link.queue[-1][0])
         self._timeline.at(arrives, partial(self._end, link, link.number))

@@ -55,6 +55,9 @@ def _describe_body(message: Message) -> str:
         agreed = ", by transfer" if message.get("agreed") else ""
         position = f"{message['last_log_index']} of term {message['last_log_term']}"
         return f"{what} in term {message['term']}, log to {position}{agreed}"
+    if kind == "report":
+        round_trips_s = message["report"].round_trips_s
+        return "reaches " + ", ".join(f"{name} in {seconds * 1000:.0f} ms" for name, seconds in round_trips_s.items())
     facts = " ".join(f"{key} {value}" for key, value in message.items() if key != "type")
     names = {
         "response_vote": "votes",

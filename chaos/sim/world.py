@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import logging
 import random
-import shutil
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from math import inf
 from pathlib import Path
@@ -85,48 +85,60 @@ class Settings:
     nodes: int = 3
     seconds: float = 6.0  # length of the fault phase
     kind: Kind = "exchange"
+    liveness: bool = False  # check the promises of `liveness` instead of injecting passing faults
 
 
 def simulate(seed: int, settings: Settings, trace: Callable[[str], None] | None = None) -> Verdict:
     """Simulate a cluster with one random seed and return the result. `trace` receives a line for each event (see
     `tracing`).
     """
-    shared = Path("/dev/shm")  # noqa: S108 - memory, where there is some: the files live for seconds
-    root = Path(tempfile.mkdtemp(prefix="qaexchange-sim-", dir=shared if shared.is_dir() else None))
-    world = World(root, seed, settings, trace)
     violation, proof = None, list[str]()
-    product = _TraceHandler(world)
+    with scratch_directory() as root:
+        world = World(root, seed, settings, trace)
+        try:
+            with traced_logs(world.say), mock.patch.object(snapshot_sender, "RETRY_S", RETRY_S):
+                world.run()
+        except Violation as error:
+            violation = world.shorten(str(error))
+            proof = tracing.evidence(world.processes, error.index)
+            world.say("*", "", f"VIOLATION {violation}")
+        finally:
+            world.close()
+    return world.verdict(violation, proof)
+
+
+@contextmanager
+def scratch_directory() -> Iterator[Path]:
+    shared = Path("/dev/shm")  # noqa: S108 - memory, where there is some: the files live for seconds
+    with tempfile.TemporaryDirectory(prefix="qaexchange-sim-", dir=shared if shared.is_dir() else None) as root:
+        yield Path(root)
+
+
+@contextmanager
+def traced_logs(say: tracing.Trace) -> Iterator[None]:
+    """Redirect the product's log messages into the trace."""
+    product = _TraceHandler(say)
     levels = [logger.level for logger in _LOGGERS]
     try:
         for logger in _LOGGERS:
             logger.addHandler(product)
             logger.propagate = False
             logger.setLevel(logging.WARNING)  # fixed, so that the trace depends only on the seed
-        with mock.patch.object(snapshot_sender, "RETRY_S", RETRY_S):
-            world.run()
-    except Violation as error:
-        violation = world.shorten(str(error))
-        proof = tracing.evidence(world.processes, error.index)
-        world.say("*", "", f"VIOLATION {violation}")
+        yield
     finally:
         for logger, level in zip(_LOGGERS, levels, strict=True):
             logger.removeHandler(product)
             logger.propagate = True
             logger.setLevel(level)
-        world.close()
-        shutil.rmtree(root)
-    return world.verdict(violation, proof)
 
 
 class _TraceHandler(logging.Handler):
-    """A log handler that redirects the product's log messages into the trace."""
-
-    def __init__(self, world: World) -> None:
+    def __init__(self, say: tracing.Trace) -> None:
         super().__init__()
-        self._world = world
+        self._say = say
 
     def emit(self, record: logging.LogRecord) -> None:
-        self._world.say("*", "", f"{record.levelname}: {record.getMessage()}")
+        self._say("*", "", f"{record.levelname}: {record.getMessage()}")
 
 
 def _member(name: str) -> Member:
