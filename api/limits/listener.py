@@ -7,6 +7,8 @@ a patient client is served too.
 
 from __future__ import annotations
 
+import errno
+import logging
 import socket
 from collections import deque
 from contextlib import suppress
@@ -17,9 +19,14 @@ import trio
 from api.limits import files
 from api.limits.pacing import PACED_MAX, pace
 
+log = logging.getLogger(__name__)
+
 WAITING_MAX: Final = 16_384  # beyond this, the oldest connection is closed
 TAKEN_MAX: Final = 512  # from the kernel in one pass
 _ESTABLISHED: Final = b"\x01"  # the first byte of TCP_INFO
+_EXHAUSTED: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
+_EXHAUSTED_PAUSE_S: Final = 0.1
+_REMINDER_S: Final = 60.0
 
 
 class PacedListener(trio.abc.Listener[trio.SocketStream]):
@@ -29,6 +36,7 @@ class PacedListener(trio.abc.Listener[trio.SocketStream]):
         self._listener = listener
         self._waiting: deque[socket.socket] = deque()  # oldest first
         self._left_in_turn = 0
+        self._remind_at = float("-inf")
 
     async def accept(self) -> trio.SocketStream:
         waiting = self._waiting
@@ -38,10 +46,23 @@ class PacedListener(trio.abc.Listener[trio.SocketStream]):
             return _stream(waiting.pop())
         await pace()
         self._drop_abandoned(0)
-        oldest = _stream(waiting.popleft()) if waiting else await self._listener.accept()
+        oldest = _stream(waiting.popleft()) if waiting else await self._accept_when_possible()
         self._take_from_kernel()
         self._left_in_turn = PACED_MAX - 1
         return oldest
+
+    async def _accept_when_possible(self) -> trio.SocketStream:
+        """Wait for a connection and a free file. trio would log a traceback for every attempt."""
+        while True:
+            try:
+                return await self._listener.accept()
+            except OSError as error:
+                if error.errno not in _EXHAUSTED:
+                    raise
+                if trio.current_time() >= self._remind_at:
+                    self._remind_at = trio.current_time() + _REMINDER_S
+                    log.error("cannot accept connections from clients: %s; raise `ulimit -n`", error.strerror)  # noqa: TRY400
+            await trio.sleep(_EXHAUSTED_PAUSE_S)
 
     def _take_from_kernel(self) -> None:
         """Move connections to the waiting list, while the open-file limit allows two files for each."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import gc
 import os
 import resource
@@ -110,6 +111,21 @@ async def test_in_a_rush_the_newest_clients_go_first_and_those_that_left_are_ski
         order = [one.socket.getpeername()[1] for one in served]
         assert [order.pop(2 * PACED_MAX - 1), order.pop(PACED_MAX - 1)] == [ports[2], ports[1]], "one per turn"
         assert order == ports[3:-PACED_MAX][::-1]
+
+
+async def test_a_node_without_free_files_says_so_once_and_accepts_when_it_can(monkeypatch, caplog):
+    (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    accept, failures = listener.accept, [OSError(errno.EMFILE, "Too many open files")] * 3
+
+    async def accept_or_fail(_listener):
+        if failures:
+            raise failures.pop()
+        return await accept()
+
+    monkeypatch.setattr(trio.SocketListener, "accept", accept_or_fail)
+    async with PacedListener(listener) as paced, await trio.testing.open_stream_to_socket_listener(listener):
+        await (await paced.accept()).aclose()
+    assert [record.exc_info for record in caplog.records if "ulimit -n" in record.getMessage()] == [None]
 
 
 async def test_waiting_connections_leave_room_for_a_second_file_each(monkeypatch):
