@@ -217,6 +217,7 @@ async def _serve_connection(server: ApiServer, accepted: trio.SocketStream) -> N
     if files.is_reserved(accepted.socket.fileno()):
         return
     services = server.services
+    services.context.count_connection()
     tls = services.context.tls
     if (
         tls is not None

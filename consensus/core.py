@@ -266,6 +266,7 @@ class Core:
         self._check_leads(now)
         if not self._applied_own_term():
             raise NotLeader(None, self.raft.term)
+        self._log_entries()  # what was submitted before the request, such as its audit record
         self.transfers.begin(target, done, now, timeout_s, self.raft.term, self._journal.last_index)
         self._send_to_all()  # the target may lack the last entries (`fanout`)
         self._wake()
@@ -291,7 +292,6 @@ class Core:
         done = partial(_log_handover, "a follower passed on an administrator's request")
         try:
             self.propose([command], _ignore, _HAND_OVER_S)
-            self._log_entries()  # before the transfer holds it back
             self.transfer(target, done, _HAND_OVER_S)
         except ConsensusError as error:
             done(error)

@@ -51,7 +51,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "the leader of {{ $labels.job }} has lost contact with {{ $labels.peer }}"
+          summary: "{{ $labels.peer }} of {{ $labels.job }} lacks a working link to the leader or another voter"
           runbook_url: docs/alerts.md#exchangememberunheard
       - alert: ExchangeMemberUnsynced
         # A very slow disk completes a sync now and then, which must not restart the wait.

@@ -93,6 +93,7 @@ from node.snapshots.scheduler import SnapshotScheduler
 from node.snapshots.writer import Snapshotter
 from node.tasks import bootstrap
 from node.tasks.advance_clock import ClockAdvancer
+from node.tasks.api_handover import ApiHandover, responds
 from node.tasks.config_edits import ConfigEdits
 from node.tasks.daily_settlement import DailySettlement
 from node.tasks.disk_space import DiskMonitor
@@ -335,6 +336,7 @@ class Node:
             table_days=lambda: history_config.retention(self.machine.created_at_level),
         )
         self._member_versions = MemberVersions(self._others, client_tls.trust(config))
+        self._api_handover = ApiHandover(self.replica, partial(responds, client_tls.trust(config)))
         self._disk = DiskMonitor(name, config.node_dir(name), config.disk, self.replica, self._member_versions.ask)
         backups, identity = self._backups(), partial(exchange_of, self.machine)
         self._backup_scheduler = BackupScheduler(
@@ -404,6 +406,7 @@ class Node:
             tracer=tracer,
             player=self._player,
             blocked_commands=len(self._blocklist),
+            count_connection=self._api_handover.count_connection,
             live=self._live,
             prepare_quotes=lambda *instrument_ids: self._generator.prepare_quotes(*instrument_ids),
             prepare_chart=lambda instrument_id: self._generator.prepare_chart(instrument_id),
@@ -540,6 +543,7 @@ class Node:
             "history_handover": HistoryHandover(
                 self.replica, lambda: self.history.overload() is not None, self._member_versions.ask
             ).run,
+            "api_handover": self._api_handover.run,
             "backups": self._make_backups,
             log_shipping.TASK: self._ship_log,
             "snapshots": self._write_snapshots,

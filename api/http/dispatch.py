@@ -31,7 +31,7 @@ from api.identity.principal import Principal, authenticate
 from api.limits import request_cost
 from api.limits.connections import mark_known
 from api.limits.defaults import LEADER_WAIT_S
-from api.monitoring.health import staleness_ms
+from api.monitoring.health import passes_transfers_on, staleness_ms
 from api.ports import Trace
 from api.queries import history_pages
 from api.rest.route import JSON, Access, Call, Result, Route
@@ -45,6 +45,7 @@ log = logging.getLogger(__name__)
 
 REQUEST_ID_MAX: Final = 64
 CLUSTER_STATUS: Final = "/api/cluster"  # `?node=NAME` forwards it to that member
+TRANSFER: Final = "/admin/cluster/transfer"
 TLS_ONLY_S: Final = 30 * 24 * 3600  # HSTS max-age
 DATA_POLICY: Final = "default-src 'none'; frame-ancestors 'none'; base-uri 'none'"  # for everything but pages
 PAGE_POLICY: Final = (
@@ -75,7 +76,8 @@ async def _handle(
 ) -> HttpResponse:
     try:
         request = _with_client_address(services, request)
-        if services.forwarder is not None and request.forwarded_client is None:
+        may_forward = request.forwarded_client is None and not _goes_over_raft(services, route)
+        if services.forwarder is not None and may_forward:
             if route.access is Access.WRITE or (
                 route.access is Access.READ and request.arguments.get("level") != "stale"
             ):
@@ -91,6 +93,13 @@ async def _handle(
         return error_response(services, services.leadership.error(error), request)
     except Exception as error:
         return internal_error_response(services, error, request)
+
+
+def _goes_over_raft(services: Services, route: Route) -> bool:
+    """Return True for a leadership transfer on a follower that cannot reach the leader's API. The follower checks the
+    request itself, and passes it on over the Raft link.
+    """
+    return route.path == TRANSFER and passes_transfers_on(services.context.replica.status())
 
 
 async def _on_leader(
@@ -352,6 +361,9 @@ async def _check_level(services: Services, route: Route, query: ReadQuery | Writ
     """Check that this node can serve a read at the requested consistency level (linearizable or stale). Return the
     response headers that report the level.
     """
+    if _goes_over_raft(services, route):
+        _check_recent_leader(services, route)
+        return {}
     if isinstance(query, WriteQuery):
         try:
             services.leadership.require()

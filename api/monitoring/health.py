@@ -92,6 +92,13 @@ def is_leaders_api_closed(status: ReplicaStatus) -> bool:
     return status.reached_apis.get(status.node, {}).get(status.leader or "") is False
 
 
+def passes_transfers_on(status: ReplicaStatus) -> bool:
+    """Return True if this follower should send a request for a leadership transfer over the Raft link. A leader that
+    sends reports understands that.
+    """
+    return is_leaders_api_closed(status) and status.leader in status.reached_apis
+
+
 def being_installed(status: ReplicaStatus) -> list[str]:
     """Describe the snapshot that this node is receiving because the leader's log no longer has the entries it needs."""
     return [

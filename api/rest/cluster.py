@@ -15,7 +15,15 @@ import trio
 from api.context import ApiContext
 from api.errors import BOOTSTRAPPING, CATALOGUE, OVERLOADED, SERVICE_UNAVAILABLE, Malformed, Unavailable
 from api.identity.permissions import P, any_of
-from api.monitoring.health import faults, member_fault, quorum_in_words, readiness, stalls
+from api.monitoring.health import (
+    faults,
+    is_leaders_api_closed,
+    member_fault,
+    passes_transfers_on,
+    quorum_in_words,
+    readiness,
+    stalls,
+)
 from api.monitoring.history_copies import describe_gaps, removal_problem
 from api.monitoring.metrics import NodeSample, json_metrics
 from api.monitoring.prometheus import CONTENT_TYPE, exposition
@@ -24,13 +32,15 @@ from api.rest import rules
 from api.rest.route import Call, Result, Route, about_node, operate, write
 from api.rest.stream import TAR, Stream
 from api.schemas.trading import ChangeMembers, TransferLeadership
-from consensus.errors import ChangeRefused
+from consensus.errors import ChangeRefused, SnapshotFailed
 from consensus.ports import AddMember, Member, MemberChange, RemoveMember, ReplaceMember, ReplicaStatus
+from node.exchange.codec import encode_command
 from node.exchange.commands import RecordAccess
 
 log = logging.getLogger(__name__)
 
 READY_RETRY_MS: Final = 1_000
+SNAPSHOT_WAIT_S: Final = 300.0
 DISK_SHOWN: Final = 8  # hex digits of a disk id
 BACKUP_RETRY_MS: Final = 5_000
 HISTORY_CHECKS: Final = 4  # attempts before a removal is rejected
@@ -131,6 +141,7 @@ async def cluster(call: Call) -> Result:
         else:
             row |= {"connected": peer.connected, "heard_ms": peer.heard_ms, "match_index": peer.match_index}
             row["clock_off_ms"] = peer.clock_off_ms
+        row["round_trip_ms"] = None if peer is None else peer.round_trip_ms
         known = row["match_index"]
         row["lag"] = status.last_index - known if known is not None else None
         members.append(row)
@@ -150,6 +161,11 @@ async def cluster(call: Call) -> Result:
             "in_sync": status.in_sync,
             "stalls": stalls(status),
             "keeps_up": status.keeps_up,
+            "election_min_ms": status.election_min_ms,
+            "majority_round_trip_ms": status.majority_round_trip_ms,
+            "leaders_api_closed": is_leaders_api_closed(status),
+            "usual_sync_ms": status.usual_sync_ms,
+            "snapshot_running_s": status.snapshot_running_ms / 1000,
             "applied_index": context.machine.index,
             "state_hash": context.machine.digest().hex(),
             "state_time_ns": context.machine.time_ns,
@@ -248,7 +264,11 @@ def _note(call: Call, action: str, subject: str = "") -> None:
     """Record an action in the audit trail before performing it, because this node may no longer be the leader
     afterwards.
     """
-    call.services.trail.note(RecordAccess(action, subject, by=call.principal.user_id, origin=call.origin))
+    call.services.trail.note(_record(call, action, subject))
+
+
+def _record(call: Call, action: str, subject: str) -> RecordAccess:
+    return RecordAccess(action, subject, by=call.principal.user_id, origin=call.origin)
 
 
 async def change_members(call: Call) -> Result:
@@ -359,19 +379,31 @@ def _change(body: ChangeMembers) -> MemberChange:
 
 async def transfer(call: Call) -> Result:
     """Transfer leadership to another member. Returns once the new leader is known. Other requests wait or are
-    redirected meanwhile.
+    redirected meanwhile. A follower that cannot reach the leader's API passes this request on over the Raft link.
     """
     body: TransferLeadership = call.body
     context = call.context
-    _note(call, "transfer", body.target or "")
-    leader = await context.replica.transfer(body.target)
+    if passes_transfers_on(context.replica.status()):
+        record = encode_command(_record(call, "transfer", body.target or ""))
+        leader = await context.replica.transfer_through_leader(body.target, record)
+    else:
+        _note(call, "transfer", body.target or "")
+        leader = await context.replica.transfer(body.target)
     log.info("transferred leadership to %s, requested by user %s", leader, call.principal.user_id)
     return Result({"leader": leader, "url": call.services.leadership.url(leader)})
 
 
 async def take_snapshot(call: Call) -> Result:
-    """Write a snapshot on this node. Returns once the snapshot is durable and has been read back."""
-    index = await call.context.replica.take_snapshot()
+    """Write a snapshot on this node. Returns once the snapshot is durable and has been read back, or fails
+    after five minutes.
+    """
+    try:
+        with trio.fail_after(SNAPSHOT_WAIT_S):
+            index = await call.context.replica.take_snapshot()
+    except trio.TooSlowError:
+        raise SnapshotFailed(
+            f"no snapshot was finished within {SNAPSHOT_WAIT_S:g} s, and the node is still writing it; check its disk"
+        ) from None
     # Not audited: the audit record would change the state, so a repeated request would write another snapshot.
     log.info("wrote a snapshot of entry %d, requested by user %s from %s", index, call.principal.user_id, call.origin)
     return Result({"node": call.context.node, "index": index})

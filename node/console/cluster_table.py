@@ -12,6 +12,7 @@ from consensus.ports import BEHIND_MAX
 from node.config.loader import CERTIFICATE_WARN_DAYS
 from node.console.tables import Columns
 from node.observability.cluster_status import NodeView, Overview, PollResult, compilation_status, explain, releases
+from node.observability.distances import round_trips, slowdowns
 
 HASH_DIGITS: Final = 12
 NOTHING: Final = "–"  # placeholder for a missing value
@@ -29,7 +30,8 @@ def live_panel(overview: Overview, dead: Mapping[str, str], below: Sequence[str]
 
     `dead` maps the names of stopped nodes to the messages to show for them. The lines in `below` are appended.
     """
-    about = [Text(line, style="dim") for line in (releases(overview), *compilation_status(overview)) if line]
+    facts = (round_trips(overview), releases(overview), *compilation_status(overview))
+    about = [Text(line, style="dim") for line in facts if line]
     return Group(cluster_table(overview), *_problems(overview, dead), _verdict(overview), *about, *map(Text, below))
 
 
@@ -115,6 +117,7 @@ def _problems(overview: Overview, dead: Mapping[str, str]) -> list[Text]:
         else:
             lines += [Text(line, style="yellow") for line in notes(result.view)]
     lines += [Text(f"{name}: {fault}", style="red") for name, fault in overview.member_faults.items()]
+    lines += [Text(warning, style="yellow") for warning in slowdowns(overview)]
     return lines
 
 

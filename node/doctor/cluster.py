@@ -11,6 +11,7 @@ from node.doctor.findings import Finding
 from node.install import systemd_unit
 from node.native import fallback
 from node.observability.cluster_status import NodeView, Overview, config_warnings, explain, newer_rules, problems
+from node.observability.distances import slowdowns
 from node.rescue import blocklist
 
 
@@ -58,6 +59,7 @@ def examine(config: ClusterConfig, overview: Overview) -> Iterator[Finding]:
         yield from _members(config, overview.leader)
         yield from _without_fix(config, overview.leader)
     yield from (Finding("cluster", fault, (name,)) for name, fault in overview.member_faults.items())
+    yield from (Finding("cluster", warning, wrong=False) for warning in slowdowns(overview))
     yield from _missing_blocklists(overview)
     yield from (Finding("configuration", text, wrong=False) for text in config_warnings(overview))
     if rules := newer_rules(overview):

@@ -15,6 +15,7 @@ from node.doctor.findings import Diagnosis, Finding
 from node.errors import SecretsError
 from node.install import preflight
 from node.observability.cluster_status import Overview, PollResult, StatusPoller, explain
+from node.observability.distances import round_trips
 from node.runtime.clock import SystemClock
 from node.security import certificates
 
@@ -28,7 +29,8 @@ def examine(path: Path | None, *, timeout_s: float) -> Diagnosis:
     overview = _look(config, timeout_s)
     forecasts = growth.forecasts(config, [node.name for node in nodes.local_nodes(config)], SystemClock().wall_ns())
     findings = [*_joined(_findings(config, overview)), *growth.warnings(forecasts)]
-    return Diagnosis(not any(one.wrong for one in findings), _summary(overview), findings, forecasts)
+    healthy = not any(one.wrong for one in findings)
+    return Diagnosis(healthy, _summary(overview), findings, forecasts, round_trips(overview))
 
 
 def _findings(config: ClusterConfig, overview: Overview) -> Iterator[Finding]:

@@ -34,3 +34,4 @@ class Diagnosis(msgspec.Struct, frozen=True):
     summary: str  # one line
     findings: list[Finding]
     forecasts: list[Forecast] = []
+    round_trips: str = ""  # one line

@@ -51,6 +51,7 @@ class MemberView(msgspec.Struct, frozen=True, kw_only=True):
     learning: str | None = None  # reason why it is not a voter yet
     clock_off_ms: float | None = None  # offset from the majority's clocks (positive: ahead); None if not reported
     fault: str | None = None  # why it could not help to form the next majority
+    round_trip_ms: float | None = None
 
 
 class RulesView(msgspec.Struct, frozen=True, kw_only=True):
@@ -105,6 +106,12 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     in_sync: int | None = None  # voters that could form the next majority; None before release 0.13.0
     sheds: bool = False  # it is healthy, but rejects writes for a moment
     stalls: tuple[str, ...] = ()  # what has been stalled on this node for seconds
+    # Since release 0.14.0.
+    election_min_ms: int = 0
+    majority_round_trip_ms: float | None = None
+    leaders_api_closed: bool = False  # this follower has just failed to reach the leader's API
+    usual_sync_ms: float = 0.0
+    snapshot_running_s: float = 0.0
 
 
 class _Response(msgspec.Struct, frozen=True):
@@ -427,6 +434,8 @@ def explain(overview: Overview) -> str:
     leader = overview.leader
     if leader is not None and overview.can_commit:
         return f"{leader.node} leads term {leader.term}; {leader.quorum_text}"
+    if leader is None and (absent := _absent_leader(overview)):
+        return absent
     if (busy := overview.busy_leader) and up + 1 >= need:
         return f"the other nodes follow {busy}, which may be too busy to answer; try again, or `status --timeout 30`"
     if up < need:
@@ -436,6 +445,29 @@ def explain(overview: Overview) -> str:
     is_cut_off = "cannot commit" in leader.quorum_text and (leader.reachable or 0) < need
     why = leader.quorum_text if is_cut_off else "; ".join(leader.hindrances)
     return f"cannot commit: {leader.node} leads term {leader.term}, but {why or leader.quorum_text}"
+
+
+def _absent_leader(overview: Overview) -> str:
+    """Say why the leader that all responding nodes follow does not respond here, if they know more than we do."""
+    followed = {view.leader for view in overview.views}
+    if len(followed) != 1:
+        return ""
+    view = overview.views[0]
+    leader = next((member for member in view.members if member.name == view.leader), None)
+    if leader is None:
+        return ""
+    configured = {result.node.name: result.node.api_url for result in overview.results}
+    if configured.get(leader.name) != leader.api_url:
+        return (
+            f"the other nodes follow {leader.name} at {leader.api_url}, but this cluster.toml lacks that address; copy "
+            "the current file from another machine"
+        )
+    if all(view.leaders_api_closed for view in overview.views):
+        return (
+            f"the other nodes follow {leader.name}, but cannot reach its API either; check its firewall and open "
+            "files, or run `qaexchange transfer`"
+        )
+    return ""
 
 
 def releases(overview: Overview) -> str:

@@ -29,6 +29,15 @@ async def test_three_nodes_commit_in_order_exactly_once_with_one_digest(tmp_path
         assert receipts[-1].digest == nodes.machines["a"].digest()
 
 
+async def test_a_stopped_replica_keeps_its_members_for_the_requests_in_progress(tmp_path: Path) -> None:
+    async with cluster(tmp_path, 1) as nodes:
+        await nodes.start()
+        replica = nodes.replicas[await nodes.leader()]
+        members = replica.members()
+        await nodes.stop("a")
+        assert replica.members() == replica.members(committed=True) == members != ()
+
+
 async def test_the_commands_of_one_pass_over_the_sockets_are_logged_at_its_end(tmp_path: Path) -> None:
     async with cluster(tmp_path, 1) as nodes:
         await nodes.start()

@@ -29,6 +29,7 @@ from node.runtime import huge_pages
 from node.runtime.gc import Collector
 from node.snapshots.scheduler import SnapshotScheduler
 from node.tasks.advance_clock import ClockAdvancer
+from node.tasks.api_handover import ApiHandover
 from node.tasks.config_edits import ConfigEdits
 from node.tasks.daily_settlement import DailySettlement
 from node.tasks.disk_space import DiskMonitor
@@ -58,6 +59,7 @@ TASKS = {
     "garbage_collection": (Collector, "run"),
     "generator": (MarketGenerator, "run"),
     "history_handover": (HistoryHandover, "run"),
+    "api_handover": (ApiHandover, "run"),
     "history_repair": (HistoryRepairer, "run"),
     "huge_pages": (huge_pages, "run"),
     "key_reload": (Node, "_reload_keys"),

@@ -22,6 +22,8 @@ def run(path: Path | None, *, as_json: bool, timeout_s: float) -> int:
         say(f"{'error' if one.wrong else 'warning'}: {whose}{one.text}")
     for forecast in found.forecasts:
         say(f"note: {', '.join(forecast.nodes)}: {describe(forecast)}")
+    if found.round_trips:
+        say(f"note: {found.round_trips}")
     wrong = sum(one.wrong for one in found.findings)
     count = "No problems" if found.healthy else "1 problem" if wrong == 1 else f"{wrong} problems"
     say(f"{count} found; {found.summary}.")

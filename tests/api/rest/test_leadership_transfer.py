@@ -9,9 +9,11 @@ import pytest
 import trio
 
 from consensus.errors import NoQuorum, TransferFailed
+from consensus.network import protocols
 from node.exchange.types import Role
 from tests.api.exchange import Exchange, Node, client, exchange
 from tests.api.sockets import Trader
+from tests.consensus.cluster import until
 
 pytestmark = pytest.mark.integration
 
@@ -156,3 +158,31 @@ async def test_a_query_that_arrives_during_a_confirmation_gets_its_own(
         answer.set()
         assert [(await trader.reply())["success"] for _ in range(2)] == [True, True]
     assert begun[1].statistics().current_buffer_used == 1
+
+
+@pytest.mark.parametrize("is_closed", [False, True], ids=["on the leader", "through a follower"])
+async def test_a_transfer_is_authorised_and_audited_on_either_path(cluster: Exchange, is_closed: bool) -> None:
+    leader = await cluster.leader()
+    admin, _ = await leader.add_trader("root", role=Role.ADMIN)
+    trader, _ = await leader.add_trader("ada")
+    follower, target = await cluster.followers()
+    for member in (leader, follower, target):
+        for peer in member.replica._core.peer_set:
+            peer.protocol = protocols.NEWEST  # as with TLS
+    await until(lambda: len(follower.replica.status().reached_apis) == 3)
+    await until(lambda: follower.replica.status().applied_index >= leader.replica.status().applied_index)
+    if is_closed:
+        follower.replica.report_apis({leader.name: False})
+    node = follower if is_closed else leader
+    before = leader.replica.status().last_index
+    async with client(node, admin) as http:
+        assert (await http.post(TRANSFER, json={}, headers={"Authorization": "Bearer wrong"})).status_code == 401
+        reply = await http.post(TRANSFER, json={"target": target.name})
+    assert (reply.status_code, reply.json()["data"]["leader"]) == (200, target.name)
+    await target.replica.read_barrier(timeout_s=10)
+    entries = [target.replica.entry(index) for index in range(before + 1, target.replica.status().applied_index + 1)]
+    assert sum(b"transfer" in command for entry in entries if entry for command in entry.commands) == 1
+    await until(lambda: follower.replica.status().leader == target.name)
+    follower.replica.report_apis({target.name: False})
+    async with client(follower, trader) as http:
+        assert (await http.post(TRANSFER, json={})).status_code == 403

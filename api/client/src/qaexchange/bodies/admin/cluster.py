@@ -83,6 +83,7 @@ class MemberStatus(Member, kw_only=True):
     clock_off_ms: float | None  # milliseconds that its clock is ahead of the majority's
     lag: int | None  # log entries that it is behind; only the leader knows this
     fault: str | None = None  # why this voter could not help to form the next majority; only the leader knows that
+    round_trip_ms: float | None = None  # the usual one from the responding node
 
 
 class Installation(msgspec.Struct):
@@ -178,6 +179,11 @@ class ClusterStatus(msgspec.Struct, metaclass=Wrappable):
     sheds: bool = False  # this leader is healthy, but rejects writes for a moment while its history catches up
     stalls: list[str] = []  # what has been stalled on this node for seconds: the log's disk or the history
     keeps_up: bool = True  # its history is within its limits, and has not stalled in the last five minutes
+    election_min_ms: int = 0  # this node's setting
+    majority_round_trip_ms: float | None = None  # what the network adds to a write if this node leads
+    leaders_api_closed: bool = False  # this follower has just failed to reach the leader's API
+    usual_sync_ms: float = 0.0  # the shortest of the latest syncs of its log
+    snapshot_running_s: float = 0.0  # how long it has been writing its current snapshot
 
 
 class Election(msgspec.Struct, frozen=True):
