@@ -33,6 +33,7 @@ mount --bind "$MACHINES/hosts" /etc/hosts
 scp() { cp -p $(printf '%s\n' "$@" | sed -E "s|^(node-.):|$MACHINES/\1/|"); }
 journalctl() { test "$1 $2" = "-u qaexchange-$NODE"; cat "$MACHINES/$NODE.log"; }
 systemctl() {
+    if test "$1 $2" = "disable --now"; then set -- stop "$3"; fi
     test "$2" = "qaexchange-$NODE"
     case $1 in
         start) eval 'qaexchange serve >> "$MACHINES/$NODE.log" 2>&1 &' ;;
