@@ -9,6 +9,7 @@ from __future__ import annotations
 import random
 import socket
 import struct
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -137,6 +138,7 @@ class TcpProxy:
         self, source: trio.SocketStream, target: trio.SocketStream, way: Direction, nursery: trio.Nursery
     ) -> None:
         send, receive = trio.open_memory_channel[tuple[float, float, bytes]](CHUNKS_IN_FLIGHT_MAX)
+        due_times: deque[float] = deque()  # of the chunks in the channel
 
         async def read() -> None:
             due = 0.0
@@ -145,18 +147,32 @@ class TcpProxy:
                     now = trio.current_time()
                     spread = way.jitter_s and self._rng.uniform(-way.jitter_s, way.jitter_s)
                     due = max(due, now + max(0.0, way.delay_s + spread))
+                    due_times.append(due)
                     await send.send((now, due, data))
 
         try:
             async with trio.open_nursery() as reader:
                 reader.start_soon(read)
                 async for came, due, data in receive:
+                    due_times.popleft()
                     await trio.sleep_until(due)
                     await way.pass_on()
-                    step = way.piece_bytes or len(data)
-                    for start in range(0, len(data), step):
-                        await target.send_all(data[start : start + step])
-                    way.note(came, trio.current_time())
+                    # Send all that is due. In a busy process, single chunks would leave more slowly than they arrive.
+                    chunks = [data]
+                    arrivals = [came]
+                    for _ in range(receive.statistics().current_buffer_used):
+                        if due_times[0] > trio.current_time():
+                            break
+                        due_times.popleft()
+                        next_came, _, next_data = receive.receive_nowait()
+                        chunks.append(next_data)
+                        arrivals.append(next_came)
+                    joined = b"".join(chunks)
+                    step = way.piece_bytes or len(joined)
+                    for start in range(0, len(joined), step):
+                        await target.send_all(joined[start : start + step])
+                    for arrived_at in arrivals:
+                        way.note(arrived_at, trio.current_time())
                 await target.send_eof()
         except* (trio.BrokenResourceError, trio.ClosedResourceError):
             nursery.cancel_scope.cancel()  # one side closed, so end the connection

@@ -12,6 +12,7 @@ from chaos.faults import NotInjected
 from chaos.harness import Harness
 from chaos.network import OUTSIDE
 from chaos.tcp_proxy import TcpProxy
+from node.observability.cluster_status import StatusPoller
 
 EVIDENCE_TIMEOUT_S: Final = 10.0  # time for every proxy between running nodes to carry a heartbeat
 
@@ -60,6 +61,44 @@ class Delay:
         for wire in harness.wires.values():
             wire.there.change()
             wire.back.change()
+
+
+@dataclass(slots=True)
+class Distance:
+    """A fault that adds a round trip between one node and the others, as if it were in another city."""
+
+    node: str
+    round_trip_s: float
+    name: str = field(default="distance", init=False)
+
+    @property
+    def target(self) -> str:
+        return f"{self.node}, {1000 * self.round_trip_s:.0f} ms away"
+
+    async def inject(self, harness: Harness) -> None:
+        self._delay(harness, self.round_trip_s / 2)
+
+    async def verify(self, harness: Harness) -> str:
+        """Verify that the node itself measures the round trip to every other node."""
+        async with StatusPoller(harness.config) as poller:
+            with trio.move_on_after(EVIDENCE_TIMEOUT_S):
+                while True:
+                    view = (await poller.ask(harness.config.node(self.node))).view
+                    members = () if view is None else view.members
+                    seen_ms = [member.round_trip_ms or 0.0 for member in members if member.name != self.node]
+                    if min(seen_ms, default=0.0) >= 1000 * self.round_trip_s:
+                        return f"{self.node} measures round trips of {min(seen_ms):.0f} to {max(seen_ms):.0f} ms"
+                    await trio.sleep(0.2)
+        raise NotInjected(f"{self.node} does not measure the round trip that was injected")
+
+    async def heal(self, harness: Harness) -> None:
+        self._delay(harness, 0.0)
+
+    def _delay(self, harness: Harness, delay_s: float) -> None:
+        for ends, wire in harness.wires.items():
+            if self.node in ends and OUTSIDE not in ends:
+                wire.there.change(delay_s=delay_s)
+                wire.back.change(delay_s=delay_s)
 
 
 @dataclass(slots=True)

@@ -14,6 +14,7 @@ from chaos.scenarios import (
     network,
     overload,
     processes,
+    sites,
     snapshots,
     trading_days,
     upgrade,
@@ -23,6 +24,7 @@ from chaos.scenarios.scenario import Scenario
 _MODULES = (
     processes,
     network,
+    sites,
     disk,
     hung_disks,
     machines,
