@@ -34,6 +34,7 @@ if __name__ == "__main__":
         os.environ[native_loader.SWITCH] = "no"
     native_loader.use()  # before the first import of a compiled module
 
+from chaos.tcp_proxy import OWN_SOURCE
 from consensus.core import Core
 from consensus.log import entry
 from consensus.network import links
@@ -41,6 +42,7 @@ from consensus.network.links import Links
 from consensus.raft import Raft
 from node.cli import main
 from node.config.loader import NodeConfig
+from node.tasks import api_handover
 from storage.wal import SyncJob
 
 
@@ -55,6 +57,8 @@ def patched(steering: NodeControl) -> Iterator[None]:
         if steering.front_doors:
             url = property(lambda self: steering.front_doors.get(self.name, f"http://{self.api}"))
             patches.enter_context(mock.patch.object(NodeConfig, "api_url", url))
+            responds = partial(api_handover.responds, local_address=OWN_SOURCE)  # or it would count as the program
+            patches.enter_context(mock.patch.object(api_handover, "responds", responds))
         if steering.ends:
             _Failpoints(Path(steering.ends)).patch(patches)
         if steering.syncs:

@@ -114,7 +114,7 @@ class ApiHandover:
             log.warning("transferred leadership because %s", why, extra=fields(leader=leader))
 
 
-async def responds(trust: ssl.SSLContext, url: str) -> bool:
+async def responds(trust: ssl.SSLContext, url: str, *, local_address: str | None = None) -> bool:
     """Return True if anything answers a new connection to the API at `url`, even with an error.
 
     This uses no HTTP library, because loading one would cost every idle node memory, for one byte of the response.
@@ -123,7 +123,7 @@ async def responds(trust: ssl.SSLContext, url: str) -> bool:
     is_secure = parts.scheme == "https"
     try:
         stream: trio.abc.Stream = await trio.open_tcp_stream(
-            parts.hostname or "", parts.port or (443 if is_secure else 80)
+            parts.hostname or "", parts.port or (443 if is_secure else 80), local_address=local_address
         )
     except (OSError, ValueError):
         return False
