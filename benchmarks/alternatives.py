@@ -122,21 +122,27 @@ async def our_cluster(folder: Path) -> AsyncIterator[Contender]:
         overview = await cluster.wait_until_ready(timeout_s=120.0)
         assert overview.leader is not None
         leader = cluster.config.node(overview.leader.node)
-        traders: list[tuple[str, str]] = []
-        async with TrioClient([leader.api_url], timeout_s=60.0) as seller, TrioClient([leader.api_url]) as buyer:
-            for name, client in (("seller", seller), ("buyer", buyer)):
-                password = entropy.random_password()
-                await client.register(name, password)
-                await client.login(name, password)
-            while not await _listed(buyer):  # noqa: ASYNC110 (a moment after the cluster can commit)
-                await trio.sleep(0.05)
-            for number in range(CONNECTIONS):
-                client = buyer if number % 2 else seller
-                account = await client.open_account(f"{number}", init_cash=INIT_CASH)
-                assert client.token is not None
-                traders.append((client.token, account.account_id))
-            pids = [cluster.pid(node.name) for node in cluster.config.nodes]
-            yield Contender(Trading(leader.api.port, tuple(traders), QUIET), pids, "accounts, margin, durable")
+        traders = await open_accounts([leader.api_url])
+        pids = [cluster.pid(node.name) for node in cluster.config.nodes]
+        yield Contender(Trading(leader.api.port, traders, QUIET), pids, "accounts, margin, durable")
+
+
+async def open_accounts(urls: list[str]) -> tuple[tuple[str, str], ...]:
+    """Open an account for each connection, and return them with their owners' tokens."""
+    traders: list[tuple[str, str]] = []
+    async with TrioClient(urls, timeout_s=60.0) as seller, TrioClient(urls) as buyer:
+        for name, client in (("seller", seller), ("buyer", buyer)):
+            password = entropy.random_password()
+            await client.register(name, password)
+            await client.login(name, password)
+        while not await _listed(buyer):  # noqa: ASYNC110 (a moment after the cluster can commit)
+            await trio.sleep(0.05)
+        for number in range(CONNECTIONS):
+            client = buyer if number % 2 else seller
+            account = await client.open_account(f"{number}", init_cash=INIT_CASH)
+            assert client.token is not None
+            traders.append((client.token, account.account_id))
+    return tuple(traders)
 
 
 async def _listed(client: TrioClient) -> bool:

@@ -67,12 +67,12 @@ def load(wire: Wire, pids: Sequence[int], folder: Path, seconds: float) -> tuple
     return many_at_a_time(wire, pids, seconds), one_at_a_time(wire, folder, seconds)
 
 
-def many_at_a_time(wire: Wire, pids: Sequence[int], seconds: float) -> Many:
+def many_at_a_time(wire: Wire, pids: Sequence[int], seconds: float, in_flight: int = UNANSWERED) -> Many:
     socks = [wire.connect(number) for number in range(CONNECTIONS)]
     messages = [wire.messages(number) for number in range(CONNECTIONS)]
-    drive(socks, messages, wire.answers, WARM_UP_S, UNANSWERED)
+    drive(socks, messages, wire.answers, WARM_UP_S, in_flight)
     before = sum(map(cpu_seconds, pids))
-    seen = drive(socks, messages, wire.answers, seconds, UNANSWERED)
+    seen = drive(socks, messages, wire.answers, seconds, in_flight)
     used = sum(map(cpu_seconds, pids)) - before
     for sock in socks:
         sock.close()

@@ -93,6 +93,7 @@ class Results:
             f"These figures are of {' and '.join(self.origins())}. The nodes and their clients share the machine, "
             "whose speed varies: read [how precise the figures are](README.md#reading-the-results).",
             *_section("Beside etcd", self._beside_etcd(), ("", "qaexchange", "etcd", "ratio"), _ETCD),
+            *_section("Across cities", self._distance(), _ALL, _DISTANCE),
             *self._headline(),
             *_section("The whole market", whole_market, _ALL, _WHOLE_MARKET),
             *_section("Beside qaexchange-rs", self._beside_claims(), ("", "measured here", "its claim"), _CLAIMS),
@@ -124,6 +125,11 @@ class Results:
         notes = [f"* {_capital(figure.name)}: {figure.note}." for figure in figures if figure.note]
         if notes:
             yield "\n".join(notes)
+
+    def _distance(self) -> Iterator[Sequence[str]]:
+        for name, value, compared in self._all("distance"):
+            if name.startswith("Cluster: ") and compared:
+                yield _capital(name.removeprefix("Cluster: ")), value, compared
 
     def _users(self) -> Iterator[str]:
         if "users" in self.runs:
@@ -220,6 +226,7 @@ _WHOLE_MARKET: Final = (
     "keeps a node from its heartbeats, on an exchange with five years of contracts and a contest of 1,000 entrants."
 )
 _RELEASE: Final = re.compile(r"\d+\.\d+\.\d+")  # comparisons with releases stay in the saved runs
+_DISTANCE: Final = "Proxies add these round trips between the nodes. Both systems have the shipped timeouts."
 _WORKERS: Final = "CPU time of one node's matching thread per request or book change."
 _BARS: Final = (
     "CPU time without a compiled build, so less is better. The minute bars are four months of rebar, the daily ones "

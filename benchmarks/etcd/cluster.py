@@ -37,7 +37,8 @@ class EtcdProcesses:
     def __init__(self, directory: Path, election_ms: int | None = None) -> None:
         ports = free_ports(2 * len(NAMES))
         self.client_ports = dict(zip(NAMES, ports[::2], strict=True))
-        self._peer_urls = {name: f"http://127.0.0.1:{port}" for name, port in zip(NAMES, ports[1::2], strict=True)}
+        self.peer_ports = dict(zip(NAMES, ports[1::2], strict=True))
+        self.advertised_ports = self.peer_ports  # replace it to put proxies between the nodes
         self._directory = directory
         self._election_ms = election_ms
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
@@ -47,14 +48,15 @@ class EtcdProcesses:
         program = found()
         assert program is not None
         client = f"http://127.0.0.1:{self.client_ports[name]}"
+        peer_urls = {peer: f"http://127.0.0.1:{port}" for peer, port in self.advertised_ports.items()}
         options = {
             "name": name,
             "data-dir": str(self._directory / name),
             "listen-client-urls": client,
             "advertise-client-urls": client,
-            "listen-peer-urls": self._peer_urls[name],
-            "initial-advertise-peer-urls": self._peer_urls[name],
-            "initial-cluster": ",".join(f"{peer}={url}" for peer, url in self._peer_urls.items()),
+            "listen-peer-urls": f"http://127.0.0.1:{self.peer_ports[name]}",
+            "initial-advertise-peer-urls": peer_urls[name],
+            "initial-cluster": ",".join(f"{peer}={url}" for peer, url in peer_urls.items()),
             "heartbeat-interval": str(_OURS["heartbeat_ms"]),
             # etcd waits between one and two times this
             "election-timeout": str(self._election_ms or _OURS["election_min_ms"]),
@@ -152,6 +154,20 @@ async def leader(nodes: EtcdProcesses) -> str | None:
         if status.get("leader", "0") == status["header"]["member_id"]:
             return name
     return None
+
+
+async def caught_up(nodes: EtcdProcesses, name: str) -> None:
+    """Wait until a node serves a linearizable read."""
+    while True:
+        connection = Connection(nodes.client_ports[name])
+        try:
+            with trio.fail_after(2):  # a read during an election can be lost
+                await connection.post("kv/range", {"key": put(0)["key"], "count_only": True})
+            return
+        except (OSError, trio.BrokenResourceError, trio.TooSlowError):
+            await trio.sleep(0.05)
+        finally:
+            await connection.close()
 
 
 def put(number: int) -> dict[str, str]:

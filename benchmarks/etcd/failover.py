@@ -10,7 +10,7 @@ from pathlib import Path
 
 import trio
 
-from benchmarks.etcd.cluster import Connection, EtcdProcesses, leader, processes, put
+from benchmarks.etcd.cluster import Connection, EtcdProcesses, caught_up, leader, processes, put
 
 PAUSE_S = 0.005  # between a writer's puts, as for our traders
 LOAD_S = 1.0  # load before each kill
@@ -88,7 +88,8 @@ async def gaps(
                     await writing.answered_since(trio.current_time())
                     await trio.sleep(LOAD_S / 2)
                     found.append(writing.silence(at))
-                await _back(nodes, name)
+                with trio.fail_after(PATIENCE_S):
+                    await caught_up(nodes, name)
             nursery.cancel_scope.cancel()
     return found, len(writing.acknowledged), writing.failed
 
@@ -98,18 +99,3 @@ async def _leader(nodes: EtcdProcesses) -> str:
         while (name := await leader(nodes)) is None:  # noqa: ASYNC110 (other processes elect it)
             await trio.sleep(0.05)
         return name
-
-
-async def _back(nodes: EtcdProcesses, name: str) -> None:
-    """Wait until a restarted node serves a linearizable read: it has caught up."""
-    with trio.fail_after(PATIENCE_S):
-        while True:
-            connection = Connection(nodes.client_ports[name])
-            try:
-                with trio.fail_after(2):  # a read during an election can be lost
-                    await connection.post("kv/range", {"key": put(0)["key"], "count_only": True})
-                return
-            except (OSError, trio.BrokenResourceError, trio.TooSlowError):
-                await trio.sleep(0.05)
-            finally:
-                await connection.close()
