@@ -75,7 +75,7 @@ class Peer:
         return self.outgoing and self.heard_within(now, within_s)
 
     def reported_round_trips_s(self) -> dict[str, float]:
-        """Return this peer's round trips to the voters that it reaches, or nothing if it sends no reports."""
+        """Return this peer's round trips to the members that it reaches, or nothing if it sends no reports."""
         report = self.round_trip.report
         return {} if report is None else report.round_trips_s
 
@@ -359,14 +359,13 @@ class PeerSet:
             return self._now()
         return self._of_majority(list(map(_answered_at, self.voters)), NEVER)
 
-    def round_trips_s(self, now: float, heard_within_s: float = STALLED_S) -> dict[str, float]:
-        """Return the usual round trip to each reachable voter; 0 if it is not measured yet."""
-        reachable = (peer for peer in self.voters if peer.is_reachable(now, heard_within_s))
-        return {peer.member.name: peer.round_trip.value for peer in reachable}
+    def round_trips_s(self, now: float) -> dict[str, float]:
+        """Return the usual round trip to each reachable member; 0 if it is not measured yet."""
+        return _round_trips_s(self.members, now, STALLED_S)
 
     def majority_round_trip_s(self, now: float, heard_within_s: float) -> float | None:
         """Return the usual round trip to the nearest majority, or None if this node reaches none."""
-        return to_majority_s(self.round_trips_s(now, heard_within_s), self.membership.quorum - self.own_vote)
+        return to_majority_s(_round_trips_s(self.voters, now, heard_within_s), self.membership.quorum - self.own_vote)
 
     def leased_until(self, lease_s: float) -> float:
         """Return when the leader lease ends. Until then, a majority of voters, including this node, has promised not to
@@ -432,6 +431,10 @@ class PeerSet:
                 peer.heard = peer.forgiven = min(now, peer.heard + stall_s)
                 forgiven.append(peer.node)
         return forgiven
+
+
+def _round_trips_s(peers: list[Peer], now: float, heard_within_s: float) -> dict[str, float]:
+    return {peer.member.name: peer.round_trip.value for peer in peers if peer.is_reachable(now, heard_within_s)}
 
 
 def _may_be(known: Peer, member: Member) -> bool:

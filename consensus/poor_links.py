@@ -68,5 +68,8 @@ class PoorLinks:
         return nearest
 
     def _round_trip_as_leader_s(self, peer: Peer) -> float:
-        seconds = to_majority_s(peer.reported_round_trips_s(), self._peer_set.membership.quorum - 1)
+        membership = self._peer_set.membership
+        reported = peer.reported_round_trips_s()
+        to_voters = {name: reported[name] for name in reported if name in membership.voters}
+        seconds = to_majority_s(to_voters, membership.quorum - 1)
         return inf if seconds is None else seconds

@@ -30,7 +30,7 @@ class Report(msgspec.Struct, frozen=True):
 
     sent_at: _Moment  # on the sender's monotonic clock
     echo: _Moment | None  # `sent_at` of the last report from the receiver, plus the time since it arrived
-    round_trips_s: dict[str, _Seconds]  # to each voter that the sender reaches; 0 if it is not measured yet
+    round_trips_s: dict[str, _Seconds]  # to each member that the sender reaches; 0 if it is not measured yet
     reaches_api: dict[str, bool] = {}  # by voter, for those whose API the sender has tried lately
 
 

@@ -115,7 +115,6 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         self._clocks = clocks
         self._clock_told = 0.0
         self._report_at = lease.NEVER
-        self._reported_voters: set[str] = set()  # those that this node reached at its last report
         self._remembered_s = remembered_s
         self._barrier = SyncBarrier()
         self._votes = Votes()
@@ -226,12 +225,11 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
             self._post(peer, self._encode({"type": "clock", "time_ns": self._clocks.own_ns()}), replaces="clock")
 
     def broadcast_report(self, now: float) -> None:
-        """Tell the peers about this node's links (`round_trips`), at intervals and when it gains or loses a voter."""
-        round_trips_s = self.peer_set.round_trips_s(now)
-        if now < self._report_at and round_trips_s.keys() == self._reported_voters:
+        """Tell the peers about this node's links (`round_trips`), at intervals and when one of them changes."""
+        if now < self._report_at:
             return
         self._report_at = now + REPORT_S
-        self._reported_voters = set(round_trips_s)
+        round_trips_s = self.peer_set.round_trips_s(now)
         for peer in self.peer_set.members:
             if peer.protocol >= protocols.EXTENSIBLE:
                 report = Report(now, peer.round_trip.echo(now), round_trips_s, self.reaches_api)
@@ -592,6 +590,9 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         self.heard_note(frame.message["data"])
 
     def _on_report(self, peer: Peer, frame: Frame) -> None:
+        if peer.round_trip.report is None:  # the peer has just become reachable
+            self._report_at = lease.NEVER
+            self._wake()
         peer.round_trip.record(frame.message["report"], self._now())
 
     def _on_transfer(self, peer: Peer, frame: Frame) -> None:
@@ -619,13 +620,13 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         """
         if self.peers.get(peer.member.name) is not peer:
             return  # the peer was removed, together with its links
+        self._report_at = lease.NEVER
         if outgoing is not None:
             peer.outgoing = outgoing
             peer.outbox.clear()
             self._sending.link_changed(peer)
             if outgoing:
                 peer.protocol, peer.told = protocol, -1
-                self._report_at = lease.NEVER
                 self._send_clock(peer)  # before any vote, so that a new leader knows the clocks of its voters
                 self.broadcast_membership()  # it may have changed since the hello
         if incoming is not None:
