@@ -103,4 +103,5 @@ class ApiContext:
     prepare_quotes: Callable[..., Awaitable[object]] = _nothing_to_prepare  # takes any number of instrument ids
     prepare_chart: Callable[[str], Awaitable[bool]] = _nothing_to_prepare  # False: try again
     holidays: frozenset[date] = frozenset()  # of `cluster.toml`, for a calendar that a request adds
-    count_connection: Callable[[], None] = field(default=lambda: None)  # called for each accepted connection
+    # Called for each accepted connection, with whether the node was at its limit of connections.
+    count_connection: Callable[[bool], None] = field(default=lambda _is_full: None)

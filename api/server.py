@@ -214,10 +214,13 @@ async def _hold_connections(task_status: trio.TaskStatus[trio.Nursery]) -> None:
 
 async def _serve_connection(server: ApiServer, accepted: trio.SocketStream) -> None:
     """Serve one connection until it ends. A failure affects only this connection."""
-    if files.is_reserved(accepted.socket.fileno()):
-        return
     services = server.services
-    services.context.count_connection()
+    is_full = services.connections.count >= services.connections.limit
+    is_reserved = files.is_reserved(accepted.socket.fileno())
+    if is_full or not is_reserved:  # otherwise something else has used up the files
+        services.context.count_connection(is_full)
+    if is_reserved:
+        return
     tls = services.context.tls
     if (
         tls is not None

@@ -4,8 +4,8 @@ Raft has its own port, so it sees a healthy leader. Each follower therefore trie
 result over the Raft links (`consensus.round_trips`). While any of them fails, every voter tries every voter's API.
 
 The leader hands over when a majority has failed to reach it for `CLOSED_S`, to a voter that a majority reaches. If the
-nodes may not reach each other's API at all, there is no such voter. A leader that is accepting a rush of connections
-stays, because the rush would follow the leadership.
+nodes may not reach each other's API at all, there is no such voter. A leader that is full, or is accepting a rush of
+connections, stays, because those clients would follow the leadership.
 """
 
 from __future__ import annotations
@@ -43,12 +43,14 @@ class ApiHandover:
         self._replica = replica
         self._responds = responds
         self._accepted = 0  # since the last poll
+        self._was_full = False  # likewise
         self._closed_since = inf
         self._paused_until = -inf
         self._closed_leader: str | None = None  # at the last poll, if a majority failed to reach it
 
-    def count_connection(self) -> None:
+    def count_connection(self, is_full: bool) -> None:
         self._accepted += 1
+        self._was_full |= is_full
 
     async def run(self) -> None:
         poll_at = next_tick(POLL_S)
@@ -86,8 +88,9 @@ class ApiHandover:
     def _choose_target(self, status: ReplicaStatus) -> str | None:
         """Return the node to hand over to now, if any."""
         now = trio.current_time()
-        is_rushed = self._accepted >= RUSH_CONNECTIONS
+        is_rushed = self._was_full or self._accepted >= RUSH_CONNECTIONS
         self._accepted = 0
+        self._was_full = False
         counts = Counter(result for report in status.reached_apis.values() for result in report.items())
         if status.leader is not None:
             if self._closed_leader not in (None, status.leader):

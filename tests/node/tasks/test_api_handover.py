@@ -55,13 +55,13 @@ class Cluster:
         self.leader = target
         return target
 
-    async def run(self, seconds, rush=False):
+    async def run(self, seconds, connections=0, is_full=False):
         async with trio.open_nursery() as nursery:
             for task in self.tasks.values():
                 nursery.start_soon(task.run)
             for _ in range(seconds):
-                for _ in range(rush * RUSH_CONNECTIONS):
-                    self.tasks[self.leader].count_connection()
+                for _ in range(connections):
+                    self.tasks[self.leader].count_connection(is_full)
                 await trio.sleep(1)
             nursery.cancel_scope.cancel()
         return [target for _, target in self.transfers]
@@ -92,8 +92,11 @@ async def test_the_leader_stays_unless_a_majority_fails_for_long_and_reaches_ano
     assert await Cluster(reaches).run(200) == []
 
 
-async def test_a_leader_in_a_rush_of_connections_stays(autojump_clock):
-    assert await Cluster(lambda source, target: target != "n1").run(100, rush=True) == []
+@pytest.mark.parametrize(
+    ("connections", "is_full", "targets"), [(RUSH_CONNECTIONS, False, []), (1, True, []), (1, False, ["n2"])]
+)
+async def test_a_leader_that_is_rushed_or_full_stays(autojump_clock, connections, is_full, targets):
+    assert await Cluster(lambda source, target: target != "n1").run(100, connections, is_full) == targets
 
 
 async def test_a_node_that_does_not_count_is_no_target(autojump_clock):
