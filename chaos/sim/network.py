@@ -96,6 +96,16 @@ class Network:
             link.size -= len(link.queue.pop()[1])
         self._close_source(link)
 
+    def reset_at_target(self, source: str, target: str) -> None:
+        """Reset only the receiving end of a connection, as a firewall can. The sender notices after a timeout."""
+        link = self._links[source, target]
+        if link.target_up:
+            link.target_up = False
+            link.queue.clear()
+            link.size = 0
+            self._processes[target].link_changed(source, incoming=False)
+            self._watch(link)
+
     def repeat(self, source: str, target: str, frame: bytes, delay_s: float) -> None:
         """Deliver a late duplicate of a frame, as if read from an earlier connection."""
 

@@ -155,8 +155,8 @@ class Traps:
         return True
 
     def false_alarm(self) -> bool:
-        """Reset a leader's connections and then isolate it, so that the others hold an election while its leader lease
-        is still valid (hazard P8 in consensus/DESIGN.md).
+        """Isolate a leader and reset the far ends of its connections, so that the others hold an election while its
+        lease is still valid (hazard P8 in consensus/DESIGN.md).
         """
         leader = self._leader()
         if leader is None or len(self._processes) < 3:
@@ -164,8 +164,8 @@ class Traps:
         self._begin(0.3)
         others = self._others(leader)
         for other in others:
-            self._network.reset(leader.name, other.name)
-        self._then(0.001 + 3 * self._network.conditions.delay_s, partial(self._partition, [leader], others))
+            self._network.reset_at_target(leader.name, other.name)
+        self._partition([leader], others)
         return True
 
     def late_acknowledgement(self) -> bool:
