@@ -3,6 +3,7 @@
 1. If a majority has working disks, and round trips among them of at most two thirds of `election_min_ms`, then commits
    resume within `RESUME_S`, and go on. The other links and disks may be in any state.
 2. If the leader says that the cluster "can lose N more", then commits resume within `RESUME_S` of losing any N voters.
+   A slow disk may still count, and then adds the time of `SLOW_SYNCS` syncs.
 
 The safety checks of `checkers` run throughout. Call `simulate` inside `clock.virtual_time`.
 """
@@ -28,6 +29,7 @@ STEADY_S: Final = 6.0  # health has this long to notice the conditions
 GOOD_ROUND_TRIP_S: Final = 0.2
 WORKING_SYNCS_S: Final = (0.001, 0.001, 0.001, 0.02, 0.3)  # typical sync times
 SLOW_SYNCS_S: Final = (0.7, 2.0, 5.0)
+SLOW_SYNCS: Final = 10  # in a row, to compare the disks, elect a leader and commit
 WITH_MAJORITY: Final = 0.8  # share of runs that meet the condition of the first promise
 
 
@@ -169,4 +171,9 @@ class _Run:
             else:
                 process.hung_until = inf
         promise = f'{status.node} said "can lose {len(lost)} more"'
-        self._sites.await_commits(RESUME_S, f"{promise}, but without {', '.join(lost)} nothing committed")
+        counted = set(self._names) - set(lost) - set(status.member_faults)
+        syncs_s = [self._sites.processes[name].sync_s for name in counted]
+        slow_sync_s = max((seconds for seconds in syncs_s if seconds in SLOW_SYNCS_S), default=0.0)
+        self._sites.await_commits(
+            RESUME_S + SLOW_SYNCS * slow_sync_s, f"{promise}, but without {', '.join(lost)} nothing committed"
+        )
