@@ -104,3 +104,5 @@ class ApiContext:
     prepare_chart: Callable[[str], Awaitable[bool]] = _nothing_to_prepare  # False: try again
     holidays: frozenset[date] = frozenset()  # of `cluster.toml`, for a calendar that a request adds
     pause_warning: Callable[[], str] = field(default=str)  # names contracts whose stops have waited long for quotes
+    # Called for each accepted connection, with whether the node was at its limit of connections.
+    count_connection: Callable[[bool], None] = field(default=lambda _is_full: None)

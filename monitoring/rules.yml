@@ -46,12 +46,12 @@ groups:
           runbook_url: docs/alerts.md#exchangenodedown
       - alert: ExchangeMemberUnheard
         expr: >-
-          (qaexchange_raft_peer_heard_seconds > 5 or max without (cause) (qaexchange_raft_member_fault{cause="unreachable"}) == 1)
+          (qaexchange_raft_peer_heard_seconds > 5 or max without (cause) (qaexchange_raft_member_fault{cause=~"unreachable|distant|unlinked"}) == 1)
           and on (job, instance) qaexchange_raft_can_commit == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "the leader of {{ $labels.job }} has lost contact with {{ $labels.peer }}"
+          summary: "{{ $labels.peer }} of {{ $labels.job }} lacks a working link to the leader or another voter"
           runbook_url: docs/alerts.md#exchangememberunheard
       - alert: ExchangeMemberUnsynced
         # A very slow disk completes a sync now and then, which must not restart the wait.
