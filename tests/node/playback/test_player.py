@@ -21,6 +21,7 @@ from consensus.errors import ConsensusError
 from node.exchange import commands, invariants, rejects
 from node.exchange.admin.contests import Status
 from node.exchange.codec import encode_command
+from node.exchange.commands import is_median
 from node.exchange.events import (
     CommandRejected,
     Event,
@@ -41,7 +42,10 @@ from node.playback.peers import SharedFiles
 from node.playback.player import Player
 from node.playback.store import Store
 from node.recordings.bar_paths import EDGE_NS
+from node.recordings.model import Contract
 from node.recordings.reader import open_recording
+from node.terms.contracts import ContractsConfig
+from node.terms.decimals import Exact
 from tests.node.exchange.driver import BUY, MONDAY_NS, SELL, YUAN, copper
 from tests.node.exchange.object_graph import differences
 from tests.node.playback import ticks
@@ -454,3 +458,9 @@ async def test_a_paced_playback_lets_programs_log_in_again_after_a_settlement(
         settled_at, position_ns = trio.current_time(), exchange.machine.playback.position_ns
         await exchange.until(lambda: exchange.machine.playback.position_ns > position_ns)
         assert least_s <= trio.current_time() - settled_at < most_s
+
+
+def test_a_product_of_the_table_trades_at_the_median_price_unless_it_is_configured() -> None:
+    apples, copper = Contract("CZCE.AP010", "AP", 10_000, 10), Contract("SHFE.cu2405", "cu", 100_000, 5)
+    configured = [ContractsConfig(exchange="SHFE", product="cu", nearest=1, pre_settlement=Exact(70_000))]
+    assert [is_median(terms_of(contract, 7_000, configured)) for contract in (apples, copper)] == [True, False]
