@@ -62,6 +62,30 @@ def test_pos_ignores_the_fills_of_others_but_never_exceeds_the_account() -> None
     assert seen == [2, 1]
 
 
+def test_a_template_gets_the_exchanges_trade_ids_on_a_cluster_and_on_ticks(tmp_path, monkeypatch):
+    monkeypatch.setattr("vnpy.trader.utility.TEMP_DIR", tmp_path)
+    seen = []
+
+    class Buyer(CtaTemplate):
+        def on_init(self):
+            self.ids = []
+
+        def on_tick(self, tick):
+            self.ids = self.ids or self.buy(14_020, 1)
+
+        def on_trade(self, trade):
+            seen.append(trade.tradeid)
+
+    def fill(client):
+        client.buy(1)
+        client.traded[0].order_id = "O0"
+        client.traded[0].trade_id = "T0000000077"
+
+    scripted.run(Buyer, scripted.Client(lambda _: None, fill))
+    result = backtest(Buyer, write(tmp_path / "a.csv", RISING))
+    assert seen == ["T0000000077", result.fills["trade_id"].item()]
+
+
 def test_a_template_gets_the_ticks_that_the_constructor_of_vnpy_makes(tmp_path: Path) -> None:
     seen: list[Any] = []
 

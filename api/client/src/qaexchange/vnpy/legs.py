@@ -118,8 +118,11 @@ class Adapter(Strategy):
         if self.bar_host:
             self.bar_time = time_of(self.bar_host.bar_start_ns(instrument_id))
 
-    def time_of_fill(self, fill: Fill) -> datetime:
-        return self.time() if self.bar_host else time_of(fill.time_ns)
+    def identify(self, fill: Fill) -> tuple[str, datetime]:
+        """Return a trade's id and time: the exchange's, or on recorded bars those of vn.py's backtesters."""
+        if self.bar_host:
+            return str(next(self.trade_numbers)), self.time()
+        return fill.trade_id, time_of(fill.time_ns)
 
     def warn_of_fraction(self, volume: float, lots: int) -> None:
         if self._has_rounded:

@@ -167,17 +167,18 @@ class Orders:
             else:
                 self.active.pop(f"{GATEWAY}.{sent.number}", None)
                 self._show(sent, _ALL_TRADED)
+            trade_id, time = self._adapter.identify(fill)
             trade = TradeData(
                 gateway_name=GATEWAY,
                 symbol=leg.symbol,
                 exchange=leg.exchange,
                 orderid=sent.number,
-                tradeid=str(next(self._adapter.trade_numbers)),
+                tradeid=trade_id,
                 direction=sent.direction,
                 offset=sent.offset,
                 price=price,
                 volume=lots,
-                datetime=self._adapter.time_of_fill(fill),
+                datetime=time,
             )
             leg.on_trade(trade)
             leg.save()
