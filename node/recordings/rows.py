@@ -174,32 +174,31 @@ class RowReader:
     def _with_joined_codes(self, chunk: pl.DataFrame, codes: pl.Series) -> tuple[pl.DataFrame, pl.Series]:
         """Return the rows and their codes, with the months that the columns for the product and the month name.
 
-        Rows that would be a series without those columns remain one, if no day has two months.
+        Rows with only a product's code remain its series, if no day has two months. A vendor's series, such as RB88,
+        takes no months here, because a column of names may show today's month in every row.
         """
         if self._wanted is not None and not contracts.is_month(self._wanted.instrument_id):
             return chunk, codes
-        by_file = None if self._wanted else self._in_file_name()
-        default = self._table.columns.instrument or (by_file.instrument_id if by_file else "")
-        parts = (cleaned(pl.col(part)) if part in chunk.columns else pl.lit("") for part in CODE_PARTS)
-        cells = chunk.select(
-            codes.fill_null(default), *(one.alias(name) for one, name in zip(parts, CODE_PARTS, strict=True))
-        )
-        cells = cells.fill_null("")
+        default = self._table.columns.instrument
+        if not default and self._wanted is None and (by_file := self._in_file_name()):
+            default = self._stem if self._stem.isalpha() else by_file.instrument_id
+        parts = {part: cleaned(pl.col(part)) if part in chunk.columns else pl.lit("") for part in CODE_PARTS}
+        cells = chunk.select(own=codes.fill_null(default), **parts).fill_null("")
         joined = []
         for own, product, month in cells.unique().iter_rows():
-            symbol = contracts.identify(own)
-            is_series = symbol is not None and contracts.is_series(symbol.instrument_id)
-            is_settled = contracts.is_option(own) or (symbol is not None and not (is_series and self._split_series))
-            code = None if is_settled else naming.month_code(own, product, month)
-            joined.append((own, product, month, code, is_series and code is not None))
-        if not any(row[3] for row in joined):
+            is_known = contracts.identify(own) is not None
+            is_product = is_known and own.isalpha() and self._split_series
+            is_unknown = not is_known and not contracts.is_option(own)
+            code = naming.month_code(own, product, month) if is_product or is_unknown else None
+            if code is not None:
+                joined.append((own, product, month, code, is_product))
+        if not joined:
             return chunk, codes
         schema = dict(cells.schema) | {"joined": pl.String(), IN_SERIES: pl.Boolean()}
         rows = cells.join(pl.DataFrame(joined, schema, orient="row"), cells.columns, "left", maintain_order="left")
         unjoined = rows.select(pl.concat_str(CODE_PARTS)).to_series()  # such as an option, which is then left out
-        return chunk.with_columns(rows[IN_SERIES] | chunk[IN_SERIES]), rows["joined"].fill_null(codes).fill_null(
-            unjoined
-        )
+        in_series = rows[IN_SERIES].fill_null(False) | chunk[IN_SERIES]
+        return chunk.with_columns(in_series), rows["joined"].fill_null(codes).fill_null(unjoined)
 
     def _named_by_file(self) -> Symbol:
         """Return the contract of rows that name none. Raises RecordingError."""

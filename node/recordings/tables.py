@@ -208,9 +208,8 @@ class TextTable:
     def _without_footer(self, lines: pl.DataFrame, complete: bool) -> pl.DataFrame:
         """Drop the notes and totals at the end of a CSV file, and the last row if it was only partly written."""
         places = self.columns.places
-        time = next(
-            places[field] for field in (*TIME_FIELDS, "volume") if field in places
-        )  # every row has digits there
+        # Every row has digits in this column.
+        time = next(places[field] for field in (*TIME_FIELDS, "volume") if field in places)
         for _ in range(min(FOOTER_LINES_MAX, lines.height - 1)):
             number, text, count = lines.row(-1)
             cells = next(csv.reader([text], delimiter=self.separator))

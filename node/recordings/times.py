@@ -83,9 +83,7 @@ class Times:
         `contract` column. Raises RecordingError.
         """
         if not self._field:
-            self._report.note("the rows have no date, so they get that of the file's title or name", self._table.name)
-            midnight_ns = day_number(self._table.columns.day) * DAY_NS - SHANGHAI_NS
-            return pl.repeat(midnight_ns, chunk.height, dtype=pl.Int64, eager=True)
+            return self._on_stated_day(chunk)
         rows = chunk.with_columns(stamp=chunk[self._field])
         if rows["stamp"].str.contains(_PLAIN_CLOCK).all(ignore_nulls=False):
             return self._in_zone(self._with_date(_with_plain_clock(rows)))
@@ -98,6 +96,19 @@ class Times:
             return self._since_epoch(rows) + self._shift_ns
         rows = self._with_clock(rows.with_columns(stamp=self._with_colons(rows["stamp"])))
         return self._in_zone(self._with_date(rows))
+
+    def _on_stated_day(self, chunk: pl.DataFrame) -> pl.Series:
+        """Return the times of daily bars whose date is in the file's title or name. Raises RecordingError."""
+        repeated = chunk.filter(~pl.col("contract").is_first_distinct())
+        if repeated.height:
+            problem = (
+                f"{repeated['contract'][0]} has several rows, but no column has their times; "
+                "give --columns TITLE=time, where TITLE is that column's title"
+            )
+            raise RecordingError(problem, self._table.name, repeated[LINE][0])
+        self._report.note("the rows have no date, so they get that of the file's title or name", self._table.name)
+        midnight_ns = day_number(self._table.columns.day) * DAY_NS - SHANGHAI_NS
+        return pl.repeat(midnight_ns, chunk.height, dtype=pl.Int64, eager=True)
 
     def _check(self, rows: pl.DataFrame, wrong: pl.Expr, field: str, problem: str) -> None:
         if rows.select(wrong.any()).item():

@@ -47,6 +47,7 @@ LAYOUTS = {
         [("SHFE.rb2405", 20240304, 3720, 3701, 3710, 801), ("SHFE.rb2405", 20240305, 3730, 3710, 3725, 803)],
     ),
     "m_ftr.csv": (f"商品名称,合约名称,交易日期,{DCE}\n豆粕,m2405,20240304,{MEAL}", [MEAL_DAY]),
+    "m.csv": (f"合约名称,交易日期,{DCE}\nm2405,20240304,{MEAL}", [MEAL_DAY]),
     "20240304_Daily.csv": (f"商品名称,交割月份,{DCE}\n豆粕,2405,{MEAL}\n豆粕小计,,,,,,,,901,801", [MEAL_DAY]),
     "two columns.csv": (
         f"symbol,delivery_month,date,{DCE}\nm,2405,20240304,{MEAL}\nm,2409,20240304,{MEAL}",
@@ -84,6 +85,18 @@ def test_a_file_of_one_day_needs_one_date(tmp_path, name):
     with pytest.raises(RecordingError, match="name a file of one day's bars after that day"):
         days_of(tmp_path, name, CFFEX)
     assert days_of(tmp_path, name, CFFEX, day=20240305)[0][1] == 20240305
+
+
+def test_a_date_in_the_name_does_not_hide_an_unknown_title_of_the_time(tmp_path):
+    text = f"symbol,when,{DCE}\nm2405,20240304,{MEAL}\nm2405,20240305,{MEAL}"
+    with pytest.raises(RecordingError, match=r"line 3: DCE\.m2405 has several rows.*--columns TITLE=time"):
+        days_of(tmp_path, "export_20240603.csv", text)
+
+
+@pytest.mark.parametrize(("name", "title", "code"), [("M0.csv", "", ""), ("a.csv", "symbol,", "M888,")])
+def test_a_continuous_series_takes_no_months_from_a_column_of_names(tmp_path, name, title, code):
+    text = f"{title}合约名称,date,{DCE}\n{code}m2405,20240304,{MEAL}\n{code},20240305,{MEAL}"
+    assert [day[0] for day in days_of(tmp_path, name, text)] == ["DCE.m", "DCE.m"]
 
 
 @pytest.mark.parametrize("name", ["m2405-C-3000.csv", "m2405-m2409.csv", "M15_bars.csv", "m2405x.csv"])
