@@ -100,7 +100,8 @@ def test_fractions_of_a_lot_get_one_warning():
     kind = scripted(day8=lambda cta, price: cta.buy(price, 2.6), day9=lambda cta, price: cta.buy(price, 1.2))
     result = backtest(kind, months(), instruments=["rb2410"])
     assert result.fills["volume"].to_list() == [3, 1]
-    assert sum("from 2.6 to 3" in text or "fractions" in text for text in result.warnings) == 1
+    (warning,) = (text for text in result.warnings if "fractions" in text)
+    assert "from 2.6 to 3" in warning
 
 
 def test_with_latency_a_cancel_is_reported_only_when_it_has_arrived():
