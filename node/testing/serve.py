@@ -150,12 +150,27 @@ class _Quotes:
         with trio.fail_after(WORK_S):
             async with self._lock:
                 await self._catch_up()
+                if pauses := self._pauses(request):
+                    await self._submit(pauses)
+                    request = msgspec.structs.replace(request, after_index=self._machine.index)  # it is no repeat
                 fitted = [self._fitted(snapshot) for snapshot in request.snapshots]
                 skipped = await self._live.play(msgspec.structs.replace(request, snapshots=fitted), by)
                 # Only now, because an earlier snapshot would make the request's look like a repeat.
                 await self._submit(rolls.keep_main_contracts(self._machine))
                 await self._catch_up()
         return skipped
+
+    def _pauses(self, request: PlayLive) -> list[Command]:
+        """Return the empty snapshots that must come before the request's."""
+        commands: list[Command] = []
+        for snapshot in request.snapshots:
+            instrument = self._machine.instruments.get(snapshot.instrument_id)
+            if instrument is None or instrument.played is None:
+                continue
+            is_repeat = instrument.played.index > request.after_index
+            if not is_repeat and snapshots.needs_pause(instrument, snapshot):
+                commands.append(snapshots.pause(instrument))
+        return commands
 
     def _fitted(self, snapshot: LiveSnapshot) -> LiveSnapshot:
         instrument = self._machine.instruments.get(snapshot.instrument_id)

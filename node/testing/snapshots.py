@@ -9,6 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from node.exchange.codes import BUY, SELL
+from node.exchange.commands import PlaySnapshot
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.markets.market_account import Levels
 from qaexchange.bodies.admin.live import LiveSnapshot
@@ -19,14 +20,15 @@ IGNORED_TRADE: Final = (0, 1, BUY)
 
 def fitted(instrument: Instrument, snapshot: LiveSnapshot) -> LiveSnapshot:
     """Return the snapshot to play. A lone trade without a direction fills at most its lots, with its quotes."""
-    if len(snapshot.trades) != 1 or snapshot.trades[0][2]:
+    if not _has_lone_trade(snapshot):
         return _replenished(instrument, snapshot)
     price, lots, _ = snapshot.trades[0]
     # A buy first removes the market's own bids at its price, so all its lots reach the users' bids. A sell likewise.
     direction = BUY if _waiting_lots(instrument, BUY, price) else SELL
     waiting = _waiting_lots(instrument, direction, price)
     if waiting and _is_locked(instrument, snapshot, direction):
-        return _replenished(instrument, replace(snapshot, trades=_locked_trades(instrument, price, lots, direction)))
+        trades = [IGNORED_TRADE, (price, lots, -direction)]  # see `needs_pause`
+        return _replenished(instrument, replace(snapshot, trades=trades))
     if _is_locked(instrument, snapshot, direction):
         direction = -direction  # the market's queue stays
     snapshot = replace(snapshot, trades=[(price, lots, direction)])
@@ -36,11 +38,36 @@ def fitted(instrument: Instrument, snapshot: LiveSnapshot) -> LiveSnapshot:
     return _replenished(instrument, replace(snapshot, bids=bids, asks=asks), (-direction, price, min(waiting, lots)))
 
 
+def needs_pause(instrument: Instrument, snapshot: LiveSnapshot) -> bool:
+    """Return True if the market must withdraw its quotes before a snapshot, because users wait at its locked limit.
+
+    The exchange records the first trades after a pause without matching them.
+    """
+    if instrument.played is None or not instrument.played.is_quoting or not _has_lone_trade(snapshot):
+        return False
+    price, _, _ = snapshot.trades[0]
+    locked_sides = [direction for direction in (BUY, SELL) if _is_locked(instrument, snapshot, direction)]
+    return any(_waiting_lots(instrument, direction, price) for direction in locked_sides)
+
+
+def pause(instrument: Instrument) -> PlaySnapshot:
+    """Return the command that withdraws the market's quotes."""
+    played = instrument.played
+    assert played is not None
+    name = instrument.instrument_id
+    return PlaySnapshot(name, played.number + 1, bids=[], asks=[], trades=[], open_interest=played.open_interest)
+
+
 def unchanged(instrument: Instrument) -> LiveSnapshot:
     """Return a snapshot that leaves the market's orders as they are."""
     bids = _market_levels(instrument, BUY)
     asks = _market_levels(instrument, SELL)
     return _replenished(instrument, LiveSnapshot(instrument.instrument_id, bids, asks, []))
+
+
+def _has_lone_trade(snapshot: LiveSnapshot) -> bool:
+    """Return True if a snapshot has a single trade, and leaves its direction open."""
+    return [direction for _, _, direction in snapshot.trades] == [0]
 
 
 def _market_levels(instrument: Instrument, direction: int) -> Levels:
@@ -64,16 +91,6 @@ def _is_locked(instrument: Instrument, snapshot: LiveSnapshot, direction: int) -
     if direction == BUY:
         return any(price == instrument.upper_limit_ticks for price, _ in snapshot.bids)
     return any(price == instrument.lower_limit_ticks for price, _ in snapshot.asks)
-
-
-def _locked_trades(instrument: Instrument, price: int, lots: int, direction: int) -> list[tuple[int, int, int]]:
-    """Return the trades that show a locked limit, and fill none of the users' orders that wait there."""
-    if instrument.played is None or not instrument.played.is_quoting:
-        return [IGNORED_TRADE, (price, lots, -direction)]  # after a pause, later trades are only recorded
-    first = instrument.book.side(direction).levels[direction * price].head
-    assert first is not None
-    is_markets = first.order_id < 0
-    return [(price, 1, -direction)] if is_markets else []
 
 
 def _replenished(
