@@ -111,6 +111,16 @@ def test_a_step_that_the_clock_has_overtaken_warns(exchange):
         exchange.advance(minutes=1)
 
 
+def test_short_steps_warn_when_their_quotes_have_pushed_the_clock_into_the_next_minute(exchange):
+    trader = exchange.trader()
+    order(trader, exchange.quote("cu", 80_000), "BUY", 1, 80_010)  # now each new price needs a risk check
+    exchange.advance(to="9:40:50")
+    with pytest.warns(RuntimeWarning, match="had passed 09:41:00"):
+        for number in range(18):
+            exchange.quote("cu", 80_000 + 10 * number)
+            exchange.advance(seconds=0.5)
+
+
 @pytest.mark.parametrize(("product", "seed"), [("c", 1), ("cs", 2)])
 def test_waiting_orders_get_exactly_a_quotes_volume_whatever_came_before(exchange, product, seed):
     rng = random.Random(seed)
@@ -168,6 +178,21 @@ def test_a_locked_limit_stays_locked_until_the_price_leaves_it(exchange, product
     assert filled(trader) == 5
 
 
+@pytest.mark.parametrize(("product", "direction"), [("al", "BUY"), ("zn", "SELL")])
+def test_a_locked_quote_trades_its_price_and_volume_when_an_order_is_first_in_the_queue(exchange, product, direction):
+    trader = exchange.trader()
+    contract = exchange.quote(product, 20_000, volume=3)
+    terms = trader.client.instrument(contract)
+    limit = terms.upper_limit if direction == "BUY" else terms.lower_limit
+    order(trader, contract, direction, 10, limit)
+    exchange.advance(to="9:40")
+    for volume in (5, 700):
+        exchange.quote(contract, limit, volume=volume, **{"bid" if direction == "BUY" else "ask": limit})
+        exchange.advance(minutes=1)
+    assert closed_bars(exchange, contract)[1:] == [("09:40", limit, limit, 5), ("09:41", limit, limit, 700)]
+    assert filled(trader) == 3
+
+
 @pytest.mark.parametrize(("product", "quotes_main"), [("i", True), ("jm", False)])
 def test_a_traders_own_lots_cause_no_roll(exchange, product, quotes_main):
     trader = exchange.trader()
@@ -177,6 +202,7 @@ def test_a_traders_own_lots_cause_no_roll(exchange, product, quotes_main):
             exchange.quote(product, 800, volume=1)
         order(trader, exchange.quote(f"{product}2705", 800), "BUY", 2, 801)
         settle()
+        assert str(exchange.trading_day) == exchange.admin.market_session().trading_day
         assert trader.client.instrument(product).instrument_id == main != f"DCE.{product}2705"
     assert filled(trader) == 4
 

@@ -31,6 +31,7 @@ VOLUME: Final = 1_000  # that a quote offers by default
 FULL_DEPTH: Final = 10  # a snapshot of this depth replaces every earlier level
 CHINA: Final = timezone(timedelta(hours=8))
 OPENING: Final = time(9, 30)  # of each trading day, as in `node.testing.clock`
+MINUTE: Final = timedelta(minutes=1)
 DAY_S: Final = 86_400
 
 Number = Decimal | int | float | str
@@ -112,7 +113,9 @@ class Exchange:
     @property
     def trading_day(self) -> date:
         """The open trading day."""
-        return self._first_day if self._host is None else date.fromisoformat(self._today)
+        if self._host is None:
+            return self._first_day
+        return date.fromisoformat(self.admin.market_session().trading_day or self._today)
 
     def trader(self, username: str | None = None, *, cash: Number = 1_000_000) -> Trader:
         """Register a user, and open an account with `cash` yuan."""
@@ -198,9 +201,11 @@ class Exchange:
         host = self._running()
         clock = self._play()
         target = _target(self._target, minutes, seconds, to)
-        step = target - self._target
-        if clock >= target and step >= timedelta(minutes=1):
-            message = f"the clock had passed {target:%X} by itself, and is at {clock:%X}, so bars may differ"
+        # Quotes push the clock too, so it may overtake a short step. That is harmless until the minute ends.
+        is_short = target - self._target < MINUTE
+        limit = self._target.replace(second=0, microsecond=0) + MINUTE if is_short else target
+        if clock >= limit:
+            message = f"the clock had passed {limit:%X} by itself, and is at {clock:%X}, so bars may differ"
             warnings.warn(message, RuntimeWarning, stacklevel=2)
         host.ask("plan", {"time_ns": round(target.timestamp() * 10**6) * 1_000})
         self._target = target
