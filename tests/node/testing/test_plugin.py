@@ -52,11 +52,12 @@ def test_the_example_passes(tmp_path):
     ids=["vn.py", "TqSdk"],
 )
 def test_the_examples_with_real_strategies_pass(tmp_path, example, packages):
-    if not uv("pip", "install", "--python", sys.executable, "--quiet", "--target", tmp_path / "packages", *packages):
+    target = tmp_path / ".packages"  # hidden, or pytest would collect their own tests
+    if not uv("pip", "install", "--python", sys.executable, "--quiet", "--target", target, *packages):
         pytest.skip(f"cannot install {packages}")
     shutil.copy(EXAMPLES / "tqsdk_breakout.py", tmp_path)
     tests = (EXAMPLES / example).read_text("utf-8")
-    output = run(tmp_path, tests, HOME=str(tmp_path), PYTHONPATH=str(tmp_path / "packages"))
+    output = run(tmp_path, tests, HOME=str(tmp_path), PYTHONPATH=str(target))
     assert " 1 passed" in output, output
 
 
