@@ -74,6 +74,8 @@ SOON: list[tuple[dict[str, Any], set[str]]] = [
     ({"up": {"n1": "1", "n2": "1", "n3": "0"}}, {"ExchangeNodeDown"}),
     ({'qaexchange_raft_peer_heard_seconds{peer="n3"}': {"n1": "700"}}, {"ExchangeMemberUnheard"}),
     ({'qaexchange_raft_member_fault{peer="n3",cause="unreachable"}': {"n1": "1"}}, {"ExchangeMemberUnheard"}),
+    ({'qaexchange_raft_member_fault{peer="n3",cause="distant"}': {"n1": "1"}}, {"ExchangeMemberUnheard"}),
+    ({'qaexchange_raft_member_fault{peer="n3",cause="unlinked"}': {"n1": "1"}}, {"ExchangeMemberUnheard"}),
     ({'qaexchange_raft_member_fault{peer="n3",cause="unsynced"}': {"n1": "1"}}, {"ExchangeMemberUnsynced"}),
     ({"qaexchange_history_stalled": {"n1": "0", "n2": "1"}}, {"ExchangeHistoryStalled"}),
     ({'qaexchange_raft_peer_lag_entries{peer="n3"}': {"n1": "5001"}}, {"ExchangeFollowerLags"}),
