@@ -181,6 +181,7 @@ class Core:
         self.batch = Batch(config)
         self._fanout = Fanout(self.peer_set)
         self.admission = AdmissionController()
+        self._admitted_before_transfer = 0  # those commands, such as its audit record, are logged before it holds
         self.round_trip_s = 0.0  # the usual one to a majority, while this node leads
         self.reads = Reads()
         self._replayed_to = journal.last_index  # entries up to here were logged before this start
@@ -266,8 +267,8 @@ class Core:
         self._check_leads(now)
         if not self._applied_own_term():
             raise NotLeader(None, self.raft.term)
-        self._log_entries()  # what was submitted before the request, such as its audit record
         self.transfers.begin(target, done, now, timeout_s, self.raft.term, self._journal.last_index)
+        self._admitted_before_transfer = self.batch.admitted
         self._send_to_all()  # the target may lack the last entries (`fanout`)
         self._wake()
 
@@ -536,21 +537,29 @@ class Core:
         An entry costs as much as a dozen commands, on every node. So a few commands wait briefly for more while an
         earlier entry is in flight, as in Nagle's algorithm. They also wait for the requests that arrived while the
         leader was applying entries, which would otherwise need an entry of their own a moment later.
-
-        Over a long link, entries are spread over the round trip. Otherwise the first few milliseconds would use up
-        `entries_in_flight_max`, and later commands would wait for a second round trip.
         """
         batch = self.batch
         if not batch.queued or batch.in_flight >= self._config.entries_in_flight_max:
             return _NOT_DUE
-        spacing_s = self.round_trip_s / self._config.entries_in_flight_max
-        if spacing_s > _GATHER_S and batch.in_flight and batch.queued < self._config.entry_commands_max:
-            return self._logged_at + spacing_s
+        if (spaced_at := self._spaced_at()) != lease.NEVER:
+            return spaced_at
         if batch.queued >= _GATHER_COMMANDS:
             return lease.NEVER
         if self._reads_first:
             return self._now() + _READ_S
         return self._logged_at + self._gather_s if batch.in_flight else lease.NEVER
+
+    def _spaced_at(self) -> float:
+        """Return the earliest time for the next entry over a long link, where entries are spread over the round trip.
+
+        Otherwise the first few milliseconds would use up `entries_in_flight_max`, and later commands would wait for a
+        second round trip.
+        """
+        batch = self.batch
+        spacing_s = self.round_trip_s / self._config.entries_in_flight_max
+        if spacing_s > _GATHER_S and batch.in_flight and 0 < batch.queued < self._config.entry_commands_max:
+            return self._logged_at + spacing_s
+        return lease.NEVER
 
     def _is_gathered(self, now: float) -> bool:
         return now >= self._gathered_at()
@@ -570,7 +579,8 @@ class Core:
         gathers = self._leads_steadily()  # short steps follow, which append the commands that this step leaves queued
         if self.raft.is_leader:
             self._lead(now)
-            if (not gathers or self._is_gathered(now)) and self._log_entries() and gathers:
+            is_due = self._is_gathered(now) if gathers else now >= self._spaced_at()
+            if is_due and self._log_entries() and gathers:
                 self.raft.send_now()  # before earlier entries are applied
                 self.send_early()
             self.sending.lead(now)
@@ -587,6 +597,8 @@ class Core:
         for _ in range(_ROUNDS_MAX):
             self.raft.doTick(0)
             if gathers and not self._is_gathered(self._note_applied(self.commands_applied - applied, now)):
+                break
+            if not gathers and now < self._spaced_at():
                 break
             if not (self.raft.is_leader and self._log_entries()) or self.commands_applied - applied > _APPLIED_MAX:
                 break
@@ -660,6 +672,8 @@ class Core:
             return min(self._full_step_at, self._notice_at, self._fanout.hedge_at, gathered_at)
         due = self._now() + (self._quiet_s if self._follows is not None else min(self._idle_s, _EXPIRY_S))
         if self.raft.is_leader:
+            if (spaced_at := self._spaced_at()) > self.stepped_at:
+                due = min(due, spaced_at)
             return min(due, self._heartbeat_at, self._notice_at, self.transfers.next_time())
         return min(due, self.elections.deadline)
 
@@ -679,7 +693,8 @@ class Core:
         self._watch_own_disk(now)
         if not (self.transfers.running or self.batch.waiting) and self._lapse is None:
             self.health.probe_if_due(self.raft.raftCommitIndex, self._log_no_op)
-        self.transfers.lead(now, self._journal.last_index, self.batch.in_flight == 0)
+        may_hold = self.batch.queued <= self.batch.admitted - self._admitted_before_transfer
+        self.transfers.lead(now, self._journal.last_index, self.batch.in_flight == 0, may_hold=may_hold)
         self._lead_members(now)
         if now >= self._held_at:
             self._held_at = now + _HELD_S
@@ -702,7 +717,7 @@ class Core:
             return
         self.round_trip_s = round_trip_s
         self.admission.record_round_trip(round_trip_s, now)
-        nearer = self._poor_links.nearer_leader(round_trip_s, self.health.running_s())
+        nearer = self._poor_links.nearer_leader(round_trip_s, self.health.running_s(), self.health.is_in_sync)
         if nearer is not None:
             why = f"this node's round trip to a majority is {round_trip_s * 1000:.0f} ms, above raft.election_min_ms"
             self._hand_over(nearer.member.name, why, now, drains=True)

@@ -137,7 +137,7 @@ class Elections:
 
         `round_trip_s` is the usual round trip to the candidate.
         """
-        tie_s = _TIE_S + round_trip_s
+        tie_s = _TIE_S + min(round_trip_s, self._min_s)  # a candidate farther away must not put off the election
         if theirs < mine or not self.leader_gone(now):
             return False
         if self._round is not None and self._round >= term:

@@ -201,7 +201,7 @@ class Health:
                 faults[peer.member.name] = "unreachable"
             elif peer.round_trip.value >= self._election_min_s:
                 faults[peer.member.name] = "distant"
-            elif not self._is_in_sync(peer):
+            elif not self.is_in_sync(peer):
                 faults[peer.member.name] = "unsynced"
         return faults
 
@@ -227,7 +227,8 @@ class Health:
                 others.discard(worst)
         return left_out
 
-    def _is_in_sync(self, peer: Peer) -> bool:
+    def is_in_sync(self, peer: Peer) -> bool:
+        """Return True if a follower answers, and syncs new entries in time."""
         if self._now() - peer.progress.confirmed >= STALLED_S + peer.round_trip.value:
             return False  # a follower answers nothing until it has synced the leader's term
         return not self._lags(peer)

@@ -118,9 +118,10 @@ class Transfers:
     def _connected(self, peer: Peer, now: float) -> bool:
         return peer.outgoing and peer.incoming and peer.heard is not None and now - peer.heard <= self._heard_within_s
 
-    def lead(self, now: float, last_index: int, idle: bool) -> None:
+    def lead(self, now: float, last_index: int, idle: bool, *, may_hold: bool = True) -> None:
         """Advance the leadership transfer; the leader calls this in every iteration of the consensus loop. `idle` means
-        that no command in the log is still waiting for its result.
+        that no command in the log is still waiting for its result. `may_hold` is False until the commands from before
+        the request are logged.
         """
         running = self._running
         if running is None:
@@ -135,7 +136,7 @@ class Transfers:
         if now >= running.deadline:
             self._resume(f"{target.member.name} did not take over in time ({running.phase} did not finish)")
             return
-        if running.repeat_at is None:
+        if running.repeat_at is None and may_hold:
             behind = last_index - target.progress.acked
             if behind <= _HOLD_BELOW or self._transport.lacks(target) <= _HOLD_BELOW:
                 self.holding = True

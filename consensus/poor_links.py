@@ -55,15 +55,15 @@ class PoorLinks:
                 return peer
         return None
 
-    def nearer_leader(self, round_trip_s: float, now: float) -> Peer | None:
+    def nearer_leader(self, round_trip_s: float, now: float, is_in_sync: Callable[[Peer], bool]) -> Peer | None:
         """Return the follower to hand over to, given this leader's round trip to a majority."""
         is_distant = round_trip_s >= self._election_min_s
         self._distant_since = min(self._distant_since, now) if is_distant else inf
         if now - self._distant_since < STALLED_S:
             return None
         self._distant_since = inf  # if the handover fails, the next one needs new evidence
-        nearest = min(self._peer_set.voters, key=self._round_trip_as_leader_s)
-        if self._round_trip_as_leader_s(nearest) > ROUND_TRIP_SHARE * self._election_min_s:
+        nearest = min(filter(is_in_sync, self._peer_set.voters), key=self._round_trip_as_leader_s, default=None)
+        if nearest is None or self._round_trip_as_leader_s(nearest) > ROUND_TRIP_SHARE * self._election_min_s:
             return None
         return nearest
 

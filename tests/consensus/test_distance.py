@@ -84,6 +84,22 @@ def test_a_write_costs_one_round_trip_and_nothing_is_rejected(start, round_trip_
     assert [round(peer.round_trip_ms, -1) for peer in cluster.leader().peers] == [round_trip_s * 1000] * 2
 
 
+def test_reads_do_not_slow_the_writes(start):
+    cluster = start()
+    cluster.spread(0.2)
+    cluster.run(4.5)
+
+    def read():
+        cluster.core(cluster.first).read(lambda _: None)
+        cluster.timeline.after(0.05, read)
+
+    read()
+    cluster.write_every_s = 0.002
+    cluster.measure(1.5)
+    assert cluster.errors == []
+    assert max(cluster.latencies_s) < 1.25 * 0.2
+
+
 def test_nothing_is_shed_when_the_far_node_takes_the_place_of_the_near_one(start):
     cluster = start()
     near, far = cluster.others
@@ -145,6 +161,29 @@ def test_a_leader_on_a_link_slower_than_the_timeout_gives_way(start, round_trip_
     cluster.measure(1.0)
     assert cluster.leader().node != cluster.first
     assert median(cluster.latencies_s) < 0.01
+
+
+@pytest.mark.parametrize("seed", range(2, 4))
+def test_a_node_that_is_too_far_to_lead_does_not_put_off_the_election(start, seed):
+    cluster = start(seed=seed)
+    for step in range(1, 41):
+        cluster.move_away(cluster.first, 3.0 * step / 40)
+        cluster.run(0.1)
+    cluster.await_commits(4.0, "nothing committed")
+    assert cluster.leader().node != cluster.first
+
+
+@pytest.mark.parametrize("hung", [0, 1])
+def test_a_far_leader_does_not_hand_over_to_a_node_whose_disk_hangs(start, hung):
+    cluster = start()
+    cluster.processes[cluster.others[hung]].hung_until = inf
+    cluster.write_every_s = 0.5
+    for step in range(1, 21):
+        cluster.move_away(cluster.first, 0.4 * step / 20)
+        cluster.run(0.1)
+    cluster.measure(12.0)
+    assert cluster.leader().node == cluster.others[1 - hung]
+    assert max(cluster.latencies_s) < 1.0
 
 
 def test_a_leader_stays_and_commits_if_all_links_are_equally_slow(start):
@@ -217,6 +256,21 @@ def test_a_busy_leader_hands_over_to_a_far_node_without_an_unknown_outcome(start
     cluster.run(1.0)
     assert outcomes == [far]
     assert OutcomeUnknown not in map(type, cluster.errors)
+
+
+def test_a_transfer_keeps_its_audit_record_when_no_more_entries_may_be_in_flight(start):
+    cluster = start(entries_in_flight_max=1)
+    cluster.spread(0.2)
+    cluster.run(4.5)
+    core = cluster.core(cluster.first)
+    while not core.batch.in_flight:
+        cluster.run(0.01)
+    outcomes = []
+    core.propose([b"audit record"], lambda _: None, 2.0)
+    core.transfer(cluster.others[0], outcomes.append, 2.0)
+    cluster.run(2.0)
+    assert outcomes == [cluster.others[0]]
+    assert any(b"audit record" in entry.commands for entry in cluster.checks.applied.values())
 
 
 def test_a_leader_keeps_its_office_while_its_only_follower_gets_a_snapshot(start):
