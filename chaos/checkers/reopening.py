@@ -43,6 +43,7 @@ class Reopening(Checker):
         self._traded_today: set[str] = set()  # by the market with itself
         self._prices: dict[str, list[int]] = defaultdict(list)  # at which stops may have fired, oldest first
         self._placed: dict[int, int] = {}  # stop → its first place in `_prices`
+        self._snapshot_places: dict[str, int] = {}  # instrument → the place of its latest snapshot's prices
 
     def begin(self, begin: Begin) -> None:
         self._quoting = {name for name, one in begin.machine.instruments.items() if one.played is not None}
@@ -112,7 +113,7 @@ class Reopening(Checker):
                 case events.InstrumentListed() | events.InstrumentRelisted():
                     self._traded_today.discard(event.instrument_id)
                 case events.ConditionalPlaced():
-                    self._placed[event.conditional_id] = max(0, len(self._prices[event.instrument_id]) - 1)
+                    self._placed[event.conditional_id] = self._current_place(event.instrument_id, step.machine)
                 case events.ConditionalEnded(state=ConditionalState.TRIGGERED) | events.BracketTriggered():
                     fired.append((event.instrument_id, event.conditional_id))
                 case events.OrderAccepted():
@@ -129,6 +130,14 @@ class Reopening(Checker):
             if name in first:
                 self._check_stop(name, number, step)
 
+    def _current_place(self, name: str, machine: Machine) -> int:
+        """Return the first place in `_prices` that can trigger a new stop. In a contest, the latest snapshot's mark
+        does that, whatever users have traded since.
+        """
+        if machine.instruments[name].contested:
+            return self._snapshot_places.get(name, 0)
+        return max(0, len(self._prices[name]) - 1)
+
     def _play(self, snapshot: PlaySnapshot, machine: Machine) -> set[int] | None:
         """Follow a snapshot. If it ends a pause, return the prices at which it may fill orders."""
         name, instrument = snapshot.instrument_id, machine.instruments[snapshot.instrument_id]
@@ -143,6 +152,7 @@ class Reopening(Checker):
             if instrument.phase == Phase.CONTINUOUS:
                 self._quoting.discard(name)
             return None
+        self._snapshot_places[name] = len(self._prices[name])
         self._prices[name] += min(prices), max(prices)
         was_quoting = name in self._quoting
         self._quoting.add(name)

@@ -11,6 +11,7 @@ from node.backtest.host import BacktestHost
 from node.backtest.statistics import Statistics, weeks_apart
 from node.recordings.contracts import is_series
 from node.recordings.model import DAILY
+from node.recordings.reader import TWO_MONTHS
 from node.recordings.rows import NO_MONTH
 from node.terms.listings import date_of
 from qaexchange.strategy.records import time_of
@@ -67,8 +68,10 @@ def doubts(engine: BacktestHost, figures: Statistics) -> Iterator[tuple[str, str
         yield "The strategy made no trade.", "策略没有成交。"
     if expired := _names([fill.instrument_id for fill in engine.fills if fill.trade_id[0] == "E"]):
         yield (
-            f"Held until expiry or the end of its bars, and closed at the settlement price without a fee: {expired}.",
-            f"以下合约持有至到期或 K 线结束，按结算价了结，未计手续费：{expired}。",
+            f"Held until expiry or the end of its bars, and closed at the settlement price without a fee: {expired}."
+            + (" Each roll of a series closes its old month that way." if engine.market.series else ""),
+            f"以下合约持有至到期或 K 线结束，按结算价了结，未计手续费：{expired}。"
+            + ("连续数据每次换月都以这种方式了结旧合约。" if engine.market.series else ""),
         )
     yield from _about_what_was_missed(engine)
     yield from _about_the_market(engine)
@@ -119,6 +122,13 @@ def _about_what_was_missed(engine: BacktestHost) -> Iterator[tuple[str, str]]:
                 f"连续数据中有 {rows.rows:,} 行没有主力合约代码，未推送给策略"
                 f"（首次在 {rows.file} 第 {rows.line} 行）。",
             )
+    if months := _names(market.index.report.notes.get(TWO_MONTHS, [])):
+        yield (
+            f"A series changes to {months} within a trading day, so the gap at that change counts as profit or loss. "
+            "Name the months by trading day, which begins with the night session, and not by calendar date.",
+            f"连续数据在交易日中途切换到 {months}，切换时的跳空被计入盈亏。"
+            "请按交易日（从夜盘开始）而不是自然日匹配主力合约。",
+        )
     for name, days in negative_prices.until_end(market, engine.trader.watches).items():
         yield (
             f"The strategy did not see the bars of {name} whose prices are below zero, on {_days(days)} "

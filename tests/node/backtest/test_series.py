@@ -161,7 +161,7 @@ def test_a_series_beside_one_months_file_delivers_each_bar_once_and_keeps_its_or
     assert trades(result) == [(13, "2409", 2, 3500)]
 
 
-def test_a_series_whose_month_changes_at_midnight_loses_no_bar():
+def test_a_series_whose_month_changes_at_midnight_loses_no_bar_and_warns_of_its_gap():
     times = [datetime(2024, 5, 8, 14), datetime(2024, 5, 8, 21), datetime(2024, 5, 9, 9), datetime(2024, 5, 9, 10)]
     rows = minutes(*[(3500,) * 4] * 4, datetime=times, dominant_id=["RB2409", "RB2409", "RB2410", "RB2410"])
     seen = []
@@ -171,8 +171,9 @@ def test_a_series_whose_month_changes_at_midnight_loses_no_bar():
             seen.append(bar.time.hour)
 
     options = ReadOptions(stamped="begin", period=60, night_date="calendar")
-    backtest(Reader, Data(play={"RB88": rows}, options=options))
+    result = backtest(Reader, Data(play={"RB88": rows}, options=options))
     assert seen == [14, 21, 9, 10]
+    assert any("changes to SHFE.rb2410 within a trading day" in warning for warning in result.warnings)
 
 
 @pytest.mark.parametrize("names_months", [True, False])
