@@ -280,7 +280,7 @@ async def test_a_new_leader_ends_a_history_at_the_close_before_the_first_trade()
     listing = Listing(exchange.config.standing_months)
     listing.refresh(machine)
     instrument = machine.instruments[name]
-    history = backfill.requested(machine, listing.products["DCE.i"], instrument, exchange.now_ns, None)
+    history = backfill.requested(machine, listing.products["DCE.i"], instrument, exchange.now_ns, None, None)
     assert history.days[0][1][-1][1] == moment(day_number(20270107), 15 * 3_600)
     assert history.price_ticks == instrument.terms.pre_settlement_ticks
 

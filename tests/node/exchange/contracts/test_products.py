@@ -163,7 +163,7 @@ def test_a_month_that_a_live_feed_lists_inherits_the_changes():
     driver = exchange()
     driver.do(MARGIN)
     for command in day_terms.listings(
-        driver.machine, [LiveSnapshot(LATER, [], [], [], pre_settlement=8_000)], (), "U00000001"
+        driver.machine, [LiveSnapshot(LATER, [], [], [], pre_settlement=8_000)], (), lambda _: frozenset(), "U00000001"
     ):
         driver.do(command)
     assert values(driver, "margin_long_rate", LATER) == [15 * PERCENT]
