@@ -122,9 +122,9 @@ class Progress:
     counted: int = 0  # last index reported to PySyncObj; never above `countable`
     echoed: int = 0  # number of the newest request that the follower answered; proves contact since it was sent
     confirmed: float = lease.NEVER  # earliest possible send time of that request; the lease counts from it
-    answered_at: float = lease.NEVER  # when its last answer arrived that was not too late
     asked_before: bool = False  # it asked for trimmed entries, and has since been probed at the log's base index
     refusals_after: int = 0  # rejections of requests up to this number are stale
+    answered_at: float = lease.NEVER  # when its last answer arrived that was not too late
 
     def admit_refusal(self, sequence: int, newest: int) -> bool:
         """Pass only the first of a follower's consecutive AppendEntries rejections on to PySyncObj, because each would
