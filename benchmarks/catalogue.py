@@ -31,7 +31,7 @@ BENCHMARKS: Final = {
     for benchmark in (
         _of("headline", "--rounds 1 --seconds 1 --sustained 10", 3_600, _HEADLINE),
         _of("alternatives", "--rounds 1 --seconds 1"),
-        _of("failover", "--strikes 1", arguments="--strikes 7 --only SIGKILL --only etcd"),
+        _of("failover", "--strikes 1", arguments="--strikes 7 --only SIGKILL --only SIGSTOP --only etcd"),
         _of("distance", "--rounds 1 --seconds 1 --strikes 1 --only etcd", 1_800),
         _of("hung_disk", "--strikes 1"),
         _of("machine", "--commands 20000", arguments="--workload synth --accounts 100 --commands 300000"),
@@ -72,12 +72,22 @@ class Row:
     beside: str = ""  # for comparisons: the name of etcd's measurement, or the value that qaexchange-rs claims
 
 
+RATE: Final = Row("Requests, 48 in flight", "alternatives", "cluster: throughput", "etcd: throughput")
+LONE: Final = Row(
+    "One request at a time, median", "alternatives", "cluster: one at a time p50", "etcd: one at a time p50"
+)
+FAR: Final = Row("The same at 100 ms", "distance", "cluster: one at a time at 100 ms", "etcd: one at a time at 100 ms")
+KILL: Final = Row("Outage when the leader is killed, median", "failover", "SIGKILL, p50", "etcd, SIGKILL, p50")
+PAUSE: Final = Row("Outage when it is paused, median", "failover", "SIGSTOP, p50", "etcd, SIGSTOP, p50")
+HUNG_DISK: Final = Row("Outage when its disk hangs, median", "hung_disk", "hung disk, p50", "etcd, hung disk, p50")
 BESIDE_ETCD: Final = (
-    Row("Requests, 48 in flight", "alternatives", "cluster: throughput", "etcd: throughput"),
+    RATE,
     Row("Their median latency", "alternatives", "cluster: p50", "etcd: p50"),
-    Row("One request at a time, median", "alternatives", "cluster: one at a time p50", "etcd: one at a time p50"),
+    LONE,
     Row("One request at a time, p99", "alternatives", "cluster: one at a time p99", "etcd: one at a time p99"),
-    Row("Outage after SIGKILL of the leader, median", "failover", "SIGKILL, p50", "etcd, SIGKILL, p50"),
+    KILL,
+    PAUSE,
+    HUNG_DISK,
 )
 BESIDE_CLAIMS: Final = (
     Row("Orders, three durable nodes", "headline", "batches of 100", "over 100,000 per s"),
@@ -93,17 +103,18 @@ BESIDE_CLAIMS: Final = (
     Row("Parquet scan", "history", "Parquet scan.*", "over 1 GB/s"),
     Row("Settlement, per account", "settlement", "one account", "under 1,000 µs"),
 )
+OVERLOAD: Final = (
+    Row("Rate before and after the overload", "overload", "capacity"),
+    Row("Orders offered during it", "overload", "orders offered"),
+    Row("Orders executed during it", "overload", "orders executed"),
+    Row("Median time to reject an order", "overload", "rejection p50"),
+)
 OTHERS: Final = (
     Row("REST orders on one node", "api_server", "REST submit"),
     Row("A book change reaches 1,000 subscribers, median", "api_server", "a book change to .* p50"),
     Row("FIX orders, three durable nodes", "fix", "pipelined: FIX"),
     Row("FIX, one order at a time, median", "fix", "one at a time, p50: FIX"),
-    Row("Overload: capacity", "overload", "capacity"),
-    Row("Overload: orders offered", "overload", "orders offered"),
-    Row("Overload: orders executed", "overload", "orders executed"),
-    Row("Overload: median time to reject an order", "overload", "rejection p50"),
     Row("A recorded contract at full speed, three nodes", "market", "one contract at full speed.*"),
-    Row("Generator statistics within the range of real days", "market", "generator, fitted profile.*"),
     Row("The README's first command, from a fresh clone to a quoted market", "first_command", "from a fresh clone.*"),
     Row("`up` until five products trade and a chart is full", "market", "up: until .*"),
     Row("Restart after 250 trading days", "year", "restart"),

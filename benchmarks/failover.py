@@ -5,8 +5,8 @@
 Three local nodes run the workload and checkers of `chaos`. A gap is the longest time without any acknowledgement after
 a fault. An invalid or failed run exits with an error and no results.
 
-`etcd` measures SIGKILL of an etcd leader in the same way, with our election timeouts and as many writers, which try
-another node after 50 ms. It is skipped with a message if etcd is not on PATH.
+`etcd` measures SIGKILL and SIGSTOP of an etcd leader in the same way, with our election timeouts and as many writers,
+which try another node after 50 ms. It is skipped with a message if etcd is not on PATH.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ from chaos.timeline import GATES, Timeline, timeline
 from chaos.verdict import Verdict, judge
 
 ETCD = "etcd"
+ETCD_FAULTS = {"SIGKILL": etcd_failover.killed, "SIGSTOP": etcd_failover.paused}
 
 
 def measure(kind: str, times: int, traders: int) -> tuple[Timeline, Verdict]:
@@ -54,11 +55,11 @@ def measure_scenario(kind: str, scenario: Scenario) -> tuple[Timeline, Verdict]:
         return timeline(record for _, record in read(place / directory.HISTORY)), verdict
 
 
-async def measure_etcd(strikes: int, writers: int, ours: Sequence[float]) -> list[Figure]:
+async def measure_etcd(kind: str, strikes: int, writers: int, ours: Sequence[float]) -> list[Figure]:
     """Measure etcd's failover. `ours` holds our p50, p99 and max, if they were measured in this run."""
     with tempfile.TemporaryDirectory(prefix="qaexchange-failover-") as directory:
-        gaps, acknowledged, failed = await etcd_failover.gaps(Path(directory), strikes, writers)
-    return etcd_figures("SIGKILL", gaps, acknowledged, failed, ours)
+        gaps, acknowledged, failed = await etcd_failover.gaps(Path(directory), strikes, writers, ETCD_FAULTS[kind])
+    return etcd_figures(kind, gaps, acknowledged, failed, ours)
 
 
 def etcd_figures(
@@ -100,18 +101,18 @@ def main() -> None:
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="qaexchange-failover-") as directory:
         rows = surroundings(Path(directory))
-    ours: list[float] = []  # p50, p99 and max after SIGKILL
+    ours: dict[str, list[float]] = {}  # p50, p99 and max by fault
     for kind in LEADER_FAULTS:
         if arguments.only and kind not in arguments.only:
             continue
         rows += figures(kind, *measure(kind, arguments.strikes, arguments.traders))
-        if kind == "SIGKILL":
-            ours = [row.value for row in rows[-4:-1]]
+        ours[kind] = [row.value for row in rows[-4:-1]]
     if not arguments.only or ETCD in arguments.only:
         if etcd.found() is None:
             print(f"skipping etcd: it is not on PATH. {etcd.HOW_TO_INSTALL}", file=sys.stderr)
         else:
-            rows += trio.run(measure_etcd, arguments.strikes, arguments.traders, ours)
+            for kind in ETCD_FAULTS:
+                rows += trio.run(measure_etcd, kind, arguments.strikes, arguments.traders, ours.get(kind, []))
     show("Failover, as clients see it", rows, arguments.json)
 
 

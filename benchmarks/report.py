@@ -1,4 +1,4 @@
-"""Benchmark results with their targets and baselines, printed as a table or as JSON."""
+"""Benchmark results with their goals and baselines, printed as a table or as JSON."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from rich.table import Table
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """One measured value with its threshold (`gate`) and target (`aim`). Higher is better unless `less_is_better`."""
+    """A measured value with its goal (`gate`) and stretch goal (`aim`). Higher is better unless `less_is_better`."""
 
     name: str
     value: float
@@ -39,6 +39,10 @@ class Figure:
         if self.aim is not None and sign * self.value >= sign * self.aim:
             return "aim"
         return "gate" if sign * self.value >= sign * self.gate else "below"
+
+    @property
+    def misses_goal(self) -> bool:
+        return self.verdict == "below"
 
     @property
     def beside(self) -> str:
@@ -108,14 +112,14 @@ def show(
         ("", "left"),
         ("value", "right"),
         ("unit", "left"),
-        ("minimum", "right"),
         ("goal", "right"),
+        ("stretch goal", "right"),
     ):
         table.add_column(column, justify=justify)  # type: ignore[arg-type]
     table.add_column("result")
     table.add_column("compared with")
     table.add_column("note", style="dim")
-    colours = {"aim": "[green]goal met", "gate": "[yellow]minimum met", "below": "[red]missed", "": ""}
+    colours = {"aim": "[green]stretch goal met", "gate": "[green]goal met", "below": "[red]missed", "": ""}
     for figure in figures:
         table.add_row(
             figure.name,

@@ -59,7 +59,7 @@ def run(scenarios: Sequence[Scenario], seed: int, to: Path, options: RunOptions,
         if one.outcome in ("failed", "invalid"):
             _print(console, "", f"  {one.outcome}; reproduce with: {one.run.command}")
     if made.silences:
-        _print(console, "seconds without an acknowledgement after a leader fault: p50, p99, max (threshold, target)")
+        _print(console, "seconds without an acknowledgement after a leader fault: p50, p99, max (goal, stretch goal)")
     for kind in made.silences:
         _print(console, "", f"  {kind.name} ({len(kind.seconds)} measured): {', '.join(kind.words())}")
     _print(console, "", f"{to / directory.PAGE}")

@@ -30,6 +30,7 @@ VIOLATIONS_MAX: Final = 50  # shown per run with excerpts; the rest are only cou
 LINES_MAX: Final = 12  # history lines shown per violation
 AROUND: Final = 2  # context lines before and after each
 LINE_CHARS_MAX: Final = 600
+_OVERLOADED: Final = " (under overload)"  # ends the name of such outages, which have the goals of their fault
 _COUNTED: Final = "violations, "  # begins the name of the metric that counts a checker's violations
 # What each checker checks. The keys are the checkers' names in verdict.json, which programs may read.
 TITLES: Final = {
@@ -148,7 +149,7 @@ class Outages:
 
     @property
     def figures(self) -> dict[str, Figure]:
-        gates = GATES.get(self.name, ((None, None),) * 3)
+        gates = GATES.get(self.name.removesuffix(_OVERLOADED), ((None, None),) * 3)
         values = {"p50": _rank(self.seconds, 0.5), "p99": _rank(self.seconds, 0.99), "max": self.seconds[-1]}
         return {
             name: Figure(value, "s", gate, aim)
@@ -156,13 +157,8 @@ class Outages:
         }
 
     def words(self) -> list[str]:
-        """Format the median, 99th percentile and maximum outage, each with its pass threshold and its target, if
-        any.
-        """
-        return [
-            f"{one.value:.2f}" + (f" ({number(one.gate)}, {number(one.aim)})" if one.gate is not None else "")
-            for one in self.figures.values()
-        ]
+        """Format the median, 99th percentile and maximum outage, each with its goals, and mark a missed goal."""
+        return [_with_goal(figure) for figure in self.figures.values()]
 
 
 @dataclass(frozen=True)
@@ -211,6 +207,8 @@ class Report:
             "",
             f"Written by `qaexchange chaos report DIR --table`. {where}. Each was run like `{first.command}`.",
             "",
+            "A run has passed if every guarantee held. The goals for outages, below, never fail a run.",
+            "",
             "| | seed | what is done | result | acknowledged | faults | violations | longest silence | build |",
             "|---|---|---|---|---|---|---|---|---|",
         ]
@@ -221,35 +219,55 @@ class Report:
             cells += [str(len(one.violations)), f"{number(seen.silence_s)} s" if seen else ""]
             cells.append(" and ".join(sorted(seen.builds)) if seen else "")
             lines.append(f"| {' | '.join(cells)} |")
-        lines += ["", "Seconds without an acknowledgement after a leader fault (threshold, target):", ""]
-        lines += ["| leader fault | times | p50 | p99 | max |", "|---|---|---|---|---|"]
-        lines += [f"| {kind.name} | {len(kind.seconds)} | {' | '.join(kind.words())} |" for kind in self.silences]
+        lines += ["", "Seconds without an acknowledgement after a leader fault (goal, stretch goal):", ""]
+        lines += ["| leader fault | times | p50 | p99 | max | slowest in |", "|---|---|---|---|---|---|"]
+        for kind in self.silences:
+            cells = [kind.name, str(len(kind.seconds)), *kind.words(), self._slowest_scenario(kind)]
+            lines.append(f"| {' | '.join(cells)} |")
         for one in self.runs:
             why = one.run.skipped or one.run.broken or one.run.stuck
             if why:
                 lines += ["", f"{one.run.scenario}, {one.outcome}: {why}"]
         return "\n".join(lines) + "\n"
 
+    def _slowest_scenario(self, kind: Outages) -> str:
+        """Return the scenario that had the longest of these outages."""
+        for view in self.runs:
+            for own in silences([view.timeline]):
+                if own.name == kind.name and own.seconds[-1] == kind.seconds[-1]:
+                    return view.run.scenario
+        return ""
+
 
 def silences(timelines: Iterable[Timeline | None]) -> list[Outages]:
-    """Group the outage durations of all runs by the kind of fault that caused them."""
+    """Group the outage durations of all runs by the kind of fault that caused them, and by overload."""
     found: dict[str, list[float]] = {name: [] for name in GATES}
     for made in timelines:
-        for fault in made.blows if made else ():
+        if made is None:
+            continue
+        suffix = _OVERLOADED if made.overloaded else ""
+        for fault in made.blows:
             if fault.silence_s is not None:
-                found.setdefault(fault.kind, []).append(fault.silence_s)
+                found.setdefault(fault.kind + suffix, []).append(fault.silence_s)
     return [Outages(name, sorted(seconds)) for name, seconds in found.items() if seconds]
 
 
 def grade(figure: Figure) -> str:
-    """Grade a measurement: `aim` if it meets its target, `gate` if it meets only its pass threshold, `over` if it
-    misses both, or "" if it has neither.
+    """Grade a measurement: `aim` if it meets its stretch goal, `gate` if it meets only its goal, `over` if it misses
+    both, or "" if it has neither.
     """
     if figure.aim is not None and figure.value <= figure.aim:
         return "aim"
     if figure.gate is None:
         return ""
     return "gate" if figure.value <= figure.gate else "over"
+
+
+def _with_goal(figure: Figure) -> str:
+    if figure.gate is None:
+        return f"{figure.value:.2f}"
+    missed = " MISSED" if grade(figure) == "over" else ""
+    return f"{figure.value:.2f} ({number(figure.gate)}, {number(figure.aim)}){missed}"
 
 
 def _show(path: Path, beside: Path) -> RunView:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from itertools import zip_longest
 from typing import Final
 
-from chaos.history import AnyRecord, Done, Fault, Invoke, Note, Seen, acknowledged
+from chaos.history import AnyRecord, Done, Fault, Invoke, Note, Offered, Seen, acknowledged
 
 SLICES: Final = 240  # buckets on the time axis
 NOTES_MAX: Final = 200
@@ -20,7 +20,7 @@ CHANGES: Final = frozenset(
     ("submit", "submit_many", "cancel", "modify", "cancel_all", "deposit", "withdraw", "transfer")
 )
 CLUSTER_CODES: Final = 5_000  # codes from here up are cluster errors, not exchange rejections (api/errors.py)
-# Expected seconds without an acknowledgement: (threshold, target) for p50, p99 and max.
+# Seconds without an acknowledgement: (goal, stretch goal) for p50, p99 and max.
 GATES: Final[dict[str, tuple[tuple[float | None, float | None], ...]]] = {
     "SIGKILL": ((0.5, 0.3), (1.0, 0.5), (1.5, 0.8)),
     "SIGSTOP": ((1.0, 0.5), (2.0, 1.0), (3.0, 1.5)),
@@ -89,6 +89,7 @@ class Timeline:
     p50_ms: list[float | None] = field(default_factory=list)
     max_ms: list[float | None] = field(default_factory=list)
     builds: set[str] = field(default_factory=set)  # "compiled", "interpreted" or both, as the nodes reported
+    overloaded: bool = False  # the run offered more orders than the cluster could take
 
 
 def timeline(records: Iterable[AnyRecord]) -> Timeline:
@@ -121,6 +122,8 @@ def timeline(records: Iterable[AnyRecord]) -> Timeline:
                     made.builds.add("compiled" if record.compiled else "interpreted")
             case Fault():
                 _add_fault(made, open_faults, record)
+            case Offered():
+                made.overloaded = True
             case Note() if len(made.notes) < NOTES_MAX:
                 made.notes.append((record.at_s, record.text))
             case _:

@@ -49,9 +49,7 @@ ORDERLY: Final = frozenset({"SIGTERM", "transfer"})
 
 
 class Figure(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A metric of a chaos run. `gate` is its pass threshold (the highest acceptable value), and `aim` is a stricter
-    target.
-    """
+    """A metric of a chaos run. `gate` is its goal (an upper limit), and `aim` is a stricter stretch goal."""
 
     value: float
     unit: str = ""

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import itertools
+import os
+import signal
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from itertools import pairwise
@@ -60,6 +62,15 @@ async def killed(nodes: EtcdProcesses, name: str) -> AsyncIterator[None]:
     nodes.kill(name)
     yield
     nodes.start(name)
+
+
+@asynccontextmanager
+async def paused(nodes: EtcdProcesses, name: str) -> AsyncIterator[None]:
+    os.kill(nodes.pid(name), signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(nodes.pid(name), signal.SIGCONT)
 
 
 async def gaps(

@@ -13,9 +13,9 @@ from benchmarks.headline.rounds import Measurements
 from benchmarks.report import Figure
 
 WINDOW_S: Final = 10
-# The minimum and the goal of these metrics is to be no worse than the release.
+# The goal of these metrics is to be no worse than the release.
 JUDGED: Final = ("sustained", "json", "alone", "singles", "offered", "one", "idle", "status", "memory", "reads")
-STEADINESS_TARGET: Final = (0.75, 0.9)  # minimum and goal for the slowest window, as fractions of the mean rate
+STEADINESS_TARGET: Final = (0.75, 0.9)  # goal and stretch goal for the slowest window, as shares of the mean rate
 TITLES: Final = {
     "sustained": "batches of 100",
     "json": "JSON batches from an older client, in a short run",

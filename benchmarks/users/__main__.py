@@ -107,7 +107,7 @@ async def etcd_latency(client: Path, folder: Path, most: int, seconds: float) ->
             figures.append(plot.point("etcd", users, phase.p50_ms))
         if phase.failed:
             name = f"etcd with {users:,} watchers: puts that failed, or were unanswered 3 s after the load"
-            figures.append(Figure(name, phase.failed, "", note=f"about {LOW * seconds:,.0f} were sent"))
+            figures.append(Figure(name, phase.failed, "", note=f"{phase.sent:,} were sent"))
     return figures
 
 

@@ -25,6 +25,7 @@ class Phase(msgspec.Struct):
 
     p50_ms: float | None
     p99_ms: float | None
+    sent: int
     failed: int
     closed: int
     updates_per_s: float  # of the subscriber that got the fewest

@@ -231,8 +231,8 @@ static void run_phase(double rate, double seconds) {
     printf("{");
     print_percentile(50, sent);
     print_percentile(99, sent);
-    printf("\"failed\": %d, \"closed\": %d, \"updates_per_s\": %.2f, \"client_cores\": %.2f}\n",
-        sent - succeeded, closed, fewest / seconds, (clock() - cpu) / CLOCKS_PER_SEC / (now() - began));
+    printf("\"sent\": %d, \"failed\": %d, \"closed\": %d, \"updates_per_s\": %.2f, \"client_cores\": %.2f}\n",
+        sent, sent - succeeded, closed, fewest / seconds, (clock() - cpu) / CLOCKS_PER_SEC / (now() - began));
 }
 
 int main(int argc, char **argv) {

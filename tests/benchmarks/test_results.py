@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import itertools
+import random
 import re
 import tempfile
 from dataclasses import replace
@@ -10,6 +12,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
+from msgspec import structs
 
 from benchmarks import __main__ as runner
 from benchmarks.catalogue import BENCHMARKS, BESIDE_ETCD
@@ -46,11 +49,11 @@ def headline() -> Run:
     return made("headline", Report("", list(summary.figures(ours, theirs, "0.9.0")), timelines))
 
 
-def test_the_page_shows_todays_figures_once_and_the_saved_run_keeps_the_targets(tmp_path: Path) -> None:
+def test_the_page_shows_todays_figures_once_and_the_saved_run_keeps_the_goals(tmp_path: Path) -> None:
     results = Results(tmp_path)
     results.save(headline())
     page = (tmp_path / PAGE).read_text("utf-8")
-    assert "| Batches of 100 | 28,000 per s | over 100,000 per s |" in page
+    assert "| Batches of 100 | 28,000 per s | over 100,000 per s (**not reached**) |" in page
     assert page.count("5,600 per s") == 1 and "0.9.0" not in page
     saved = {one.name: (one.peer_value, one.verdict) for one in Results(tmp_path).runs["headline"].report.figures}
     assert saved["batches of 100"] == (10_000, "aim")
@@ -80,14 +83,44 @@ def test_the_readmes_lead_with_the_ratios_to_etcd_and_name_the_machine(tmp_path:
         figures = [Figure(*pair, "") for row in rows for pair in ((row.figure, 4_500), (row.beside, 3_000))]
         results.save(made(name, Report("", figures)))
     assert [0 < text.find(" 1.50 ") < text.find("2 × CPU") for text in results.summaries().values()] == [True] * 2
+    assert "| Outage when its disk hangs | not measured |" in results.summaries()["README.md"]
+    hung = [Figure("hung disk, p50", 1.8, "s"), Figure("etcd, hung disk, p50", 0.36, "s")]
+    results.save(made("hung_disk", Report("", hung)))
+    assert all("| 1.8 s | 0.36 s | 5.00 |" in text for text in results.summaries().values())
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_the_page_marks_each_missed_goal_once_and_no_other(tmp_path: Path, seed: int) -> None:
+    rng = random.Random(seed)
+    results = Results(tmp_path)
+    missed = []
+    goals = itertools.count(101)
+    for name, saved in Results().runs.items():
+        figures = []
+        for figure in saved.report.figures:
+            goal = next(goals)
+            misses = rng.random() < 0.3
+            is_above = misses == figure.less_is_better
+            figures.append(replace(figure, value=goal + (5 if is_above else -5), gate=goal, aim=None))
+            if misses:
+                missed.append(goal)
+        results.runs[name] = made(name, Report("", figures))
+    marked = re.findall(r"\*\*misses\*\* the goal of (\d+)", results.page())
+    assert sorted(map(int, marked)) == missed
+
+
+def test_the_page_says_which_run_is_of_which_machine(tmp_path: Path) -> None:
+    results = Results(tmp_path)
+    results.save(headline())
+    results.save(structs.replace(made("settlement", Report("", [], build="compiled")), machine="8 × other"))
+    assert "on 8 × other, with Python 3.11.7, compiled: [settlement](results/settlement.json).\n" in results.page()
 
 
 def test_the_page_names_the_build_and_shows_an_hour_by_minute(tmp_path: Path) -> None:
     report = Report("", [Figure("mean rate", 30_000, "per s")], {"memory": [*range(101, 121)]}, "interpreted")
     Results(tmp_path).save(made("hour", report))
     page = (tmp_path / PAGE).read_text("utf-8")
-    assert "commit abc1234 on 2 × CPU, with Python 3.11.7" in page
-    assert "| `python -m benchmarks.hour` | interpreted |" in page
+    assert "Commit abc1234 on 2 × CPU, with Python 3.11.7, interpreted: [hour](results/hour.json)." in page
     assert "| minute | 1 | 2 | 5 | 10 | 20 |" in page and "| memory | 101 | 102 | 105 | 110 | 120 |" in page
 
 

@@ -7,12 +7,13 @@ import re
 from pathlib import Path
 
 import pytest
+from msgspec import structs
 
 from chaos import directory
 from chaos.checkers.base import Violation
 from chaos.checkers.program import Finding, ProgramVerdict
 from chaos.directory import DirectoryError, Run
-from chaos.history import Done, Fault, History, Invoke, Note, Seen, read
+from chaos.history import Done, Fault, History, Invoke, Note, Offered, Seen, read
 from chaos.report import Report
 from chaos.timeline import timeline
 from chaos.verdict import Figure, Verdict
@@ -165,11 +166,29 @@ def test_a_directory_without_a_run_is_refused(tmp_path: Path) -> None:
         Report.of(tmp_path)
 
 
-def test_table_shows_results_with_their_thresholds(tmp_path: Path) -> None:
+def test_table_shows_results_with_their_goals(tmp_path: Path) -> None:
     a_run(tmp_path / "S02-7", said())
     table = Report.of(tmp_path).table()
     assert "| S02 | 7 | kill the leader | passed | 1,170 | 1 | 0 | 0.31 s |" in table
     assert "| SIGKILL | 1 | 0.31 (0.5, 0.3) | 0.31 (1, 0.5) | 0.31 (1.5, 0.8) |" in table
+
+
+def test_an_outage_under_overload_has_its_own_row_and_a_missed_goal_is_marked(tmp_path: Path) -> None:
+    a_run(tmp_path / "S02-7", said())
+    overload = tmp_path / "S26-7"
+    a_run(overload, said(), structs.replace(RUN, scenario="S26"))
+    flood = Offered(13.2, "A", 1.0, 2.0, 12, 13, 2, 2, 8, 1, (9.0, 20.0), (5.0, 11.0), 400.0, 1, 1)
+    with (overload / directory.HISTORY).open("ab") as file:
+        history = History(file)
+        history.write(Invoke(12.0, 9_999, "trader 1", "submit", {"volume": 1}))
+        history.write(Done(13.2, 9_999, "ok", node="n2", log_index=9_999))
+        history.write(flood)
+    report = Report.of(tmp_path)
+    table = report.table()
+    assert "| SIGKILL | 1 | 0.31 (0.5, 0.3) | 0.31 (1, 0.5) | 0.31 (1.5, 0.8) | S02 |" in table
+    slow = "1.21 (0.5, 0.3) MISSED | 1.21 (1, 0.5) MISSED | 1.21 (1.5, 0.8)"
+    assert f"| SIGKILL (under overload) | 1 | {slow} | S26 |" in table
+    assert "goal 1.0 missed" in report.page()
 
 
 def test_table_says_which_build_the_nodes_ran(tmp_path: Path) -> None:

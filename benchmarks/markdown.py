@@ -1,0 +1,37 @@
+"""Figures, tables and sections as Markdown."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from benchmarks.report import Figure, number
+
+
+def capital(text: str) -> str:
+    return text if text.startswith(("qaexchange", "etcd")) else text[:1].upper() + text[1:]
+
+
+def measured(figure: Figure) -> str:
+    """Format a figure with its unit, and with its goal if it misses that."""
+    unit = "per s" if figure.unit in ("1/s", "requests/s") else figure.unit
+    text = f"{number(figure.value)} {unit}".strip()
+    if figure.gate is None or not figure.misses_goal:
+        return text
+    goal = number(figure.gate)
+    misses = "just misses" if goal == number(figure.value) else "misses"
+    return f"{text} (**{misses}** the goal of {goal})"
+
+
+def ratio(ours: Figure, theirs: Figure) -> str:
+    return f"{ours.value / theirs.value:.2f}" if theirs.value else ""
+
+
+def section(title: str, rows: Iterable[Sequence[str]], head: Sequence[str], text: str = "") -> list[str]:
+    """Return the paragraphs of a section with one table, or none if the table would be empty."""
+    listed = list(rows)
+    return [f"## {title}", *filter(None, [text]), table(head, listed)] if listed else []
+
+
+def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    lines = [head, ["---"] * len(head), *rows]
+    return "\n".join(f"| {' | '.join(cell.replace('|', '/') for cell in line)} |" for line in lines)
