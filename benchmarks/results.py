@@ -221,7 +221,7 @@ def _claim(figure: Figure, claim: str) -> str:
 
 
 _INTRODUCTION: Final = (
-    "The nodes and their clients share [one machine](#how-they-were-measured), and both rates and ratios "
+    "The nodes and their clients share [a machine](#how-they-were-measured), and both rates and ratios "
     "[depend on it](README.md#reading-the-results). Many figures have a goal, and each one that misses it is marked."
 )
 _HEADLINE: Final = (
@@ -242,9 +242,9 @@ _OVERLOAD: Final = (
 )
 _USERS: Final = (
     "Each user has a socket without TLS, sends single orders at random times, and subscribes to the one order book. "
-    "etcd gets puts of one key that all its connections watch, also at random times, so their number varies. "
-    "It owes each watcher every change, while qaexchange [merges changes under load](../docs/sizing.md#market-data). "
-    "The chart lacks a point where most requests failed."
+    "etcd gets puts of one key that all its connections watch, also at random times, so their number varies by a few "
+    "percent. It owes each watcher every change, while qaexchange "
+    "[merges changes under load](../docs/sizing.md#market-data). The chart lacks a point where most requests failed."
 )
 _WHOLE_MARKET: Final = (
     "Every live contract ticks twice a second, all at the same moment, so a tick waits for half of the others. "

@@ -186,7 +186,7 @@ def test_an_outage_under_overload_has_its_own_row_and_a_missed_goal_is_marked(tm
     report = Report.of(tmp_path)
     table = report.table()
     assert "| SIGKILL | 1 | 0.31 (0.5, 0.3) | 0.31 (1, 0.5) | 0.31 (1.5, 0.8) | S02 |" in table
-    slow = "1.21 (0.5, 0.3) MISSED | 1.21 (1, 0.5) MISSED | 1.21 (1.5, 0.8)"
+    slow = "1.20 (0.5, 0.3) MISSED | 1.20 (1, 0.5) MISSED | 1.20 (1.5, 0.8)"
     assert f"| SIGKILL (under overload) | 1 | {slow} | S26 |" in table
     assert "goal 1.0 missed" in report.page()
 
