@@ -715,8 +715,10 @@ class Core:
         round_trip_s = self.peer_set.majority_round_trip_s(now, self._patience_s)
         if round_trip_s is None:
             return
-        self.round_trip_s = round_trip_s
-        self.admission.record_round_trip(round_trip_s, now)
+        # A near follower whose disk hangs still answers, but commits then wait for a far one.
+        committing_s = self.peer_set.majority_round_trip_s(now, self._patience_s, self.raft.raftCommitIndex)
+        self.round_trip_s = committing_s or round_trip_s
+        self.admission.record_round_trip(self.round_trip_s, now)
         nearer = self._poor_links.nearer_leader(round_trip_s, self.health.running_s(), self.health.is_in_sync)
         if nearer is not None:
             why = f"this node's round trip to a majority is {round_trip_s * 1000:.0f} ms, above raft.election_min_ms"

@@ -363,9 +363,12 @@ class PeerSet:
         """Return the usual round trip to each reachable member; 0 if it is not measured yet."""
         return _round_trips_s(self.members, now, STALLED_S)
 
-    def majority_round_trip_s(self, now: float, heard_within_s: float) -> float | None:
-        """Return the usual round trip to the nearest majority, or None if this node reaches none."""
-        return to_majority_s(_round_trips_s(self.voters, now, heard_within_s), self.membership.quorum - self.own_vote)
+    def majority_round_trip_s(self, now: float, heard_within_s: float, synced_to: int = 0) -> float | None:
+        """Return the usual round trip to the nearest majority that has the log up to `synced_to`, or None if this node
+        reaches none.
+        """
+        voters = [peer for peer in self.voters if peer.progress.acked >= synced_to]
+        return to_majority_s(_round_trips_s(voters, now, heard_within_s), self.membership.quorum - self.own_vote)
 
     def leased_until(self, lease_s: float) -> float:
         """Return when the leader lease ends. Until then, a majority of voters, including this node, has promised not to

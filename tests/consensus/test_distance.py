@@ -100,14 +100,18 @@ def test_reads_do_not_slow_the_writes(start):
     assert max(cluster.latencies_s) < 1.25 * 0.2
 
 
-def test_nothing_is_shed_when_the_far_node_takes_the_place_of_the_near_one(start):
+@pytest.mark.parametrize("disk_hangs", [False, True])
+def test_nothing_is_shed_when_the_far_node_takes_the_place_of_the_near_one(start, disk_hangs):
     cluster = start()
     near, far = cluster.others
     cluster.move_away(far, 0.2)
     cluster.run(5.0)
     assert "can lose 1 more" in quorum_in_words(cluster.leader())
     cluster.write_every_s = 0.002
-    cluster.processes[near].kill()
+    if disk_hangs:
+        cluster.processes[near].hung_until = inf
+    else:
+        cluster.processes[near].kill()
     cluster.measure(1.5)
     assert cluster.errors == [] and len(cluster.latencies_s) > 500
 
