@@ -8,6 +8,7 @@ import sys
 from types import SimpleNamespace
 
 import msgspec
+import trio
 
 from benchmarks import failover
 from benchmarks.catalogue import BENCHMARKS, KILL, PAUSE
@@ -15,10 +16,14 @@ from benchmarks.etcd import failover as etcd_failover
 from benchmarks.report import Figure, Report
 
 
-async def test_a_paused_process_stops_and_continues() -> None:
+def test_a_paused_process_stops_and_continues() -> None:
+    async def status_while_paused(pid: int) -> int:
+        async with etcd_failover.paused(SimpleNamespace(pid=lambda name: pid), "e1"):
+            _, status = await trio.to_thread.run_sync(os.waitpid, pid, os.WUNTRACED)
+        return status
+
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
-        async with etcd_failover.paused(SimpleNamespace(pid=lambda name: process.pid), "e1"):
-            assert os.WIFSTOPPED(os.waitpid(process.pid, os.WUNTRACED)[1])
+        assert os.WIFSTOPPED(trio.run(status_while_paused, process.pid))
         assert os.WIFCONTINUED(os.waitpid(process.pid, os.WCONTINUED)[1])
 
 
