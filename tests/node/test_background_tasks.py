@@ -35,6 +35,7 @@ from node.tasks.daily_settlement import DailySettlement
 from node.tasks.disk_space import DiskMonitor
 from node.tasks.generator import MarketGenerator
 from node.tasks.history_handover import HistoryHandover
+from node.tasks.long_pauses import LongPauses
 from node.tasks.rollover import Rollover
 from node.tasks.warnings import WarningLogger
 from storage.errors import StorageError
@@ -65,6 +66,7 @@ TASKS = {
     "key_reload": (Node, "_reload_keys"),
     "klines": (Klines, "run"),
     "live_prices": (LivePrices, "run"),
+    "long_pauses": (LongPauses, "run"),
     "mail": (Mailer, "run"),
     "market_data": (Fanout, "run"),
     "playback": (Player, "run"),
