@@ -24,6 +24,7 @@ _TITLES: Final = {
     "zh": ("名次", "学号", "姓名", "用户名", "得分", "权益", "盈亏", "收益率 (%)", "最大回撤 (%)",
            "成交笔数", "成交手数", "班级", "调整金额", "取消成绩"),
 }  # fmt: skip
+_SKIPPED_TITLES: Final = {"en": "Skipped rounds", "zh": "未交易轮次"}
 
 
 def contest_body(contest: Contest, user_id: str) -> dict[str, Any]:
@@ -136,6 +137,7 @@ def totals(machine: Machine, contest: Contest, viewer: str | None) -> bodies.Tot
         profit = sum(_counted(one, one.score.equity_units - contest.capital_units) for one in own if one is not None)
         total, known = sum(filter(None, points)), viewer in (None, person.user_id)
         sums.append(total if any(one is not None and _is_ranked(one) for one in own) else None)
+        skipped = [number for number, result in enumerate(own, 1) if result is None or not result.score.trades]
         rows.append(
             bodies.Total(
                 rank=None,
@@ -147,6 +149,7 @@ def totals(machine: Machine, contest: Contest, viewer: str | None) -> bodies.Tot
                 score=_fraction(total),
                 profit=_money(profit),
                 scores=[None if one is None else _fraction(one) for one in points],
+                skipped_rounds=skipped,
             )
         )
     return bodies.Totals(
@@ -216,6 +219,7 @@ def result_csv(board: bodies.Leaderboard, language: str) -> bytes:
 
 
 def totals_csv(table: bodies.Totals, language: str) -> bytes:
+    """Write totals as CSV. The last column names the skipped rounds, and is added only if there are any."""
     scale, titles = _score_scale(table.scoring), _TITLES[language]
     total, each = ("Total score", "Round {}") if language == "en" else ("总分", "第 {} 轮")
     scores = [
@@ -226,7 +230,12 @@ def totals_csv(table: bodies.Totals, language: str) -> bytes:
          *(None if score is None else (score * scale).normalize() for score in (one.score, *one.scores)))
         for one in table.totals
     ]  # fmt: skip
-    return write_csv([(*titles[:4], titles[-3], titles[6], *scores), *rows])
+    header = (*titles[:4], titles[-3], titles[6], *scores)
+    skipped = [", ".join(map(each.format, total.skipped_rounds)) for total in table.totals]
+    if not any(skipped):
+        return write_csv([header, *rows])
+    marked = [(*row, rounds) for row, rounds in zip(rows, skipped, strict=True)]
+    return write_csv([(*header, _SKIPPED_TITLES[language]), *marked])
 
 
 def _score_scale(scoring: str) -> int:

@@ -300,7 +300,7 @@ def leaderboard(client: SyncClient, contest: ContestArgument, day: Day = None, r
     return board.standings
 
 
-@subcommand(app, "rank student_number? name group? score profit")
+@subcommand(app, "rank student_number? name group? score profit skipped_rounds?")
 def totals(client: SyncClient, contest: ContestArgument) -> Any:
     """Rank the entrants by the sum of their scores in the finished rounds."""
     table = client.contest_totals(_find(client, contest).contest_id)

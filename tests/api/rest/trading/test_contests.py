@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import csv
 from typing import Any
 
 import pytest
@@ -143,6 +144,26 @@ async def test_a_provisional_result_is_corrected_and_the_rounds_are_totalled(nod
     assert [(one["rank"], one["username"], one["group"], one["profit"], one["scores"]) for one in totals] == [
         (1, "007", "", 965, [0.009825, -0.000175]), (2, None, "", -35, [-0.000175] * 2), (None, None, "A", 0, [0, 0]),
     ]  # fmt: skip
+
+
+async def test_totals_mark_the_rounds_without_a_trade(node: Node, root: str) -> None:
+    await open_cup(node, root)
+    await ask(node, root, "POST", f"{CUP}/reset", round=1)
+    await ask(node, root, "POST", f"{CUP}/entrants", username="010", name="Late", password=PASSWORD)
+    await ask(node, root, "POST", f"{CUP}/open")
+    _, bo, _, late = (await ask(node, root, "GET", f"{CUP}/entrants"))["entrants"]
+    await node.apply(
+        PlaceOrder(bo["account_id"], COPPER, 1, 0, 1, 0, 7_000),
+        PlaceOrder(late["account_id"], COPPER, -1, 0, 1, 0, 7_000),
+    )
+    await ask(node, root, "POST", f"{CUP}/finish")
+    totals = (await ask(node, root, "GET", "/api/contests/K1/totals"))["totals"]
+    skipped = [(total["name"], total["skipped_rounds"]) for total in totals]
+    assert skipped == [("Ada", [2]), ("Late", [1]), ("=Bo", []), ("陈静", [1, 2])]
+    async with client(node, root) as http:
+        saved = (await http.get(f"{CUP}/totals")).content.decode("utf-8-sig")
+    last_column = [row[-1] for row in csv.reader(saved.splitlines())]
+    assert last_column == ["Skipped rounds", "Round 2", "Round 1", "", "Round 1, Round 2"]
 
 
 async def test_a_recording_waits_during_a_pause(node: Node, root: str) -> None:

@@ -123,6 +123,7 @@ class Total(msgspec.Struct, kw_only=True):
     score: Decimal  # the sum of `scores`
     profit: Decimal
     scores: list[Decimal | None]  # of each round; null if the entrant was not in it
+    skipped_rounds: list[int] = []  # the numbers of the rounds in which the entrant made no trade
 
 
 class Totals(msgspec.Struct, kw_only=True):
