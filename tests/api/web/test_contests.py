@@ -5,7 +5,9 @@ from __future__ import annotations
 import csv
 import re
 from collections.abc import Iterator
+from datetime import datetime
 from pathlib import Path
+from zoneinfo import ZoneInfo
 
 import pytest
 import trio
@@ -177,8 +179,14 @@ def test_a_class_from_roster_to_result(open_page: OpenPage, market: Market, tool
     page.get_by_role("button", name="Leaderboard").click()
     page.get_by_role("link", name="All reports").click()
     expect(page.get_by_role("button", name="Print or save as PDF")).to_be_enabled()
-    expect(page.locator(".sheet")).to_contain_text([parts, f"Open at the finish: {COPPER} long 1 lot"])
+    expect(page.locator(".sheet")).to_contain_text([f"Open at the finish: {COPPER} long 1 lot", parts])  # by number
     assert len(re.findall(rb"/Type\s*/Page\b", page.pdf(format="A4"))) == 2  # each starts on its own sheet of paper
+    finished = datetime.fromtimestamp(finished_ns // 10**9, ZoneInfo("Asia/Shanghai"))
+    about = f"Report · Finance 101 · Round 1 · {finished:%Y-%m-%d %H:%M}"
+    page.emulate_media(media="print")
+    expect(page.locator(".paper-heading:visible")).to_have_text([f"张伟 007{about}", f"=<b>Li</b> 008{about}"])
+    expect(page.locator(".paper-heading").first).to_have_css("display", "table-header-group")  # repeated on each sheet
+    page.emulate_media(media="screen")
     page.get_by_role("button", name="Leaderboard").click()
 
     page.get_by_role("button", name="Make final").click()
@@ -187,6 +195,10 @@ def test_a_class_from_roster_to_result(open_page: OpenPage, market: Market, tool
     expect(student.get_by_role("status").filter(has_text="Finance 101")).to_contain_text("Not started")
     page.get_by_label("Standings").select_option(label="Total of all rounds")
     expect(page.locator("tbody tr")).to_contain_text(["1=<b>Li</b>2班008+0.14", "2张伟1班007+0.04"])
+    page.get_by_role("button", name="Start").click()
+    page.get_by_role("button", name="Finish and freeze").click()
+    expect(page.get_by_role("columnheader", name="Skipped rounds")).to_be_visible()
+    expect(page.get_by_role("cell", name="no trade")).to_have_count(2)
     student.get_by_role("link", name="Funds", exact=True).click()
     expect(student.locator("h1")).to_contain_text(call(admin, "GET", ENTRANTS)["entrants"][0]["account_id"])
     expect(student.get_by_role("button", name="Withdraw")).to_have_count(0)

@@ -60,7 +60,7 @@ AXIS = """() => {
 @dataclass
 class Student:
     http: httpx.Client
-    terminals: dict[str, Page]  # by locale; opened before the first trade, so they show the guide
+    terminals: dict[str, Page]  # by locale; opened before the first trade, which ends the guide
 
 
 @pytest.fixture(scope="module")
@@ -73,7 +73,8 @@ def student(browser: Any, market: Market) -> Iterator[Student]:
         terminals = {locale: open_page(f"trade/{COPPER}", http, locale=locale) for locale in LOCALES}
         for page in terminals.values():
             expect(page.locator(".news")).to_contain_text("Finance")
-            expect(page.locator(".guide")).to_be_visible()
+            page.set_viewport_size(LAPTOP)
+            expect(page.locator(".guide li").last).to_be_in_viewport(ratio=1)
         trade(market, admin, http, account)
         yield Student(http, terminals)
 
@@ -114,7 +115,7 @@ def test_no_figure_is_cut_off_or_covered(open_page: OpenPage, student: Student, 
     page.locator(".own").get_by_role("tab").first.click()
     expect(page.locator(".own .legs", has_text="69000")).to_be_visible()
     expect(page.locator(".level.ask", has_text="72000")).to_be_visible()
-    expect(page.locator(".guide")).to_be_visible()
+    expect(page.locator(".guide")).to_have_count(0)
     expect(page.locator(".lines .handle").first).to_be_visible()
     for tab in page.locator(".own").get_by_role("tab").all():
         tab.click()

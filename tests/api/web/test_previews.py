@@ -56,8 +56,26 @@ def test_a_product_is_previewed_and_changed_for_all_its_months(market, open_page
     admin = market.login("admin", market.cluster.administrator_password or "")
     page = open_page("admin/instruments", admin)
     page.locator("tbody tr", has_text=COPPER).click()
+    expect(page.locator("h1")).to_contain_text("SHFE.cu Copper")
     page.locator("[name=volume_max]").fill("499")
     page.get_by_role("button", name="Update").first.click()
     page.get_by_role("dialog").get_by_role("button", name="Apply the change").click()
     expect(page.get_by_role("status").filter(has_text="Done")).to_be_visible()
     assert call(admin, "GET", "/admin/products/cu")["changes"] == {"volume_max": 499}
+
+
+def test_a_products_preview_names_the_months_even_if_the_main_one_stays(market, open_page):
+    def with_more_months(route):
+        response = route.fetch().json()
+        groups = [("500", ["SHFE.cu2702", "SHFE.cu2703"]), ("900", ["SHFE.cu2705"])]
+        months = [{"name": "volume_max", "old": old, "new": "400", "instrument_ids": ids} for old, ids in groups]
+        response["data"] |= {"changes": [], "month_changes": months, "warning": "this replaces a month's own value"}
+        route.fulfill(json=response)
+
+    page = open_page("admin/instruments/product/SHFE.cu", market.admin())
+    page.route("**/preview", with_more_months)  # the test cluster lists only one month
+    page.locator("[name=volume_max]").fill("400")
+    page.get_by_role("button", name="Update").first.click()
+    dialog = page.get_by_role("dialog")
+    expect(dialog.locator("tbody tr")).to_contain_text(["500 → 400cu2702, cu2703", "900 → 400cu2705"])
+    expect(dialog.get_by_role("note")).to_have_text("this replaces a month's own value")

@@ -21,6 +21,7 @@ TOAST_COVERS_BUY = """() => {
   const [toasts, buy] = ['.notices', 'button.buy'].map((name) => document.querySelector(name).getBoundingClientRect())
   return toasts.top < buy.bottom && buy.top < toasts.bottom
 }"""
+BOXES = "(parts) => parts.map((part) => part.getBoundingClientRect().toJSON())"
 
 
 @pytest.fixture
@@ -43,9 +44,35 @@ def test_a_fill_gives_a_phone_one_toast_that_does_not_cover_buy(phone: Session) 
     assert not page.evaluate(TOAST_COVERS_BUY)
 
 
-def test_a_phones_market_list_has_names(phone: Session) -> None:
+def test_a_phone_shows_the_position_beside_the_ticket_and_keeps_its_frame_in_place(phone: Session) -> None:
+    page = phone.page
+    page.locator("#bell").dblclick()  # marks all as read
+    page.evaluate("scrollTo(0, 0)")
+    expect(page.locator(".holding")).to_have_text("No position")
+    parts = page.locator("header > :visible, .level, button.buy")
+    before = parts.evaluate_all(BOXES)
+    phone.buy(2, 70_000)
+    expect(page.locator(".holding")).to_have_text("long 20.00Avg. entry price70000")
+    expect(page.locator("#bell b")).to_be_visible()
+    assert parts.evaluate_all(BOXES) == before
+    expect(page.locator(".holding")).to_be_in_viewport(ratio=1)
+    buy, tabs = page.locator("button.buy").bounding_box(), page.get_by_role("navigation").bounding_box()
+    assert buy["y"] + buy["height"] <= tabs["y"] and tabs["y"] + tabs["height"] == PHONE["height"]
+
+    frame = page.locator("header > :visible").evaluate_all(BOXES)
+    page.evaluate("scrollTo(0, document.body.scrollHeight)")
+    assert page.evaluate("scrollY") > 0
+    assert page.locator("header > :visible").evaluate_all(BOXES) == frame
+    page.get_by_role("navigation").get_by_text("More").click()
+    page.get_by_role("link", name="Trades").click()
+    expect(page.locator("h1")).to_contain_text("Trades")
+
+
+def test_a_phones_market_list_has_names_and_shows_every_exchange(phone: Session) -> None:
     go(phone.page, "market")
     expect(phone.page.get_by_role("row", name=COPPER).get_by_text("Copper").first).to_be_visible()
+    for button in phone.page.get_by_role("group", name="Exchange").get_by_role("button").all():
+        expect(button).to_be_in_viewport(ratio=0.99)
 
 
 def test_a_laptop_shows_the_newest_position_and_can_enlarge_the_list(session: Session) -> None:

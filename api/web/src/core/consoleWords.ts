@@ -13,6 +13,8 @@ const TEXTS = {
   // Products
   productCode: ['品种', 'Product'],
   mainMonth: ['主力合约', 'Main contract'],
+  changedTerm: ['参数', 'Term'],
+  oldAndNew: ['原值 → 新值', 'Old → new'],
   listedMonths: ['挂牌月份', 'Listed months'],
   allContracts: ['全部合约', 'All contracts'],
   wholeProduct: ['整个品种', 'Whole product'],
@@ -78,8 +80,9 @@ const TEXTS = {
   goTrade: ['去交易', 'Go to the terminal'],
 
   // Leaderboard
-  standingsAt: ['排名时点', 'Standings'],
-  liveStandings: ['实时', 'Live'],
+  standingsAt: ['成绩类型', 'Standings'],
+  reportDate: ['统计截至', 'As of'],
+  liveStandings: ['实时成绩', 'Live'],
   finalStandings: ['最终成绩', 'Final result'],
   settledOn: ['{0} 结算', 'Settlement of {0}'],
   resultOfRound: ['第 {0} 轮成绩', 'Result of round {0}'],
@@ -101,6 +104,12 @@ const TEXTS = {
   exportTotals: ['导出各轮总分', 'Export totals'],
   allRounds: ['各轮总分', 'Total of all rounds'],
   totalScore: ['总分', 'Total score'],
+  skippedRounds: ['未交易轮次', 'Skipped rounds'],
+  noTrade: ['未交易', 'no trade'],
+  aboutSkippedRounds: [
+    '未交易的轮次按 0 分计，高于亏损的得分。',
+    'A round without a trade counts as 0, which beats a loss.',
+  ],
   roundIsProvisional: ['第 {0} 轮为暂定成绩。', 'The result of round {0} is provisional.'],
   projector: ['投影', 'Projector'],
   notUpdating: ['连接中断，排名未更新', 'No connection: the standings are not up to date'],
@@ -168,8 +177,8 @@ const TEXTS = {
   discardSlips: ['不再显示', 'Discard'],
   slipAddress: ['网址', 'Address'],
   loopbackAddress: [
-    '这个地址只能在本机打开。请用 qaexchange up --classroom 启动，并填入它显示的地址。',
-    'This address works only on this computer. Start with qaexchange up --classroom, and enter the address that it prints.',
+    '这个地址只能在本机打开。请改填学生访问的地址，即 qaexchange up --classroom 启动时显示的“Students”地址。',
+    'This address works only on this computer. Replace it with the students’ address, which qaexchange up --classroom prints when it starts.',
   ],
 
   // Trades between entrants
@@ -209,6 +218,7 @@ const TEXTS = {
   manyUsers: ['要一次添加整个班级，请使用', 'To add a whole class at once, use'],
   importHint: ['。也可以用 qaexchange user import 导入表格。', '. qaexchange user import also reads a table.'],
   yuan: ['{0} 元', '{0} yuan'],
+  hideAutomatic: ['隐藏系统自动记录', 'Hide automatic records'],
   auditLogin: ['登录', 'Login'],
   auditFailedLogin: ['登录失败', 'Failed login'],
 

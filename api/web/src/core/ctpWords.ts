@@ -61,11 +61,11 @@ const TEXTS = {
   ctpBroker: ['经纪商代码 (BrokerID)', 'BrokerID'],
   ctpUser: ['用户名 (UserID)', 'UserID'],
   ctpPassword: ['密码 (Password)', 'Password'],
-  ctpOwnPassword: ['你在本交易所的密码', 'Your password for this exchange'],
+  ctpOwnPassword: ['您在本交易所的密码', 'Your password for this exchange'],
   ctpApp: ['产品名称 (AppID)、授权编码 (AuthCode)', 'AppID and AuthCode'],
   ctpAny: ['任意填写', 'Any text'],
   ctpAccounts: [
-    '经纪商代码填账户名称的开头（不超过 10 字节）或账户的八位编号，即使用该账户；填其他内容则使用你的比赛账户，没有比赛时使用最早开立的账户。',
+    '经纪商代码填账户名称的开头（不超过 10 字节）或账户的八位编号，即使用该账户；填其他内容则使用您的比赛账户，没有比赛时使用最早开立的账户。',
     'If BrokerID is the beginning of an account’s name (at most 10 bytes) or its eight-digit number, the program trades in that account. Otherwise it uses the account of your contest, or else your oldest.',
   ],
   ctpKey: [

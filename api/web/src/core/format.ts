@@ -7,7 +7,7 @@ const formatters = new Map<string, Intl.NumberFormat | Intl.DateTimeFormat>()
 
 function numbers(options: Intl.NumberFormatOptions): Intl.NumberFormat {
   const key = `${locale()}${JSON.stringify(options)}`
-  const known = formatters.get(key) ?? new Intl.NumberFormat(locale(), options)
+  const known = formatters.get(key) ?? new Intl.NumberFormat(locale(), { ...options, signDisplay: 'negative' })
   formatters.set(key, known)
   return known as Intl.NumberFormat
 }
@@ -37,8 +37,11 @@ export function percent(value: number | null | undefined): string {
     : numbers({ style: 'percent', minimumFractionDigits: 2 }).format(value)
 }
 
-/** Add a plus sign to positive values, so that colour is never the only cue. */
-export const signed = (text: string, value: number): string => (value > 0 ? `+${text}` : text)
+/** Add a plus sign to positive values, so that colour is never the only cue. A value that is shown as 0 has no sign. */
+export function signed(text: string, value: number): string {
+  if (!/[1-9]/.test(text)) return text.replace('-', '')
+  return value > 0 ? `+${text}` : text
+}
 
 export function formatTime(time_ns: number | null | undefined, form: 'time' | 'moment' | 'day' = 'time'): string {
   if (!time_ns) return '–'

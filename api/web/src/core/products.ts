@@ -1,4 +1,4 @@
-/** The sectors and English names of the listed products, whose contracts the exchange names in Chinese. */
+/** The exchanges, sectors and English names of the listed products, whose contracts the exchange names in Chinese. */
 import type { Instrument } from './api'
 import { inLanguage, language, t, type Translation, type Word } from './words'
 
@@ -139,10 +139,31 @@ const SECTORS: Record<string, Translation> = {
   shipping: ['航运', 'Shipping'],
 }
 
+const EXCHANGES: Record<string, string> = {
+  SHFE: '上期所',
+  DCE: '大商所',
+  CZCE: '郑商所',
+  CFFEX: '中金所',
+  INE: '能源中心',
+  GFEX: '广期所',
+}
+
+/** Return what traders call an exchange in the page's language. In English, that is its code. */
+export const exchangeName = (exchange_id: string): string =>
+  inLanguage([EXCHANGES[exchange_id] ?? exchange_id, exchange_id])
+
+/** Return the exchanges of these instruments: China's in the order of `EXCHANGES`, then the others. */
+export function exchangesOf(all: Instrument[]): string[] {
+  const listed = new Set(all.map((instrument) => instrument.exchange_id))
+  const known = Object.keys(EXCHANGES).filter((exchange_id) => listed.has(exchange_id))
+  return [...new Set([...known, ...listed])]
+}
+
 /** Name an instrument's exchange and sector, such as "SHFE · Ferrous". */
 export function groupName({ exchange_id, sector }: Instrument): string {
   const name = sector && SECTORS[sector]
-  return name ? `${exchange_id} · ${inLanguage(name)}` : exchange_id
+  const exchange = exchangeName(exchange_id)
+  return name ? `${exchange} · ${inLanguage(name)}` : exchange
 }
 
 /** Sort instruments by exchange, in the order given, then by sector and code. */

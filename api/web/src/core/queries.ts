@@ -104,18 +104,26 @@ export function useChannel(
 export function usePages<T>(
   path: string,
   key: string,
-): { rows: T[] | undefined; total: number; error: string; more: (() => void) | undefined; refetch: () => void } {
+): {
+  rows: T[] | undefined
+  total: number
+  error: string
+  warning?: string | null
+  more: (() => void) | undefined
+  refetch: () => void
+} {
   const [pages, setState] = useState<{
     path: string
     rows: T[] | undefined
     total: number
     next: string | null
     error: string
+    warning?: string | null
   }>({ path, rows: undefined, total: 0, next: null, error: '' })
   const { read, stop } = useRead()
   const fetchPage = useCallback(
     (cursor: string | null, before: T[]) =>
-      read<Record<string, unknown> & { total: number; next_cursor?: string | null }>(
+      read<Record<string, unknown> & { total: number; next_cursor?: string | null; warning?: string | null }>(
         `${path}${path.includes('?') ? '&' : '?'}page_size=100${cursor ? `&cursor=${cursor}` : ''}`,
         (response) =>
           setState({
@@ -124,6 +132,7 @@ export function usePages<T>(
             total: response.total,
             next: response.next_cursor ?? null,
             error: '',
+            warning: response.warning,
           }),
         (error) => setState((old) => ({ ...old, error })),
       ),
@@ -138,6 +147,7 @@ export function usePages<T>(
     rows: isCurrent ? pages.rows : undefined,
     total: isCurrent ? pages.total : 0,
     error: pages.error,
+    warning: isCurrent ? pages.warning : undefined,
     more: isCurrent && pages.next ? () => fetchPage(pages.next, pages.rows ?? []) : undefined,
     refetch: () => fetchPage(null, []),
   }

@@ -337,6 +337,7 @@ export const TEXTS = {
   long: ['多', 'long'],
   short: ['空', 'short'],
   today: ['今仓', 'Today’s'],
+  noPosition: ['本合约无持仓', 'No position'],
   entryPrice: ['开仓均价', 'Avg. entry price'],
   noticeAt: ['截至 {0}（北京时间）· {1}', 'As of {0} (UTC+8) · {1}'],
   floatProfit: ['浮动盈亏', 'Unrealized P&L'],

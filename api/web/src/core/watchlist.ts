@@ -19,14 +19,24 @@ export const isTradable = (one: Instrument, simulated: boolean, allowed: string[
     ? allowed.includes(one.instrument_id) || allowed.includes(`${one.exchange_id}.${one.product}`)
     : !simulated || one.simulated || one.volume + one.open_interest > 0
 
+// prettier-ignore
+const BEST_KNOWN = [
+  'SHFE.au', 'SHFE.cu', 'SHFE.rb', 'INE.sc', 'CFFEX.IF', 'SHFE.ag', 'DCE.i', 'DCE.m', 'CZCE.TA', 'CZCE.SR', 'GFEX.lc',
+]
+
+function familiarity({ exchange_id, product }: Instrument): number {
+  const place = BEST_KNOWN.indexOf(`${exchange_id}.${product}`)
+  return place < 0 ? 0 : BEST_KNOWN.length - place
+}
+
 /**
- * Return the ids of the `count` instruments that most traders want to see. Main contracts come first, by turnover:
- * by lots, gold and the stock indexes would lose to every cheap product.
+ * Return the ids of the `count` instruments that most traders want to see. Main contracts come first: those of the
+ * best-known products, then the others by turnover. By lots, the stock indexes would lose to every cheap product.
  */
-export function busiest(all: Instrument[], main: ReadonlySet<string>, count: number): string[] {
+export function suggested(all: Instrument[], main: ReadonlySet<string>, count: number): string[] {
   const isMinor = (one: Instrument) => Number(Boolean(one.product) && !main.has(one.instrument_id))
   return all
-    .toSorted((a, b) => isMinor(a) - isMinor(b) || b.turnover - a.turnover)
+    .toSorted((a, b) => isMinor(a) - isMinor(b) || familiarity(b) - familiarity(a) || b.turnover - a.turnover)
     .slice(0, count)
     .map((one) => one.instrument_id)
 }

@@ -2,7 +2,16 @@
 import { useEffect } from 'preact/hooks'
 import type { Instrument } from '../core/api'
 import { percent, price, trend, signed, integer } from '../core/format'
-import { grouped, groupName, hasEnded, instrumentName, matching, phaseName } from '../core/products'
+import {
+  exchangeName,
+  exchangesOf,
+  grouped,
+  groupName,
+  hasEnded,
+  instrumentName,
+  matching,
+  phaseName,
+} from '../core/products'
 import { filter, route } from '../core/route'
 import { useQuery } from '../core/queries'
 import { instruments, tick, updateInstruments, watchTicks } from '../core/state'
@@ -41,19 +50,20 @@ function Best({ row, side: which }: { row: Instrument; side: 'bid_price' | 'ask_
   return <>{price(tick(row.instrument_id).value?.[which], row.price_tick)}</>
 }
 
+const codeColumn = (marksSimulated: boolean): Column<Instrument> => ({
+  title: 'instrument',
+  of: (o) => o.instrument_id,
+  show: (o) => (
+    <>
+      <b>{o.instrument_id}</b>
+      {route.value.query.get('months') === 'all' && <MainMark id={o.instrument_id} />}
+      {marksSimulated && o.simulated && <em class="simulated r2">{t('simulated')}</em>}
+      <small class="narrow-only">{instrumentName(o)}</small>
+    </>
+  ),
+})
+
 const COLUMNS: Column<Instrument>[] = [
-  {
-    title: 'instrument',
-    of: (o) => o.instrument_id,
-    show: (o) => (
-      <>
-        <b>{o.instrument_id}</b>
-        {route.value.query.get('months') === 'all' && <MainMark id={o.instrument_id} />}
-        {o.simulated && <em class="simulated r2">{t('simulated')}</em>}
-        <small class="narrow-only">{instrumentName(o)}</small>
-      </>
-    ),
-  },
   { title: 'name', of: instrumentName, rank: 2 },
   {
     title: 'last',
@@ -130,7 +140,7 @@ export default function Market() {
     if (fresh) updateInstruments(fresh.instruments)
   }, [fresh])
   const listed = [...instruments.value.values()].filter((one) => !hasEnded(one))
-  const exchanges = [...new Set(listed.map((one) => one.exchange_id))]
+  const exchanges = exchangesOf(listed)
   const chosen = mainOnly ? [...(fresh?.instruments ?? []), ...listed.filter((one) => !one.product)] : listed
   const shown = grouped(
     chosen.filter(
@@ -141,6 +151,8 @@ export default function Market() {
   )
   const names = (needle ? matching(shown, needle) : shown).slice(0, LIVE_MAX).map((one) => one.instrument_id)
   useEffect(() => watchTicks(names), [names.join()])
+  // If all prices are simulated, the page's title says so once.
+  const hasOtherPrices = shown.some((one) => !one.simulated && one.volume > 0)
   const mark = (one: Instrument) => {
     const on = starred.value.includes(one.instrument_id)
     return (
@@ -162,7 +174,7 @@ export default function Market() {
           name="market"
           rows={mainOnly && !fresh ? undefined : shown}
           group={groupName}
-          columns={COLUMNS}
+          columns={[codeColumn(hasOtherPrices), ...COLUMNS]}
           id={(one) => one.instrument_id}
           open={(one) => openInstrument(one.instrument_id)}
           actions={mark}
@@ -184,7 +196,7 @@ export default function Market() {
                 of={[
                   ['all', t('all')],
                   ['watched', `★ ${t('watched')}`],
-                  ...exchanges.map((one) => [one, one] as const),
+                  ...exchanges.map((one) => [one, exchangeName(one)] as const),
                 ]}
               />
             </>

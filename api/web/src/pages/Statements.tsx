@@ -10,6 +10,7 @@ import { account, me, priceIn } from '../core/state'
 import { orderSide, t, type Word } from '../core/words'
 import { Choice, Page, Pairs, Panel, Loading } from '../parts/Layout'
 import { List, type Column } from '../parts/List'
+import { Paper } from '../parts/Paper'
 
 const FILLS: Column<Row>[] = [
   { title: 'time', of: (o) => formatTime(Number(o.timestamp)) },
@@ -87,6 +88,14 @@ interface Props {
 
 export function StatementOfDay(props: Props) {
   const [view, setView] = useState<'tables' | 'text'>('tables')
+  const heading = (
+    <>
+      <b>{props.owner}</b>
+      <span>
+        {t('statement')} · {props.id} · {props.day}
+      </span>
+    </>
+  )
   return (
     <>
       <div class="tools">
@@ -100,7 +109,7 @@ export function StatementOfDay(props: Props) {
           ]}
         />
       </div>
-      {view === 'text' ? <AsText {...props} /> : <AsTables {...props} />}
+      <Paper heading={heading}>{view === 'text' ? <AsText {...props} /> : <AsTables {...props} />}</Paper>
     </>
   )
 }
@@ -139,7 +148,7 @@ function AsTables({ id, day, owner }: Props) {
   const tone = (value: number) => [signed(money(value), value), trend(value)] as const
   return (
     <article class="statement">
-      <p>
+      <p class="on-screen">
         <b>{t('statement')}</b> {day} · {id} · {owner}
       </p>
       <Pairs

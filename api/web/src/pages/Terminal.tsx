@@ -22,6 +22,7 @@ import { t, type Word } from '../core/words'
 import { AccountPanel } from '../parts/AccountPanel'
 import { ChartPanel } from '../parts/ChartPanel'
 import { ClickLadder } from '../parts/ClickLadder'
+import { Holding } from '../parts/Holding'
 import { Ladder } from '../parts/Ladder'
 import { MainMark } from '../parts/MainMark'
 import { defaultInstrument, NoAccount } from '../parts/Shell'
@@ -91,6 +92,7 @@ function Workspace({ instrument, day }: Props) {
         <ChartPanel instrument={instrument} day={day} />
       </section>
       <section class="book">
+        {account.value && <Holding instrument={instrument} />}
         {canClick && (
           <label class={clickLadder.value ? 'one-key on' : 'one-key'}>
             <input

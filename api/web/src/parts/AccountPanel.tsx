@@ -151,44 +151,34 @@ function Funds() {
   )
 }
 
-/** Step-by-step guide to the first order. It appears for a user without trades, and stays until it is dismissed. */
+/** Step-by-step guide to the first order. It goes for good with that order, or when it is dismissed. */
 function Guide({ hidden }: { hidden: boolean }) {
-  const [shown, show] = useState(localStorage.getItem('guided') !== 'yes' && !trades.value.length)
-  if (!shown || hidden) return null
+  const [dismissed, setDismissed] = useState(localStorage.getItem('guided') === 'yes')
+  const isOver = dismissed || orders.value.size > 0 || trades.value.length > 0 || heldPositions.value.length > 0
+  useEffect(() => {
+    if (isOver) localStorage.setItem('guided', 'yes')
+  }, [isOver])
+  if (isOver || hidden) return null
   const visitor = demoUser()
-  const steps: [Word, boolean][] = [
-    ['stepPrice', picked.value],
-    ['stepBuy', orders.value.size > 0],
-    ['stepSee', false],
-  ]
   return (
     <aside class="guide" aria-label={t('firstSteps')}>
       <div class="ends">
         <h2>{t('firstSteps')}</h2>
+        {visitor && (
+          <p class="dim">
+            {t('demoUsername')}: <b>{visitor.username}</b> <a href="#/me">{t('password')}</a>
+          </p>
+        )}
         <a href="#/words">{t('glossary')}</a>
-        <button
-          type="button"
-          class="quiet"
-          onClick={() => {
-            localStorage.setItem('guided', 'yes')
-            show(false)
-          }}
-        >
+        <button type="button" class="quiet" onClick={() => setDismissed(true)}>
           {t('gotIt')}
         </button>
       </div>
       <ol>
-        {steps.map(([word, done]) => (
-          <li key={word} class={done ? 'done' : ''}>
-            {t(word)}
-          </li>
-        ))}
+        <li class={picked.value ? 'done' : ''}>{t('stepPrice')}</li>
+        <li>{t('stepBuy')}</li>
+        <li>{t('stepSee')}</li>
       </ol>
-      {visitor && (
-        <p class="dim">
-          {t('demoUsername')}: <b>{visitor.username}</b> <a href="#/me">{t('password')}</a>
-        </p>
-      )}
     </aside>
   )
 }

@@ -188,7 +188,7 @@ export const sides = (positions: Position[]): Side[] =>
     )
     .filter((one) => one.volume > 0)
 
-function unrealized({ position, side: one, volume }: Side): number {
+export function unrealized({ position, side: one, volume }: Side): number {
   const terms = instruments.value.get(position.instrument_id)
   if (!terms) return position[`float_profit_${one}`]
   const worth = lastPrice(position.instrument_id) * terms.volume_multiple * volume

@@ -1,7 +1,7 @@
 /** Previews that administrators see before a settlement or a change of margins and limits. */
 import type { VNode } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
-import type { AccountEffect, ChangePreview, Cluster, SettlementPreview as Preview } from '../core/api'
+import type { AccountEffect, ChangePreview, Cluster, MonthChange, SettlementPreview as Preview } from '../core/api'
 import { money, percent, signed, trend } from '../core/format'
 import { useQuery } from '../core/queries'
 import { href } from '../core/route'
@@ -126,14 +126,42 @@ export function SettlementPreview({ inputs }: { inputs: string }) {
   )
 }
 
-/** Return a dialog to render, and a function that previews a change in it and resolves to whether the user confirmed. */
+const fromTo = (change: Pick<MonthChange, 'old' | 'new'>) => `${change.old ?? '–'} → ${change.new ?? '–'}`
+
+/** A product's changed terms, with the months that have the same old and new value in one row. */
+function MonthChanges({ rows, label }: { rows: MonthChange[]; label: (name: string) => Word }) {
+  return (
+    <List
+      small
+      name={t('listedMonths')}
+      rows={rows}
+      id={(row) => `${row.name} ${row.instrument_ids[0]}`}
+      columns={[
+        { title: 'changedTerm', of: (o) => t(label(o.name)), tone: () => 'wraps' },
+        { title: 'oldAndNew', of: fromTo },
+        {
+          title: 'contractMonths',
+          of: (o) => o.instrument_ids.map((id) => id.split('.').at(-1)).join(', '),
+          tone: () => 'wraps',
+        },
+      ]}
+    />
+  )
+}
+
+/**
+ * Return a dialog to render, and a function that previews a change in it and resolves to whether the user confirmed.
+ * With `byMonth`, the dialog names the months that change.
+ */
 export function useChangeConfirmation(
   labels: Record<string, Word>,
+  { byMonth = false } = {},
 ): [VNode | undefined, (path: string, change: object) => Promise<boolean>] {
   const [open, set] = useState<{ preview: ChangePreview; answer: (confirmed: boolean) => void }>()
   const confirm = async (path: string, change: object) => {
     const preview = await call<ChangePreview>('POST', `${path}/preview`, change)
-    return preview.changes.length > 0 && new Promise<boolean>((answer) => set({ preview, answer }))
+    const changesSomething = preview.changes.length > 0 || !!preview.month_changes?.length
+    return changesSomething && new Promise<boolean>((answer) => set({ preview, answer }))
   }
   if (!open) return [undefined, confirm]
   const { preview } = open
@@ -141,6 +169,7 @@ export function useChangeConfirmation(
     set(undefined)
     open.answer(confirmed)
   }
+  const label = (name: string) => labels[name] ?? (name as Word)
   const dialog = (
     <dialog
       ref={(element) => {
@@ -151,12 +180,16 @@ export function useChangeConfirmation(
       onClose={() => close(false)}
     >
       <h2>{t('confirmChange')}</h2>
-      <Pairs
-        of={preview.changes.map((one) => [
-          labels[one.name] ?? (one.name as Word),
-          `${one.old ?? '–'} → ${one.new ?? '–'}`,
-        ])}
-      />
+      {preview.warning && (
+        <p class="high" role="note">
+          {preview.warning}
+        </p>
+      )}
+      {byMonth && preview.month_changes?.length ? (
+        <MonthChanges rows={preview.month_changes} label={label} />
+      ) : (
+        <Pairs of={preview.changes.map((one) => [label(one.name), fromTo(one)])} />
+      )}
       <Pairs
         of={[
           ['levelChanges', preview.accounts_total],

@@ -26,6 +26,7 @@ import { Bell, RiskBanner, Toasts } from './Notifications'
 import { PlaybackBar } from './PlaybackBar'
 import { SecurityAlerts } from './SecurityAlerts'
 import { Search } from './Search'
+import { TabIcon } from './TabIcon'
 
 type Entry = readonly [path: string, name: Word]
 const TRADE: Entry[] = [
@@ -37,6 +38,8 @@ const TRADE: Entry[] = [
   ['account', 'funds'],
   ['cluster', 'cluster'],
 ]
+/** A phone's tab bar has no room for these pages, so it lists them under More. */
+const isFolded = ([path]: Entry) => path === 'trades' || path === 'cluster'
 const MORE: Entry[] = [
   ['conditional', 'conditional'],
   ['batch', 'batch'],
@@ -112,12 +115,18 @@ export function Shell({ children }: { children: ComponentChildren }) {
   useEffect(() => {
     showResult('')
   }, [here])
+  const link = (path: string) => ({
+    href: path === 'trade' ? href('trade', defaultInstrument()) : `#/${path}`,
+    'aria-current': here === path || here.startsWith(`${path}/`) ? ('page' as const) : undefined,
+  })
   const entry = ([path, name]: readonly [string, Word, ...string[]]) => (
-    <a
-      key={path}
-      href={path === 'trade' ? href('trade', defaultInstrument()) : `#/${path}`}
-      aria-current={here === path || here.startsWith(`${path}/`) ? 'page' : undefined}
-    >
+    <a key={path} {...link(path)}>
+      {t(name)}
+    </a>
+  )
+  const tab = ([path, name]: Entry) => (
+    <a key={path} class={token.value && isFolded([path, name]) ? 'folded' : undefined} {...link(path)}>
+      <TabIcon name={path} />
       {t(name)}
     </a>
   )
@@ -144,18 +153,24 @@ export function Shell({ children }: { children: ComponentChildren }) {
         <nav aria-label={t('pages')}>
           {TRADE.filter(
             ([path]) => token.value || path === 'cluster' || (visiting.value && ['market', 'trade'].includes(path)),
-          ).map(entry)}
-          {!!ownContests.value?.length && entry(['contest', 'contest'])}
+          ).map(tab)}
+          {!!ownContests.value?.length && tab(['contest', 'contest'])}
           <details class="menu">
-            <summary>{t('moreMenu')}</summary>
+            <summary>
+              <TabIcon name="more" />
+              {t('moreMenu')}
+            </summary>
             <div onClick={closeMenu}>
+              <div class="phone-only">{token.value ? TRADE.filter(isFolded).map(entry) : <Appearance />}</div>
               {MORE.filter(([path]) => token.value || path === 'words').map(entry)}
-              {!!ownContests.value?.length && entry(['cluster', 'cluster'])}
             </div>
           </details>
           {adminPages.length > 0 && (
             <details class="menu">
-              <summary>{t('administration')}</summary>
+              <summary>
+                <TabIcon name="admin" />
+                {t('administration')}
+              </summary>
               <div onClick={closeMenu}>{adminPages.map(entry)}</div>
             </details>
           )}
@@ -186,7 +201,7 @@ export function Shell({ children }: { children: ComponentChildren }) {
         )}
         {token.value && <Bell />}
         {token.value && (
-          <details class="menu right">
+          <details class="menu right user">
             <summary>{me.value?.username}</summary>
             <div>
               <Appearance />

@@ -1,11 +1,11 @@
-/** Live prices beside the chart: the instruments that the user has starred, holds or has opened, then the busiest. */
+/** Live prices beside the chart: the instruments that the user has starred, holds or has opened, then the best known. */
 import { useEffect, useMemo } from 'preact/hooks'
 import type { Instrument } from '../core/api'
 import { percent, price, signed, trend } from '../core/format'
 import { hasEnded, instrumentName } from '../core/products'
 import { href } from '../core/route'
 import { account, heldPositions, instruments, mainContracts, tick, watchTicks, workingOrders } from '../core/state'
-import { busiest, isTradable, star, starred } from '../core/watchlist'
+import { isTradable, star, starred, suggested } from '../core/watchlist'
 import { t } from '../core/words'
 import { ownContests } from './ContestBar'
 
@@ -21,12 +21,13 @@ export function Watchlist({ current }: { current: string }) {
   const simulated = live.some((one) => one.simulated)
   const tradable = live.filter((one) => isTradable(one, simulated, contest?.instruments))
   const usual = useMemo(
-    () => busiest(tradable, mainContracts.value, ROWS_MAX),
+    () => suggested(tradable, mainContracts.value, ROWS_MAX),
     [tradable.map((one) => one.instrument_id).join(), [...mainContracts.value].join()],
   ) // fixed, so that rows do not move under the pointer
   const unusual = [...ordered, current].filter((id) => !usual.includes(id))
-  const groups = [starred.value, held, unusual, usual].map((ids) => new Set(ids))
-  const rows = [...new Set(groups.flatMap((ids) => live.filter((one) => ids.has(one.instrument_id))))]
+  const ids = new Set([...starred.value.toSorted(), ...held.toSorted(), ...unusual.toSorted(), ...usual])
+  const byId = new Map(live.map((one) => [one.instrument_id, one]))
+  const rows = [...ids].flatMap((id) => byId.get(id) ?? [])
   const names = rows.map((one) => one.instrument_id)
   useEffect(() => watchTicks(names), [names.toSorted().join()])
   return (

@@ -2,9 +2,11 @@ import './browser'
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { PAGE, weekly } from '../../../../api/web/src/core/bars'
+import { money, percent, signed } from '../../../../api/web/src/core/format'
 import { parseParameters } from '../../../../api/web/src/core/periods'
-import { matching, phaseName } from '../../../../api/web/src/core/products'
-import { busiest, isTradable } from '../../../../api/web/src/core/watchlist'
+import { exchangesOf, groupName, matching, phaseName } from '../../../../api/web/src/core/products'
+import { isTradable, suggested } from '../../../../api/web/src/core/watchlist'
+import { language } from '../../../../api/web/src/core/words'
 import { nature, withInterest } from '../../../../api/web/src/parts/Tape'
 
 const instrument = (instrument_id: string, more: object = {}): any => ({
@@ -53,7 +55,32 @@ test('the watch list prefers main contracts, by turnover and not by lots', () =>
     instrument('DCE.m2705', { product: 'm', volume: 800, turnover: 24e6 }),
     instrument('SHFE.au2702', { product: 'au', volume: 50, turnover: 49e6 }),
   ]
-  assert.deepEqual(busiest(all, new Set(['DCE.m2705', 'SHFE.au2702']), 2), ['SHFE.au2702', 'DCE.m2705'])
+  assert.deepEqual(suggested(all, new Set(['DCE.m2705', 'SHFE.au2702']), 2), ['SHFE.au2702', 'DCE.m2705'])
+})
+
+test('the watch list starts with the best-known products, however little they have traded', () => {
+  const turnovers = { 'CZCE.AP': 5, 'CZCE.CJ': 9, 'SHFE.rb': 2, 'SHFE.cu': 1, 'SHFE.au': 0 }
+  const all = Object.entries(turnovers).map(([id, turnover]) => {
+    const [exchange_id, product] = id.split('.')
+    return instrument(`${id}2701`, { exchange_id, product, turnover })
+  })
+  const main = new Set(all.map((one) => one.instrument_id))
+  assert.deepEqual(suggested(all, main, 4), ['SHFE.au2701', 'SHFE.cu2701', 'SHFE.rb2701', 'CZCE.CJ2701'])
+})
+
+test("exchanges are in traders' order, and have their Chinese names", (t) => {
+  const all = ['SIM', 'CFFEX', 'SHFE'].map((exchange_id) => instrument('', { exchange_id }))
+  assert.deepEqual(exchangesOf(all), ['SHFE', 'CFFEX', 'SIM'])
+  assert.deepEqual(all.map(groupName), ['SIM', 'CFFEX', 'SHFE'])
+  language.value = 'zh'
+  t.after(() => (language.value = 'en'))
+  assert.deepEqual(all.map(groupName), ['SIM', '中金所', '上期所'])
+})
+
+test('a figure that is rounded to zero has no sign', () => {
+  const changes = [-0.0001, -0.00001, -0, 0.00001, 0.0001].map((value) => signed(percent(value), value))
+  assert.deepEqual(changes, ['-0.01%', '0.00%', '0.00%', '0.00%', '+0.01%'])
+  assert.deepEqual([money(-0.001), signed((-0.0001).toFixed(3), -0.0001)], ['0.00', '0.000'])
 })
 
 test('a suspended instrument is not called closed', () => {

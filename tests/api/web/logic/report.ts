@@ -2,7 +2,7 @@ import './browser'
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
 import { instruments } from '../../../../api/web/src/core/state'
-import { reportLoader } from '../../../../api/web/src/pages/contests/reportData'
+import { byStudentNumber, reportLoader } from '../../../../api/web/src/pages/contests/reportData'
 
 const COPPER = 'SHFE.cu2701'
 const DATA = {
@@ -44,6 +44,11 @@ for (const [name, fail, message] of [
     assert.match(shown[0]!, message)
     assert.equal(shown.at(-1), '')
   })
+
+test('reports are in order of student number, and then of name', () => {
+  const entrants: any[] = [['张伟', ''], ['Bo', '10'], ['李娜', null], ['Cy', '9']].map(([name, student_number]) => ({ name, student_number }))
+  assert.deepEqual(entrants.sort(byStudentNumber).map((entrant) => entrant.name), ['Cy', 'Bo', '李娜', '张伟'])
+})
 
 test('a report gives up on an error that will not pass', async (t) => {
   await assert.rejects(

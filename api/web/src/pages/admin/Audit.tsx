@@ -12,6 +12,7 @@ const MONEY = ['amount', 'capital']
 /** Name an action in words: AdjustCash becomes "Adjust cash". */
 function actionOf({ action_name, values }: Decision): string {
   if (action_name === 'AttemptLogin') return t(values?.success ? 'auditLogin' : 'auditFailedLogin')
+  if (action_name === 'FreezeAccount' && values?.freeze_type === 'none') return 'Unfreeze account'
   return action_name.replace(/(?<=[a-z])[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)
 }
 
@@ -37,8 +38,10 @@ export default function Audit({ path }: { path: string[] }) {
 
 function All() {
   const names = ['user_id', 'account_id', 'action'] as const
-  const asked = names.map((name) => [name, route.value.query.get(name) ?? ''] as const).filter(([, value]) => value)
-  const { rows, total, error, more } = usePages<Decision>(
+  const asked = [...names, 'automatic']
+    .map((name) => [name, route.value.query.get(name) ?? ''] as const)
+    .filter(([, value]) => value)
+  const { rows, total, error, warning, more } = usePages<Decision>(
     `/admin/audit/logs?${new URLSearchParams(Object.fromEntries(asked))}`,
     'logs',
   )
@@ -57,9 +60,22 @@ function All() {
               onChange={(e) => filter(name, e.currentTarget.value.trim())}
             />
           ))}
+          <label>
+            <input
+              type="checkbox"
+              checked={route.value.query.get('automatic') === 'false'}
+              onChange={(e) => filter('automatic', e.currentTarget.checked ? 'false' : '')}
+            />{' '}
+            {t('hideAutomatic')}
+          </label>
         </span>
       }
     >
+      {warning && (
+        <p class="high" role="note">
+          {warning}
+        </p>
+      )}
       <List
         name="audit"
         rows={rows}

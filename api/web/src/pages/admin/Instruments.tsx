@@ -3,6 +3,7 @@ import { useState } from 'preact/hooks'
 import type { InstrumentRow, Order, ProductChange, ProductRow } from '../../core/api'
 import { useQuery } from '../../core/queries'
 import { money, percent, price, integer } from '../../core/format'
+import { instrumentName } from '../../core/products'
 import { go, href } from '../../core/route'
 import { call } from '../../core/session'
 import { t, type Word } from '../../core/words'
@@ -81,7 +82,7 @@ function Products() {
         open={(one) => go('admin', 'instruments', 'product', one.product_id)}
         columns={[
           { title: 'productCode', of: (o) => o.product_id, show: (o) => <b>{o.product_id}</b> },
-          { title: 'name', of: (o) => o.name },
+          { title: 'name', of: instrumentName },
           { title: 'status', of: (o) => t(o.status as Word) },
           { title: 'mainMonth', of: (o) => o.main_instrument_id, rank: 2 },
           { title: 'listedMonths', of: (o) => o.instrument_ids.length, rank: 2 },
@@ -110,7 +111,7 @@ function Product({ id }: { id: string }) {
     return outcome(result)
   }
   return (
-    <Page title="instruments" about={`${product.product_id} ${product.name}`}>
+    <Page title="instruments" about={`${product.product_id} ${instrumentName(product)}`}>
       <Pairs
         of={[
           ['status', t(product.status as Word)],
@@ -161,7 +162,7 @@ function ProductTerms(props: { path: string; main: InstrumentRow; send: (body: V
     ...Object.fromEntries(PRODUCT_TERMS.map(([name]) => [name, main[name] ?? undefined])),
     sessions: main.calendar ?? 'always',
   })
-  const [dialog, confirmChange] = useChangeConfirmation(LABELS)
+  const [dialog, confirmChange] = useChangeConfirmation(LABELS, { byMonth: true })
   const change = async (values: Values) => {
     const edited = Object.fromEntries(
       Object.entries(values).filter(([name, value]) => value !== undefined && value !== known[name]),
@@ -208,7 +209,7 @@ function Months({ rows, error }: { rows?: InstrumentRow[]; error: string }) {
       open={(one) => go('admin', 'instruments', one.instrument_id)}
       columns={[
         { title: 'instrument', of: (o) => o.instrument_id, show: (o) => <b>{o.instrument_id}</b> },
-        { title: 'name', of: (o) => o.name, rank: 2 },
+        { title: 'name', of: instrumentName, rank: 2 },
         { title: 'status', of: (o) => t(o.status as Word) },
         { title: 'phase', of: (o) => t(o.phase as Word), rank: 2 },
         { title: 'last', of: (o) => o.last_price, show: (o) => price(o.last_price, o.price_tick) },
@@ -246,7 +247,7 @@ function One({ id }: { id: string }) {
   return (
     <Page
       title="instruments"
-      about={`${one.instrument_id} ${one.name}`}
+      about={`${one.instrument_id} ${instrumentName(one)}`}
       tools={
         <span class="tools">
           <a class="button" href={href('admin', 'instruments', 'product', `${one.exchange_id}.${one.product}`)}>

@@ -1,5 +1,6 @@
 /** Trading day, phases and trading calendars. */
 import type { CalendarDefinition, HolidayTable, Phases, TradingDay } from '../../core/api'
+import { exchangeName } from '../../core/products'
 import { useQuery } from '../../core/queries'
 import { formatTime } from '../../core/format'
 import { runAction } from '../../core/results'
@@ -110,7 +111,7 @@ export default function Sessions() {
           id={(one) => one.calendar_id}
           columns={[
             { title: 'calendar', of: (o) => o.calendar_id },
-            { title: 'exchange', of: (o) => o.exchange_id },
+            { title: 'exchange', of: (o) => exchangeName(o.exchange_id) },
             {
               title: 'phase',
               of: (o) => t(o.phase as Word),

@@ -2,7 +2,7 @@
 import type { VNode } from 'preact'
 import { useEffect, useMemo, useState } from 'preact/hooks'
 import type { Contest, Leaderboard } from '../../core/api'
-import { money, percent, signed, trend } from '../../core/format'
+import { formatTime, money, percent, signed, trend } from '../../core/format'
 import { useQuery } from '../../core/queries'
 import { filter, route } from '../../core/route'
 import { theme } from '../../core/theme'
@@ -10,7 +10,8 @@ import { t, type Word } from '../../core/words'
 import { TRADES } from '../../parts/AccountTables'
 import { Loading, Page, Pairs, Panel, type Pair } from '../../parts/Layout'
 import { List } from '../../parts/List'
-import { reportLoader, type ReportData } from './reportData'
+import { Paper } from '../../parts/Paper'
+import { byStudentNumber, reportLoader, type ReportData } from './reportData'
 import { returnText, scoreText, standingsName } from './standings'
 import { TradeChart } from './TradeChart'
 
@@ -45,7 +46,10 @@ export function Report({ contest }: { contest: Contest }) {
     `/api/contests/${contest.contest_id}/leaderboard?round=${round}&big_integers=text`,
   )
   const wanted = useMemo(
-    () => board?.standings.filter((row) => row.account_id && (!account || row.account_id === account)) ?? [],
+    () =>
+      board?.standings
+        .filter((row) => row.account_id && (!account || row.account_id === account))
+        .sort(byStudentNumber) ?? [],
     [board, account],
   )
   const [reports, setReports] = useState<ReportData[]>([])
@@ -107,12 +111,14 @@ interface SheetProps {
 
 /** One entrant's report, which starts on a new page of paper. */
 function Sheet({ contest, board, report, about, moment }: SheetProps) {
-  const { standing: one, trades, total, charts } = report
+  const { standing: one, trades, total, charts, end_ms } = report
+  const date = formatTime(end_ms * 1e6, 'moment').slice(0, 16)
   const figures: (Pair | false)[] = [
     ['personName', <b key="name">{one.name}</b>],
     !!one.student_number && ['studentNumber', one.student_number],
     !!one.group && ['entrantGroup', one.group],
     ['standingsAt', moment],
+    ['reportDate', date],
     ['rank', one.rank && `${one.rank} / ${board.standings.filter((row) => row.rank).length}`],
     contest.scoring !== 'return' && ['score', scoreText(contest, one.score)],
     ['totalReturn', returnText(one.return_rate), trend(one.return_rate)],
@@ -122,19 +128,28 @@ function Sheet({ contest, board, report, about, moment }: SheetProps) {
     ['trades', one.trades],
     ['volume', one.lots],
   ]
+  const heading = (
+    <>
+      <b>
+        {one.name} {one.student_number}
+      </b>
+      <span>
+        {t('entrantReport')} · {about} · {date}
+      </span>
+    </>
+  )
   return (
     <article class="sheet">
-      <h2 class="on-paper">
-        {t('entrantReport')} <small>{about}</small>
-      </h2>
-      <Pairs of={figures.filter((pair) => pair !== false)} />
-      {one.disqualified && <p class="wrong">{`${t('disqualified')}: ${one.reason}`}</p>}
-      <ProfitParts report={report} isFinished={board.finished_ns !== null} />
-      {total > trades.length && <p class="high">{t('newestTradesOnly', trades.length, total)}</p>}
-      {charts.map((chart) => (
-        <TradeChart key={chart.instrument.instrument_id} chart={chart} />
-      ))}
-      <List small name="trades" rows={trades} columns={COLUMNS} id={(trade) => trade.trade_id + trade.order_id} />
+      <Paper heading={heading}>
+        <Pairs of={figures.filter((pair) => pair !== false)} />
+        {one.disqualified && <p class="wrong">{`${t('disqualified')}: ${one.reason}`}</p>}
+        <ProfitParts report={report} isFinished={board.finished_ns !== null} />
+        {total > trades.length && <p class="high">{t('newestTradesOnly', trades.length, total)}</p>}
+        {charts.map((chart) => (
+          <TradeChart key={chart.instrument.instrument_id} chart={chart} />
+        ))}
+        <List small name="trades" rows={trades} columns={COLUMNS} id={(trade) => trade.trade_id + trade.order_id} />
+      </Paper>
     </article>
   )
 }

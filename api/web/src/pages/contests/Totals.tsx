@@ -24,6 +24,11 @@ export function Totals({ contest, organiser }: { contest: Contest; organiser: bo
     show: (row: Total) => scoreText(contest, of(row)),
     tone: (row: Total) => trend(of(row)),
   })
+  const roundScore = (round: number) => {
+    const cell = score((row) => row.scores[round - 1])
+    return { ...cell, show: (row: Total) => (row.skipped_rounds?.includes(round) ? t('noTrade') : cell.show(row)) }
+  }
+  const hasSkips = !!rows?.some((row) => row.skipped_rounds?.length)
   const columns: (Column<Total> | false)[] = [
     { title: 'rank', of: (o) => o.rank },
     {
@@ -35,6 +40,7 @@ export function Totals({ contest, organiser }: { contest: Contest; organiser: bo
     !!rows?.some((o) => o.group) && { title: 'entrantGroup', of: (o) => o.group },
     organiser && { title: 'studentNumber', of: (o) => o.student_number, rank: 2 },
     { title: 'totalScore', ...score((o) => o.score) },
+    hasSkips && { title: 'skippedRounds', of: (o) => o.skipped_rounds?.join(', ') || null, tone: () => 'high' },
     {
       title: 'profit',
       of: (o) => o.profit,
@@ -46,12 +52,13 @@ export function Totals({ contest, organiser }: { contest: Contest; organiser: bo
       title: t('roundNumber', at + 1) as Word,
       plain: true,
       rank: 2 as const,
-      ...score((o) => o.scores[at]),
+      ...roundScore(at + 1),
     })),
   ]
   return (
     <>
       {data?.provisional && <p class="dim">{t('roundIsProvisional', data.rounds)}</p>}
+      {hasSkips && <p class="dim">{t('aboutSkippedRounds')}</p>}
       <List
         name="totals"
         rows={rows}

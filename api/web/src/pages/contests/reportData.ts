@@ -33,6 +33,17 @@ export interface ReportData {
   trades: Trade[] // oldest first
   total: number // of trades, including those beyond the limit
   charts: ChartData[]
+  end_ms: number // the round's finish, or the exchange's time while the round runs
+}
+
+const collator = new Intl.Collator('zh', { numeric: true })
+
+/** Sort entrants as in a class list: by student number, and those without one last, by name. */
+export function byStudentNumber(a: Standing, b: Standing): number {
+  if (a.student_number && b.student_number) return collator.compare(a.student_number, b.student_number)
+  if (a.student_number) return -1
+  if (b.student_number) return 1
+  return collator.compare(a.name, b.name)
 }
 
 interface TradePage {
@@ -102,7 +113,7 @@ export function reportLoader(until: string | null, waiting: (message: string) =>
       charts.push({ instrument, period, from_ms, bars: await barsOf(instrument, period, end_ms), trades: own })
     }
     waiting('')
-    return { standing, statistics, trades, total, charts }
+    return { standing, statistics, trades, total, charts, end_ms }
   }
 
   return { load, close: () => closing.abort(), isOpen: () => !closing.signal.aborted }
