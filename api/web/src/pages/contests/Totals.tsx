@@ -40,7 +40,11 @@ export function Totals({ contest, organiser }: { contest: Contest; organiser: bo
     !!rows?.some((o) => o.group) && { title: 'entrantGroup', of: (o) => o.group },
     organiser && { title: 'studentNumber', of: (o) => o.student_number, rank: 2 },
     { title: 'totalScore', ...score((o) => o.score) },
-    hasSkips && { title: 'skippedRounds', of: (o) => o.skipped_rounds?.join(', ') || null, tone: () => 'high' },
+    hasSkips && {
+      title: 'skippedRounds',
+      of: (o) => (o.skipped_rounds?.length ? t('roundNumber', o.skipped_rounds.join(', ')) : null),
+      tone: () => 'high',
+    },
     {
       title: 'profit',
       of: (o) => o.profit,
