@@ -278,13 +278,19 @@ class ApiServer:
     async def serve(self, stream: ClientStream, address: str) -> None:
         """Serve one connection until it ends. Any of its requests may be a WebSocket handshake."""
         pending = await self._detector.read(stream)
-        fast_path = self.services.context.settings.fast_path
-        if pending and fast_path and self._detector.path_of(pending) is None:
-            pending = await self._serve_fast(stream, address, pending)
-        if pending and (not fast_path or self._detector.path_of(pending) is None):
+        if self.services.context.settings.fast_path:
+            while self._is_http(pending):
+                pending = await self._serve_fast(stream, address, pending)
+                if self._is_http(pending):
+                    pending = await (await self._load()).serve(stream, pending, address)
+        elif pending:
             pending = await (await self._load()).serve(stream, pending, address)
         if (path := self._detector.path_of(pending)) is not None:
             await self._serve_socket(stream, address, path, pending)
+
+    def _is_http(self, pending: bytes) -> bool:
+        """Return True if `pending` starts a request other than a WebSocket handshake."""
+        return bool(pending) and self._detector.path_of(pending) is None
 
     async def _serve_fast(self, stream: ClientStream, address: str, first: bytes) -> bytes:
         """Serve a connection's simple HTTP requests directly, until one needs Hypercorn or opens a WebSocket.
@@ -322,7 +328,7 @@ class ApiServer:
         async with self._loading:
             if self._hypercorn is None:
                 self._hypercorn = await trio.to_thread.run_sync(
-                    _hypercorn_server, self.services, self._detector, self.protocols
+                    _hypercorn_server, self.services, self._detector, self.protocols, self.fast_path.takes
                 )
                 if self._closing:
                     await self._hypercorn.close()
@@ -330,8 +336,11 @@ class ApiServer:
 
 
 def _hypercorn_server(
-    services: Services, openings: HandshakeDetector, protocols: Mapping[str, AnySocketProtocol]
+    services: Services,
+    openings: HandshakeDetector,
+    protocols: Mapping[str, AnySocketProtocol],
+    is_simple: Callable[[bytes], bool],
 ) -> HypercornServer:
     from api.http.hypercorn_server import HypercornServer
 
-    return HypercornServer(services, openings, protocols)
+    return HypercornServer(services, openings, protocols, is_simple)

@@ -4,7 +4,7 @@
 
 A separate process sends prebuilt bytes over raw sockets (`benchmarks.wire_load`). "CPU per …" counts only the node's
 process, and is steadier than wall-clock results. `peer` is an empty Quart route on Hypercorn (trio) with the same
-response size and load. `--tls` uses TLS 1.3 and skips the scenarios that start their own servers.
+response size and load. `--tls` uses TLS 1.3 and skips the scenarios that need plain HTTP.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ import trio
 
 from benchmarks import wire_load
 from benchmarks.environment import cpu_seconds, surroundings
+from benchmarks.http_clients import http_clients
 from benchmarks.quotes import quotes
 from benchmarks.report import Figure, percentile, show
 from benchmarks.wire_load import (
@@ -58,7 +59,7 @@ LOGINS_AT_ONCE = 8
 LOGOUTS = 5
 SUBMIT = "REST submit"
 BARE = "a bare Quart route"
-PLAIN = ("peer", "revocation")  # these start their own servers
+PLAIN = ("peer", "clients", "revocation")  # these need plain HTTP
 NO_LIMITS = {
     "requests_per_second": 0, "address_requests_per_second": 0, "orders_per_second": 0, "socket_requests_per_second": 0,
     "user_sockets_max": 100_000, "password_cost": 12,
@@ -420,6 +421,7 @@ SCENARIOS: dict[str, Callable[[ApiServer, float], Awaitable[list[Figure]]]] = {
     "sockets": sockets,
     "fan-out": fan_out,
     "quotes": quotes,
+    "clients": http_clients,
     "logins": logins,
     "revocation": revocation,
 }
@@ -444,7 +446,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seconds", type=float, default=4.0, help="duration of each scenario")
     parser.add_argument("--only", choices=tuple(SCENARIOS), action="append", help="scenario to run; default: all")
-    parser.add_argument("--tls", action="store_true", help=f"use TLS; skips {' and '.join(PLAIN)}")
+    parser.add_argument("--tls", action="store_true", help=f"use TLS; skips {', '.join(PLAIN)}")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
     names = [name for name in options.only or SCENARIOS if not (options.tls and name in PLAIN)]

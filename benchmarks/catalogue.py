@@ -37,7 +37,7 @@ BENCHMARKS: Final = {
         _of("machine", "--commands 20000", arguments="--workload synth --accounts 100 --commands 300000"),
         _of("history", "--rows 20000"),
         _of("settlement", "--accounts 500"),
-        _of("api_server", "--seconds 1", arguments="--seconds 2 --only rest --only peer --only fan-out"),
+        _of("api_server", "--seconds 1", arguments="--seconds 2 --only rest --only peer --only fan-out --only clients"),
         _of("fix", "--rounds 1 --orders 2000", arguments="--rounds 15 --orders 8000"),
         _of("storage", "--rows 20000", arguments="--rows 300000"),
         _of("overload", "--seconds 6", arguments="--seconds 30"),
@@ -95,6 +95,8 @@ BESIDE_CLAIMS: Final = (
 )
 OTHERS: Final = (
     Row("REST orders on one node", "api_server", "REST submit"),
+    Row("CPU per REST request of the costliest common client", "api_server", "CPU per request: the costliest .*"),
+    Row("CPU per REST request on a new connection", "api_server", "CPU per request: a new connection .*"),
     Row("A book change reaches 1,000 subscribers, median", "api_server", "a book change to .* p50"),
     Row("FIX orders, three durable nodes", "fix", "pipelined: FIX"),
     Row("FIX, one order at a time, median", "fix", "one at a time, p50: FIX"),

@@ -34,7 +34,7 @@ from api.http.dispatch import (
     internal_error_response,
     uploading,
 )
-from api.http.origins import cors_headers
+from api.http.origins import preflight_response
 from api.identity import forwarded
 from api.limits.defaults import BODY_TIMEOUT_S, RETRY_MS
 from api.rest.route import Route
@@ -125,7 +125,7 @@ class ApiApp(QuartTrio):
     async def full_dispatch_request(self, request_context: Any = None) -> Any:  # its type depends on Quart's version
         services = self._services
         if request.method == "OPTIONS" and "Access-Control-Request-Method" in request.headers:
-            return Response(b"", 204, cors_headers(services, request.headers.get("Origin", ""), request.host))
+            return _response(preflight_response(services, _http_request()))
         try:
             if request.content_length or "Transfer-Encoding" in request.headers:
                 # Read the body before any response, even the router's. Responding before the body has arrived would
@@ -194,7 +194,7 @@ def _http_request(body: bytes = b"") -> HttpRequest:
         request.remote_addr or "",
         body,
         headers.get("Origin"),
-        request.host,
+        headers.get("Host", ""),  # as sent: `request.host` is empty for a name with an underscore
         headers.get("Accept", ""),
         headers.get("User-Agent", ""),
         ",".join(headers.getlist("X-Forwarded-For")),

@@ -1,21 +1,23 @@
 """A minimal HTTP/1.1 server (the fast path) that serves simple REST requests with a tenth of the usual CPU time.
 
 Hypercorn and Quart cost a millisecond per request, so this module calls `api.http.dispatch` directly. It takes a
-request only if it is for a common route, needs no URL decoding, has no repeated header, is not chunked, and arrives
-promptly. Anything else passes to Hypercorn with the rest of the connection, and reaches the same dispatcher. This
-module therefore never rejects a request itself.
+request only if it is for a common route, has no escape in its path and no repeated header, is not chunked, and arrives
+promptly. Anything else passes to Hypercorn, and reaches the same dispatcher. This module therefore never rejects a
+request itself. Hypercorn returns the connection at its next simple request.
 """
 
 from __future__ import annotations
 
 import re
 import time
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
 from email.utils import formatdate
+from functools import partial
 from itertools import islice
 from math import inf
 from typing import Final
+from urllib.parse import parse_qsl
 
 import trio
 
@@ -23,9 +25,10 @@ from api import rest
 from api.cancellation import serving_client
 from api.http.dispatch import HttpRequest, HttpResponse, handle_request
 from api.http.head import EMPTY_LINE, END_OF_HEAD
+from api.http.origins import preflight_response
 from api.http.tls import ClientStream, receive_at_once, send_at_once
 from api.identity import forwarded
-from api.limits.defaults import HEAD_BYTES_MAX, KEEP_ALIVE_S, SEND_TIMEOUT_S
+from api.limits.defaults import HEAD_BYTES_MAX, KEEP_ALIVE_S, LINGER_S, SEND_TIMEOUT_S
 from api.limits.pacing import PACED_MAX
 from api.rest.route import JSON, Access, Route
 from api.services import Services
@@ -37,25 +40,18 @@ PARTIAL_REQUEST_S: Final = 0.25  # wait this long for the rest of a request, the
 BODY_BYTES_MAX: Final = 65_536  # larger bodies go to Hypercorn, where the upload limit applies
 RECEIVE_BYTES: Final = 65_536
 IDLE_CHECKS: Final = 10  # searches for idle connections within `KEEP_ALIVE_S`
-_TARGET: Final = re.compile(r"(/[A-Za-z0-9._~/-]*)(?:\?([A-Za-z0-9._~=&:,-]*))?")  # nothing that needs decoding
+_TARGET: Final = re.compile(r"(/[A-Za-z0-9._~/-]*)(?:\?([!-~]*))?")  # a path that needs no decoding, and a query
 _NAME: Final = re.compile(r"[A-Za-z0-9-]+")
 _FORWARDED: Final = forwarded.HEADER.lower()
 _LENGTH: Final = re.compile(r"[0-9]{1,9}")
 # Placeholder for a path parameter in the router's keys.
 ANY: Final = "<>"
 # Headers that change how a request is read, or what happens to the connection.
-_UNUSUAL: Final = frozenset(
-    {
-        "transfer-encoding",
-        "expect",
-        "upgrade",
-        "te",
-        "trailer",
-        "content-encoding",
-        "http2-settings",
-        "proxy-connection",
-    }
-)
+_UNUSUAL: Final = frozenset({"transfer-encoding", "expect", "te", "trailer", "content-encoding", "proxy-connection"})
+# The last two belong to `Upgrade: h2c`, which Java's HttpClient sends by default. Both servers ignore that offer.
+_CONNECTION_OPTIONS: Final = frozenset({"keep-alive", "close", "upgrade", "http2-settings"})
+
+Responder = Callable[[HttpRequest], Awaitable[HttpResponse]]
 
 
 @dataclass(slots=True)
@@ -67,6 +63,8 @@ class Head:
     query_string: str
     headers: dict[str, str]  # by lower-case name
     length: int  # body length
+    arguments: dict[str, str] = field(default_factory=dict)  # the decoded query string
+    closes: bool = False  # the client sent `Connection: close`
 
 
 def read_head(data: bytes) -> Head | None:
@@ -95,9 +93,23 @@ def read_head(data: bytes) -> Head | None:
     length = headers.get("content-length", "0")
     if "host" not in headers or not _UNUSUAL.isdisjoint(headers) or not _LENGTH.fullmatch(length):
         return None
-    if headers.get("connection", "keep-alive").lower() != "keep-alive":
+    options = {option.strip(" ") for option in headers.get("connection", "keep-alive").lower().split(",")}
+    if not options <= _CONNECTION_OPTIONS or headers.get("upgrade", "h2c") != "h2c":
         return None
-    return Head(method, found[1], found[2] or "", headers, int(length))
+    query_string = found[2] or ""
+    try:
+        arguments = _arguments(query_string) if query_string else {}
+    except UnicodeDecodeError:
+        return None
+    return Head(method, found[1], query_string, headers, int(length), arguments, closes="close" in options)
+
+
+def _arguments(query_string: str) -> dict[str, str]:
+    """Decode a query string as Quart does: the first value of a name counts. Raises UnicodeDecodeError."""
+    arguments: dict[str, str] = {}
+    for name, value in parse_qsl(query_string, keep_blank_values=True, errors="strict"):
+        arguments.setdefault(name, value)
+    return arguments
 
 
 class Router:
@@ -159,6 +171,7 @@ class FastPathServer:
     def __init__(self, services: Services) -> None:
         self._services = services
         self._router = Router(fast_routes(rest.ROUTES))
+        self._body_bytes_max = min(BODY_BYTES_MAX, services.context.settings.body_bytes_max)
         self._idle: dict[poller.Registration, float] = {}  # waiting connections, and the time of their last response
         self._closing = False
         self._date = (0, b"")
@@ -182,6 +195,23 @@ class FastPathServer:
             registration.wake()
         return bool(oldest)
 
+    def takes(self, request: bytes) -> bool:
+        """Return True if `request` starts with the whole head of a simple request."""
+        data, end, _ = request.partition(END_OF_HEAD)
+        return bool(end) and self._responder(read_head(data)) is not None
+
+    def _responder(self, head: Head | None) -> Responder | None:
+        """Return the function that answers a request, or None if the request needs the full HTTP server."""
+        if head is None or head.length > self._body_bytes_max:
+            return None
+        if head.method == "OPTIONS" and "access-control-request-method" in head.headers:
+            return self._preflight
+        found = self._router.find(head.method, head.path)
+        return None if found is None else partial(handle_request, self._services, *found)
+
+    async def _preflight(self, request: HttpRequest) -> HttpResponse:
+        return preflight_response(self._services, request)
+
     async def serve(self, stream: ClientStream, first: bytes, address: str) -> bytes | None:
         """Serve a connection's simple HTTP requests. When one needs the full HTTP server, stop and return the bytes
         received from the start of that request.
@@ -200,8 +230,7 @@ class FastPathServer:
         self, stream: ClientStream, registration: poller.Registration, first: bytes, address: str
     ) -> bytes | None:
         buffer = bytearray(first)
-        body_bytes_max = min(BODY_BYTES_MAX, self._services.context.settings.body_bytes_max)
-        parsed, head, found = b"", None, None
+        parsed, head, respond = b"", None, None
         while True:
             if not buffer and not await self._next(stream, registration, buffer):
                 return None
@@ -220,8 +249,8 @@ class FastPathServer:
             if buffer[:end] != parsed:  # a client that polls or places orders mostly repeats its last head
                 parsed = bytes(buffer[:end])
                 head = read_head(parsed)
-                found = self._router.find(head.method, head.path) if head is not None else None
-            if head is None or found is None or head.length > body_bytes_max:
+                respond = self._responder(head)
+            if head is None or respond is None:
                 return bytes(buffer)
             stop = begin + head.length
             if len(buffer) < stop:
@@ -232,7 +261,11 @@ class FastPathServer:
                     return bytes(buffer)
             request = _http_request(head, address, bytes(buffer[begin:stop]))
             del buffer[:stop]
-            await self._send(stream, await handle_request(self._services, *found, request))
+            response = await respond(request)
+            if head.closes:
+                await self._send_last(stream, response)
+                return None
+            await self._send(stream, response)
             if self._closing:
                 return None
             if buffer:  # other clients go before a pipelined request
@@ -256,6 +289,18 @@ class FastPathServer:
                 return bool(data)
         finally:
             self._idle.pop(registration, None)
+
+    async def _send_last(self, stream: ClientStream, response: HttpResponse) -> None:
+        """Send a connection's last response, and discard any further input until the client closes.
+
+        Closing with unread input would reset the connection, and the client could lose the response (RFC 9112, 9.6).
+        """
+        response.headers["Connection"] = "close"
+        await self._send(stream, response)
+        with trio.move_on_after(LINGER_S):
+            await stream.send_eof()
+            while await stream.receive_some(RECEIVE_BYTES):
+                pass
 
     async def _send(self, stream: ClientStream, response: HttpResponse) -> None:
         body = response.body
@@ -285,17 +330,12 @@ class FastPathServer:
 
 
 def _http_request(head: Head, address: str, body: bytes) -> HttpRequest:
-    arguments: dict[str, str] = {}
-    for part in head.query_string.split("&"):
-        if part:
-            name, _, value = part.partition("=")
-            arguments.setdefault(name, value)
     headers = head.headers
     return HttpRequest(
         head.method,
         head.path,
         head.query_string,
-        arguments,
+        head.arguments,
         headers.get("authorization"),
         headers.get("x-request-id", ""),
         address,

@@ -9,6 +9,7 @@
 * A request whose declared body is too large gets 413 without a preceding 100 (RFC 9110, 10.1.1).
 * A client that half-closes after a complete request gets the response if it is ready within `HALF_CLOSED_S` (9.6).
 * `Upgrade: websocket` is ignored on paths that have no WebSocket (RFC 9110, 7.8).
+* `Upgrade: h2c` is ignored, as on the fast path (RFC 9113, 3.1, deprecates it). HTTP/2 needs prior knowledge.
 * Parse errors are returned in the standard JSON envelope.
 """
 
@@ -37,7 +38,7 @@ from api.services import Services
 
 REASON_MAX: Final = 200
 HALF_CLOSED_S: Final = 10.0  # TCP cannot tell whether a half-closed client is still reading or has gone
-# Limits headers after an upgrade to HTTP/2, where Hypercorn's own setting has no effect.
+# Limits the headers of HTTP/2, where Hypercorn's own setting has no effect.
 H2Connection.DEFAULT_MAX_HEADER_LIST_SIZE = HEAD_BYTES_MAX
 _SHOWN_BYTES: Final = re.compile(r"bytearray\(b(.*)\)")
 
@@ -46,12 +47,13 @@ class Kind(Enum):
     """The kind of an incoming request: plain HTTP or a WebSocket."""
 
     HTTP = auto()
+    SIMPLE = auto()  # an HTTP request that the fast path can serve
     WEBSOCKET = auto()  # a WebSocket that Quart serves
     HAND_OVER = auto()  # a WebSocket handshake that `api.sockets.handshake` serves
 
 
 class HandOver(Exception):
-    """Raised when Hypercorn meets a WebSocket handshake that our own WebSocket server must serve instead.
+    """Raised when Hypercorn meets a request that the fast path or our own WebSocket server must serve instead.
 
     `data` is all input of the connection that has not been processed yet.
     """
@@ -145,7 +147,11 @@ class StrictProtocol(H11Protocol):
         self._kind = self._kind_of(self._strict.request_bytes)
         if self._kind is Kind.HAND_OVER:
             raise HandOver(self._strict.request_bytes)
-        await super()._check_protocol(event)
+        # The first request stays, because the fast path has just given up on it, for example for its slow body.
+        if self._kind is Kind.SIMPLE and self.keep_alive_requests:
+            raise HandOver(self._strict.request_bytes)
+        if event.http_version == b"2.0":  # the preface of HTTP/2
+            await super()._check_protocol(event)
 
     async def _create_stream(self, request: h11.Request) -> None:
         if self._kind is Kind.WEBSOCKET:

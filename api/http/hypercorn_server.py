@@ -32,13 +32,12 @@ from api.http.head import END_OF_HEAD
 from api.http.opening import HandshakeDetector
 from api.http.tls import RECEIVE_BYTES, ClientStream, receive_in_turn
 from api.http.unavailable import BACKLOG
-from api.limits.defaults import HEAD_BYTES_MAX, KEEP_ALIVE_S, SEND_TIMEOUT_S
+from api.limits.defaults import HEAD_BYTES_MAX, KEEP_ALIVE_S, LINGER_S, SEND_TIMEOUT_S
 from api.services import Services
 from api.sockets.direct import is_valid_handshake
 from api.sockets.protocol import AnySocketProtocol
 
 KEEP_ALIVE_REQUESTS_MAX: Final = 1_000_000
-LINGER_S: Final = 1.0  # how long unwanted input is drained before closing
 LINGER_BYTES: Final = 65_536
 HELD_BYTES_MAX: Final = 65_536
 _HEAD_OF_RESPONSE: Final = b"HTTP/1.1 "
@@ -48,8 +47,8 @@ _HEAD_OF_INTERIM: Final = b"HTTP/1.1 1"
 class HypercornServer:
     """Serves HTTP connections with Hypercorn.
 
-    It gets the connections that the minimal server in `fast_path` cannot handle, or all of them if that server is
-    turned off.
+    It gets the requests that the minimal server in `fast_path` cannot handle, or all of them if that server is turned
+    off.
     """
 
     def __init__(
@@ -57,7 +56,10 @@ class HypercornServer:
         services: Services,
         openings: HandshakeDetector | None = None,
         protocols: Mapping[str, AnySocketProtocol] | None = None,
+        is_simple: Callable[[bytes], bool] = lambda request: False,
     ) -> None:
+        """Create the server. `is_simple` tells from a request's bytes whether the fast path can serve it."""
+        self._is_simple = is_simple
         protocols = protocols or {}
         self._services = services
         self._protocols = protocols
@@ -73,7 +75,8 @@ class HypercornServer:
     async def serve(self, stream: ClientStream, first: bytes, address: str) -> bytes:
         """Serve a connection with Hypercorn. `first` holds the bytes of its next request that were already read.
 
-        Returns b"" when the connection has ended, or the bytes of a WebSocket handshake that the caller must serve.
+        Returns b"" when the connection has ended, or else its unprocessed bytes, which the caller must serve. They
+        start with a WebSocket handshake or a simple request.
         """
         connection = Connection(
             self._services, self._app, self._config, self._worker, stream, first, address, self._kind_of
@@ -89,9 +92,9 @@ class HypercornServer:
         invalid or must be tunnelled to the leader are.
         """
         path = self._detector.path_of(request)
-        if path is None:
-            return Kind.HTTP
         services = self._services
+        if path is None:
+            return Kind.SIMPLE if services.context.settings.fast_path and self._is_simple(request) else Kind.HTTP
         if services.context.settings.fast_path or (self._protocols[path].proxied and not services.leadership.leads):
             return Kind.HAND_OVER
         head, end, _ = request.partition(END_OF_HEAD)
@@ -185,8 +188,8 @@ class Connection(TCPServer):
         )
         try:
             await super()._read_data()
-        except HandOver as handshake:
-            self.handed_over = handshake.data
+        except HandOver as request:
+            self.handed_over = request.data
         finally:
             self._read_all.set()
             await self.idle_task.stop()

@@ -7,10 +7,12 @@ could do no more than any unauthenticated client.
 
 from __future__ import annotations
 
+from http import HTTPStatus
 from ipaddress import IPv6Address
 from typing import Final
 from urllib.parse import urlsplit
 
+from api.http.messages import HttpRequest, HttpResponse
 from api.services import Services
 
 _IMPLIED_PORTS: Final = {"http": 80, "https": 443}
@@ -58,6 +60,12 @@ def cors_headers(services: Services, origin: str, host: str) -> dict[str, str]:
         "Access-Control-Max-Age": "600",
         "Vary": "Origin",
     }
+
+
+def preflight_response(services: Services, request: HttpRequest) -> HttpResponse:
+    """Answer the OPTIONS request with which a browser asks whether a page may call this node."""
+    headers = cors_headers(services, request.origin or "", request.host)
+    return HttpResponse(HTTPStatus.NO_CONTENT.value, headers, b"")
 
 
 def page_policy(services: Services) -> str:

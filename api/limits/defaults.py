@@ -22,6 +22,7 @@ HOLDERS_AT_LEAST: Final = 40  # users guaranteed to fit on a full node: each kee
 KEEP_ALIVE_S: Final = 30.0  # idle timeout of a REST connection
 BODY_TIMEOUT_S: Final = 15.0
 SEND_TIMEOUT_S: Final = 5.0  # per write to a REST client
+LINGER_S: Final = 1.0  # how long unwanted input is drained before a REST connection closes
 RETRY_MS: Final = 100
 BURST_S: Final = 2.0  # a bucket holds this many seconds' worth of tokens
 CANCELS_PER_ORDER: Final = 2  # every order can be modified and cancelled, even at the full order rate

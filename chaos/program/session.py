@@ -238,7 +238,7 @@ async def _load_http_servers(harness: Harness) -> None:
 
     async def ask(url: str) -> None:
         with suppress(httpx.HTTPError):
-            await http.get(f"{url}/api/%20")  # the fast path does not decode a URL
+            await http.get(f"{url}/api/%20")  # the fast path does not decode a path
 
     transport = httpx.AsyncHTTPTransport(local_address=OWN_SOURCE)
     http = httpx.AsyncClient(transport=transport, trust_env=False, timeout=SETUP_TIMEOUT_S)

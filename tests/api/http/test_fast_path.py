@@ -215,7 +215,7 @@ async def test_shutdown_closes_idle_connections(tmp_path: Path) -> None:
         b"GET  /livez HTTP/1.1\r\nHost: a",
         b"GET http://a/livez HTTP/1.1\r\nHost: a",
         b"GET /li%76ez HTTP/1.1\r\nHost: a",
-        b"GET /livez?a=b+c HTTP/1.1\r\nHost: a",
+        b"GET /livez?a=%ff HTTP/1.1\r\nHost: a",
         b"GET /livez HTTP/1.1\r\nHost: a\r\nHost: b",
         b"GET /livez HTTP/1.1\r\nHost: a\r\n folded",
         b"GET /livez HTTP/1.1\r\nHost: a\r\nX: b\nContent-Length: 3",
@@ -224,8 +224,8 @@ async def test_shutdown_closes_idle_connections(tmp_path: Path) -> None:
         b"POST /livez HTTP/1.1\r\nHost: a\r\nContent-Length: +3",
         b"POST /livez HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\nTransfer-Encoding: chunked",
         b"POST /livez HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\nExpect: 100-continue",
-        b"GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close",
-        b"GET /livez HTTP/1.1\r\nHost: a\r\nUpgrade: h2c",
+        b"GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close, X-Hop",
+        b"GET /livez HTTP/1.1\r\nHost: a\r\nUpgrade: websocket",
         "GET /livez HTTP/1.1\r\nHost: ä".encode(),
         b"\x16\x03\x01",
     ],
@@ -236,9 +236,8 @@ def test_unusual_requests_are_left_to_hypercorn(head: bytes) -> None:
 
 def test_a_simple_head_is_parsed() -> None:
     head = read_head(b"POST /api/order/submit?dry_run=true HTTP/1.1\r\nhost: a\r\nContent-Length:  12 \r\nX-A:")
-    assert head == Head(
-        "POST", "/api/order/submit", "dry_run=true", {"host": "a", "content-length": "12", "x-a": ""}, 12
-    )
+    headers = {"host": "a", "content-length": "12", "x-a": ""}
+    assert head == Head("POST", "/api/order/submit", "dry_run=true", headers, 12, {"dry_run": "true"})
 
 
 def test_the_router_finds_the_same_routes_as_quart() -> None:
