@@ -32,7 +32,7 @@ KEEPING: Final = {
     OURS: ["accept: application/json"],
     "requests": [
         "User-Agent: python-requests/2.34.2",
-        "Accept-Encoding: gzip, deflate, zstd",
+        "Accept-Encoding: gzip, deflate",
         "Accept: */*",
         "Connection: keep-alive",
     ],
@@ -48,12 +48,24 @@ KEEPING: Final = {
     "Java's HttpClient": [
         "Connection: Upgrade, HTTP2-Settings",
         "Content-Length: 0",
-        "HTTP2-Settings: AAEAAEAAAAIAAAABAAMAAABkAAQBAAAAAAUAAEAA",
+        "HTTP2-Settings: AAEAAEAAAAIAAAAAAAMAAAAAAAQBAAAAAAUAAEAAAAYABgAA",
         "Upgrade: h2c",
         "User-Agent: Java-http-client/17.0.15",
     ],
     "Chromium": [
         "Connection: keep-alive",
+        'sec-ch-ua-platform: "Linux"',
+        "User-Agent: Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) HeadlessChrome/156.0.0.0 "
+        "Safari/537.36",
+        'sec-ch-ua: "Not:A-Brand";v="8", "Chromium";v="156"',
+        "sec-ch-ua-mobile: ?0",
+        "Accept: */*",
+        "Sec-Fetch-Site: same-origin",
+        "Sec-Fetch-Mode: cors",
+        "Sec-Fetch-Dest: empty",
+        "Referer: http://127.0.0.1:8101/",
+        "Accept-Encoding: gzip, deflate, br, zstd",
+        "Accept-Language: en-US,en;q=0.9",
     ],
 }
 URLLIB: Final = ["Accept-Encoding: identity", "User-Agent: Python-urllib/3.11", "Connection: close"]

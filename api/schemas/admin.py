@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal
+from typing import Annotated, Final, Literal
 
 from msgspec import Meta, field
 
@@ -25,6 +25,9 @@ from node.terms.decimals import Exact
 
 RoleName = Literal["Admin", "RiskManager", "Settlement", "Trader", "Analyst", "ReadOnly"]
 ScopeName = Literal["read", "trade", "withdraw"]
+DEFAULT_SCOPES: Final[list[ScopeName]] = ["read", "trade"]
+# Unless the schema has the default, a generated Java client sends an empty list.
+Scopes = Annotated[list[ScopeName], Meta(max_length=3, extra_json_schema={"default": DEFAULT_SCOPES})]
 FreezeName = Literal["trading", "withdraw", "full"]
 RiskLevelName = Literal["normal", "elevated", "high", "critical", "liquidation"]
 PhaseName = Literal["closed", "pre_open", "auction_order", "auction_no_cancel", "auction_match", "continuous", "break"]
@@ -112,7 +115,7 @@ class CreateKey(Body, frozen=True, kw_only=True):
 
     name: Id  # A name for the key.
     # What the key may do, within its user's roles; by default `read` and `trade`.
-    scopes: Annotated[list[ScopeName], Meta(max_length=3)] = field(default_factory=lambda: ["read", "trade"])
+    scopes: Scopes = field(default_factory=DEFAULT_SCOPES.copy)
     days: Annotated[int, Meta(ge=0, le=3_650)] = 0  # The key's lifetime in days. 0: no limit.
     expires_ns: Nanoseconds = 0  # When the key expires, in nanoseconds since 1970, in place of `days`.
     # The IP addresses or networks that may use the key; by default any.

@@ -21,6 +21,7 @@ from api.schemas.trading import UNITS_MAX, Query, Units
 from api.spec.common_fields import IN_PATHS
 from api.spec.examples import example_of
 from api.spec.field_texts import describe
+from api.spec.portable import DECIMAL, merged, portable, query_parameter
 from api.spec.required_fields import RECEIPT, always, whole_kinds
 from api.spec.response_types import response_types
 from api.spec.subjects import SUBJECTS, subject_of
@@ -147,19 +148,26 @@ def _response_schemas(components: dict[str, Any]) -> dict[tuple[str, str], dict[
     kinds = [kind for kinds in declared.values() for kind in kinds]
     schemas, described = msgspec.json.schema_components(kinds, schema_hook=_schema_of, ref_template=REFERENCE)
     _mark_required(described, kinds)
-    described = {name: _as_numbers(schema) for name, schema in described.items()}
+    described = {name: portable(schema) for name, schema in described.items()}
     describe(described, kinds)
     taken = {name: f"{name}Answer" for name, schema in described.items() if components.get(name, schema) != schema}
     renamed = {REFERENCE.format(name=name): REFERENCE.format(name=new) for name, new in taken.items()}
     for name, schema in described.items():
         new = taken.get(name, name)
         components[new] = _referring(schema | {"title": new}, renamed)
-    left = iter(_referring(_as_numbers(schema), renamed) for schema in schemas)
+    left = iter(_referring(portable(schema), renamed) for schema in schemas)
     found: dict[tuple[str, str], dict[str, Any]] = {}
     for route, types in declared.items():
         each = [next(left) for _ in types]
-        found[route] = each[0] if len(each) == 1 else {"anyOf": each}
+        found[route] = each[0] if len(each) == 1 else _either(components, *each)
     return found
+
+
+def _either(components: dict[str, Any], first: dict[str, Any], second: dict[str, Any]) -> dict[str, Any]:
+    """Take references to the two types that a response can have, and return a reference to one that covers both."""
+    schema = merged(*(components[choice["$ref"].rpartition("/")[2]] for choice in (first, second)))
+    components[schema["title"]] = schema | {"if": first, "else": second}  # `anyOf` for validators only
+    return {"$ref": REFERENCE.format(name=schema["title"])}
 
 
 def _referring(schema: Any, renamed: dict[str, str]) -> Any:
@@ -242,7 +250,7 @@ def _query_parameters(route: Route, components: dict[str, Any]) -> list[dict[str
             "in": "query",
             "required": name in required,
             "description": property_.get("description", ""),
-            "schema": {key: value for key, value in property_.items() if key not in ("description", "examples")},
+            "schema": query_parameter(property_),
         }
         for name, property_ in schema["properties"].items()
     ]
@@ -291,7 +299,7 @@ _EXAMPLES: Final[dict[str, Any]] = {
 def _success(route: Route, data: dict[str, Any]) -> dict[str, Any]:
     if route.produces != "application/json":
         return {"description": "The document.", "content": {kind: {} for kind in route.produces.split(", ")}}
-    properties: dict[str, Any] = {"success": {"const": True}, "data": data, "error": NULL}
+    properties: dict[str, Any] = {"success": {"type": "boolean", "const": True}, "data": data, "error": NULL}
     required = ["success", "data", "error"]
     if route.access is Access.WRITE:
         receipt = {"anyOf": [{"$ref": REFERENCE.format(name=Receipt.__name__)}, {"type": "null"}]}
@@ -305,7 +313,7 @@ def _failure() -> dict[str, Any]:
     return {
         "type": "object",
         "properties": {
-            "success": {"const": False},
+            "success": {"type": "boolean", "const": False},
             "data": NULL,
             "error": {"$ref": REFERENCE.format(name=ErrorBody.__name__)},
             "request_id": {"type": "string"},
@@ -377,7 +385,7 @@ def _components(kinds: Sequence[Any], data: Sequence[Any] = ()) -> dict[str, Any
     for name in ("SubmitOrder", "OrderTerms", "PlaceConditional", "CancelAll", "BracketOrder"):
         if name in components:  # use a product code as the example, because it never expires
             components[name]["properties"]["instrument_id"]["examples"] = ["cu"]
-    components = {name: _as_numbers(schema) for name, schema in components.items()}
+    components = {name: portable(schema) for name, schema in components.items()}
     describe(components, [*kinds, *data])
     return components
 
@@ -397,39 +405,19 @@ def _mark_required(components: dict[str, Any], data: Sequence[Any]) -> None:
             schema["properties"][name].pop("default", None)
 
 
-def _as_numbers(schema: Any) -> Any:
-    """Adjust a JSON schema so that decimals are numbers, as the API encodes them, and pairs are arrays of two items.
-
-    msgspec would describe decimals as strings. Client generators need `items`, and do little with `prefixItems`.
-    Only arrays whose values differ in type keep `prefixItems`, such as the compact (packed) WebSocket messages.
-    """
-    if isinstance(schema, dict):
-        if schema.get("format") == "decimal":
-            return {"type": "number"} | {key: value for key, value in schema.items() if key == "examples"}
-        if len({msgspec.json.encode(each) for each in schema.get("prefixItems", ())}) == 1:
-            rest = {key: value for key, value in schema.items() if key != "prefixItems"}
-            return _as_numbers(rest | {"items": schema["prefixItems"][0]})
-        if schema.get("type") == "array":
-            schema = schema | {"items": schema.get("items") or {}}  # a tuple has false, and also `maxItems`
-        return {key: _as_numbers(value) for key, value in schema.items()}
-    return [_as_numbers(value) for value in schema] if isinstance(schema, list) else schema
-
-
 def _schema_of(kind: type) -> dict[str, Any]:
     """Return the JSON schema of a custom type."""
     if kind is Units:
         most = UNITS_MAX // MONEY_SCALE
         # No multipleOf: a validator that uses floats would reject 0.0003.
-        return {
-            "type": "number",
+        return DECIMAL | {
             "minimum": -most,
             "maximum": most,
             "description": "An exact decimal with at most four places.",
         }
     if kind is Exact:
-        return {
-            "type": "number",
-            "description": "An exact decimal. A value that the exchange cannot store exactly is rejected.",
+        return DECIMAL | {
+            "description": "An exact decimal. A value that the exchange cannot store exactly is rejected."
         }
     raise NotImplementedError(kind)  # msgspec expects this from a hook that does not know the type
 
@@ -443,14 +431,14 @@ codes.
 
 **The leader** serves requests. Other nodes forward them, or return 421 with its address. `GET /api/cluster` names it.
 
-**Retries.** A write may carry an idempotency key (`client_order_id` or `request_id`). A retry with the same key returns
-the original result, even after a failover.
+**Retries.** If a route lists `client_order_id` or `request_id`, that is an idempotency key. A retry with the same key
+returns the original result, even after a failover. Other routes reject these fields.
 
 **Units.** Prices, money and ratios are exact decimals. Money is in yuan, volumes are in lots, and a rate of 0.12 is
 12%. Times are integer nanoseconds, which JavaScript rounds; use `big_integers=text` to get strings for `BigInt`.
 
-**Paging.** Lists take `page` and `page_size`, and return `total`. If a page has a `next_cursor`, pass that as `cursor`
-instead of counting pages.
+**Paging.** Most long lists take `page` and `page_size`, and return `total`. If a page has a `next_cursor`, pass that as
+`cursor` instead of counting pages. Each route lists the parameters that it takes, and rejects others.
 """
 _BEARER: Final = "The `token` from `POST /api/auth/login`, or an API key. A key can read and trade, but not administer."
 _SOCKET_DESCRIPTION: Final = (

@@ -11,6 +11,7 @@ import msgspec
 from api import rest
 from api.rest.route import Access
 from api.spec.openapi import rest_document, socket_document
+from node.exchange.types import Role
 from tests.api.exchange import Node, client
 from tests.api.openapi_check import DOCUMENTS
 
@@ -60,6 +61,81 @@ def test_both_documents_avoid_what_validators_and_generators_reject() -> None:
     assert described["servers"]
     assert all("security" in operation for path in described["paths"].values() for operation in path.values())
     assert urlsplit(sockets["info"]["externalDocs"]["url"]).netloc == sockets["servers"]["node"]["host"]
+
+
+def nested(value):
+    """Yield every object within a JSON value."""
+    if isinstance(value, dict):
+        yield value
+        value = list(value.values())
+    if isinstance(value, list):
+        for item in value:
+            yield from nested(item)
+
+
+def numeric_schemas(value):
+    return [schema for schema in nested(value) if schema.get("type") in ("integer", "number")]
+
+
+def test_every_number_has_a_format_that_holds_its_values() -> None:
+    """Without a format, a generated Java client reads a time in nanoseconds into 32 bits."""
+    for data in (rest_document(rest.ROUTES), socket_document(URL)):
+        schemas = numeric_schemas(msgspec.json.decode(data))
+        assert len(schemas) > 100
+        for schema in schemas:
+            if schema["type"] == "number":
+                assert schema["format"] in ("decimal", "double"), schema
+            elif schema["format"] == "int32":
+                assert -(2**31) <= schema["minimum"] <= schema["maximum"] < 2**31, schema
+            else:
+                assert schema["format"] == "int64", schema
+                assert schema.get("maximum", 0) < 2**63, schema
+
+
+def test_money_is_a_decimal_and_a_time_has_64_bits() -> None:
+    schemas = msgspec.json.decode(rest_document(rest.ROUTES))["components"]["schemas"]
+    for kind, field, expected in (
+        ("Account", "balance", "decimal"),
+        ("SubmitOrder", "price", "decimal"),
+        ("ModifyProduct", "margin_rate", "decimal"),
+        ("Receipt", "ts_ns", "int64"),
+        ("QueryResult", "elapsed_ms", "double"),
+    ):
+        assert [schema["format"] for schema in numeric_schemas(schemas[kind]["properties"][field])] == [expected]
+
+
+def test_the_document_avoids_unions_that_generated_clients_get_wrong() -> None:
+    """Java reads a union of objects as its first member, and cannot compile a union's default or put one in a URL."""
+    document = msgspec.json.decode(rest_document(rest.ROUTES))
+    schemas = document["components"]["schemas"]
+    for schema in nested(document):
+        choices = [choice for choice in schema.get("anyOf", ()) if choice != {"type": "null"}]
+        if len(choices) > 1 and not all("enum" in choice for choice in choices):
+            assert "default" not in schema and not any("$ref" in choice for choice in choices), schema
+        if schema.get("in") == "query":
+            assert sum(choice.get("type") not in (None, "null") for choice in schema["schema"].get("anyOf", ())) <= 1
+    either = schemas["OrderResultOrDryRun"]
+    assert {"order_id", "margin"} <= either["properties"].keys() - set(either["required"])
+    assert "default" not in either["properties"]["dry_run"]
+
+
+def test_an_optional_list_in_a_request_declares_its_default() -> None:
+    """Otherwise a generated Java client sends an empty list, which gave an API key no right to trade."""
+    schemas = msgspec.json.decode(rest_document(rest.ROUTES))["components"]["schemas"]
+    for kind, schema in schemas.items():
+        if schema.get("additionalProperties") is False:
+            for name, field in schema["properties"].items():
+                if field.get("type") == "array" and name not in schema["required"]:
+                    assert "default" in field, f"{kind}.{name}"
+    assert schemas["CreateKey"]["properties"]["scopes"]["default"] == ["read", "trade"]
+
+
+async def test_null_stands_for_an_optional_body(node: Node) -> None:
+    admin, _ = await node.add_trader("boss", role=Role.ADMIN)
+    alice, _ = await node.add_trader("alice")
+    async with client(node, admin) as http:
+        assert (await http.post(f"/admin/users/{alice}/freeze", content=b"null")).json()["data"]["status"] == "frozen"
+        assert (await http.post("/admin/users", content=b"null")).status_code == 400
 
 
 async def test_every_route_documents_its_input_and_permissions(node: Node) -> None:
