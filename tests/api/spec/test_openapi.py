@@ -187,6 +187,7 @@ async def test_the_docs_page_needs_no_other_host(node: Node) -> None:
 OPEN = {
     "ErrorBody.details",
     "QueryResult.data",
+    "QueryResultOrMifi.data",
     "LoggedCommand.fields",
     "Decision.details",
     "Decision.values",
