@@ -46,7 +46,6 @@ log = logging.getLogger(__name__)
 REQUEST_ID_MAX: Final = 64
 CLUSTER_STATUS: Final = "/api/cluster"  # `?node=NAME` forwards it to that member
 TRANSFER: Final = "/admin/cluster/transfer"
-_NO_BODY: Final = (b"", b"null")  # a generated Java client sends `null` for an optional body
 TLS_ONLY_S: Final = 30 * 24 * 3600  # HSTS max-age
 DATA_POLICY: Final = "default-src 'none'; frame-ancestors 'none'; base-uri 'none'"  # for everything but pages
 PAGE_POLICY: Final = (
@@ -262,7 +261,7 @@ async def _serve(
     if caller is not None:
         mark_known("" if isinstance(caller, str) else caller.user_id)
     principal, member = (None, caller) if isinstance(caller, str) else (caller, "")
-    sent = b"{}" if request.body in _NO_BODY and route.takes_empty_body() else request.body
+    sent = request.body or (b"{}" if route.takes_empty_body() else b"")
     body = route.read_body(sent) if route.read_body is not None else None
     history_pages.begin_request(principal)
     if route.access is Access.READ:  # the response reflects at least this index

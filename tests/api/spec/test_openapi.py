@@ -11,7 +11,6 @@ import msgspec
 from api import rest
 from api.rest.route import Access
 from api.spec.openapi import rest_document, socket_document
-from node.exchange.types import Role
 from tests.api.exchange import Node, client
 from tests.api.openapi_check import DOCUMENTS
 
@@ -128,14 +127,6 @@ def test_an_optional_list_in_a_request_declares_its_default() -> None:
                 if field.get("type") == "array" and name not in schema["required"]:
                     assert "default" in field, f"{kind}.{name}"
     assert schemas["CreateKey"]["properties"]["scopes"]["default"] == ["read", "trade"]
-
-
-async def test_null_stands_for_an_optional_body(node: Node) -> None:
-    admin, _ = await node.add_trader("boss", role=Role.ADMIN)
-    alice, _ = await node.add_trader("alice")
-    async with client(node, admin) as http:
-        assert (await http.post(f"/admin/users/{alice}/freeze", content=b"null")).json()["data"]["status"] == "frozen"
-        assert (await http.post("/admin/users", content=b"null")).status_code == 400
 
 
 async def test_every_route_documents_its_input_and_permissions(node: Node) -> None:
