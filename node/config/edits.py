@@ -14,11 +14,13 @@ from typing import Final, NamedTuple
 from msgspec.structs import asdict, fields, replace
 
 from api.commands.admin import current_terms
+from api.render.admin import term_value
 from node.config.loader import ClusterConfig
 from node.exchange.commands import Terms
 from node.exchange.contracts.instruments import Instrument, Venue
 from node.exchange.contracts.listing import ENDED
 from node.exchange.contracts.product_changes import PRODUCT_TERMS, SESSIONS
+from node.exchange.contracts.products import changes_of
 from node.exchange.levels.rules import NEWEST
 from node.exchange.machine import Machine
 from node.exchange.types import RATE_SCALE
@@ -32,6 +34,7 @@ from node.terms.whole_market import extended
 Table = ContractsConfig | InstrumentConfig
 
 BAND: Final = "price_band_rate"
+LATER_MONTHS: Final = ""  # as a `Difference.instrument_id`: the change that is stored for the product
 FIXED_KEYS: Final = frozenset(("pre_settlement", "product", "margin_rule"))  # no command changes them for a product
 # A played contract takes these from its recording.
 RECORDED_KEYS: Final = frozenset(
@@ -102,6 +105,39 @@ def wanted_terms(config: ClusterConfig, machine: Machine, table: Table, today: d
     return {month.instrument_id: month.command() for month in months if month.instrument_id not in own_tables}
 
 
+def product_terms(config: ClusterConfig, machine: Machine, product_id: str, today: date) -> Terms | None:
+    """Return the terms that the file gives the new months of EXCHANGE.product, or None if it lists none."""
+    if machine.playback.recorded_time:
+        return None
+    tables = extended(config.contracts, config.products) if config.products.applies_to(machine) else config.contracts
+    for table in tables:
+        if f"{table.exchange}.{table.product}" == product_id:
+            *_, last_month = table.traded(today, config.holidays)
+            return table.instrument(last_month).command()
+    return None
+
+
+def stored_values(machine: Machine, name: str) -> dict[str, str]:
+    """Return the terms that administrators have set for EXCHANGE.product, as text. Its later months inherit them."""
+    months = [month for month in listed_contracts(machine, name) if month.product_key == name]
+    if not months:
+        return {}
+    stored = changes_of(months[0])
+    values = {term: _text(term_value(term, value)) for term, value in stored.terms}
+    if stored.sessions:
+        values[SESSIONS] = stored.sessions
+    return values
+
+
+def overridden(stored: Mapping[str, str], terms: Terms, keys: Collection[str]) -> Iterator[Difference]:
+    """Yield the terms behind `keys` that later months would take from a product's `stored` values, not from `terms`."""
+    wanted = _values(terms, band_rate=0)
+    for key in sorted(keys):
+        for term in _TERMS_OF_KEY.get(key, (key,)):
+            if term in stored and stored[term] != wanted[term]:
+                yield Difference(LATER_MONTHS, key, term, stored[term], wanted[term])
+
+
 def differences(instrument: Instrument, table: Table, terms: Terms, keys: Collection[str]) -> Iterator[Difference]:
     """Yield the terms behind `keys` in which a contract differs from `terms`, which come from its table."""
     band = table.band() if isinstance(table, InstrumentConfig) else None
@@ -119,22 +155,31 @@ def listed_values(instrument: Instrument) -> dict[str, str]:
     return _values(replace(instrument.terms, **ordinary), instrument.band_rate)
 
 
-def warning(name: str, found: Collection[Difference], months: Collection[str] = ()) -> str:
+def warning(name: str, found: Collection[Difference], *, whole_product: bool = False) -> str:
     """Return the warning about one table, with the commands that apply its edits.
 
-    One command changes the whole product if all of its listed `months` need the same change.
+    With `whole_product`, one command sets all terms that a product has, so that later months follow too. Otherwise each
+    month has its own command, and a value that is stored for the product is reset.
     """
     keys = sorted({one.key for one in found})
     changes: dict[str, dict[str, str]] = {}
-    for one in found:
-        changes.setdefault(one.instrument_id, {})[one.term] = one.wanted
-    shared = next(iter(changes.values()))
-    if changes == dict.fromkeys(months, shared) and shared.keys() <= {*PRODUCT_TERMS, SESSIONS}:
-        changes = {name: shared}
+    resets: dict[str, str] = {}
+    for difference in found:
+        if whole_product and difference.term in (*PRODUCT_TERMS, SESSIONS):
+            changes.setdefault(name, {})[difference.term] = difference.wanted
+        elif difference.instrument_id == LATER_MONTHS:
+            resets[difference.term] = f"--reset {difference.term}"
+        else:
+            changes.setdefault(difference.instrument_id, {})[difference.term] = difference.wanted
     commands = [command for instrument_id, terms in changes.items() for command in _commands(instrument_id, terms)]
+    if resets:
+        commands.append(f"qaexchange market modify {name} {' '.join(resets.values())} --as admin")
+    problem = "listed contracts keep their terms"
+    if all(difference.instrument_id == LATER_MONTHS for difference in found):
+        problem = "later months inherit an administrator's change instead"
     when = " (a new tick or multiplier needs a contract without positions or trades today)"
     return (
-        f"cluster.toml changes {', '.join(keys)} of {name}, but listed contracts keep their terms. To apply the change"
+        f"cluster.toml changes {', '.join(keys)} of {name}, but {problem}. To apply the change"
         f"{when if {'price_tick', 'volume_multiple'} & set(keys) else ''}, run `{' && '.join(commands)}`"
     )
 

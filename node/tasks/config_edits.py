@@ -22,10 +22,12 @@ from consensus.ticks import next_tick
 from node.config import edits
 from node.config.edits import Difference, Table
 from node.config.loader import ClusterConfig
+from node.exchange.commands import Terms
 from node.exchange.contracts.listing import ENDED
 from node.exchange.machine import Machine
 from node.runtime.clock import Clock
 from node.tasks.rollover import holidays_of, trading_day
+from node.terms.contracts import ContractsConfig
 from node.terms.products import shipped
 from node.terms.whole_market import ProductsConfig
 from storage import files
@@ -79,6 +81,10 @@ class ConfigEdits:
     def warnings(self) -> list[str]:
         return self._warnings[:WARNINGS_MAX]
 
+    def configured_terms(self, product_id: str) -> Terms | None:
+        """Return the terms that the file gives the new months of EXCHANGE.product, or None if it lists none."""
+        return edits.product_terms(self._config, self._machine, product_id, self._today())
+
     async def run(self, replica: Replica) -> None:
         await replica.wait_ready()
         await self.compare()
@@ -104,8 +110,15 @@ class ConfigEdits:
 
     async def refresh(self) -> None:
         """Drop the warnings about terms that have changed, contracts that have ended and holidays that were added."""
-        for found in self._now.pending.values():
-            for instrument_id in {one.instrument_id for one in found}:
+        for name, found in self._now.pending.items():
+            if any(one.instrument_id == edits.LATER_MONTHS for one in found):
+                stored = edits.stored_values(self._machine, name)
+                found[:] = [
+                    one
+                    for one in found
+                    if one.instrument_id != edits.LATER_MONTHS or stored.get(one.term) == one.listed
+                ]
+            for instrument_id in {one.instrument_id for one in found} - {edits.LATER_MONTHS}:
                 instrument = self._machine.instruments[instrument_id]
                 # A product's change may reach only the ordinary values, which the schedule keeps.
                 version = instrument.version, instrument.band_rate, instrument.status, instrument.schedule
@@ -152,6 +165,12 @@ class ConfigEdits:
             if last or not getattr(instrument.terms, "by", ""):
                 differences = edits.differences(instrument, table, terms, keys)
                 found += [one for one in differences if one.key in edited or one in earlier]
+        stored = edits.stored_values(machine, name)
+        if last is None:  # the same holds for a product's terms
+            found = [one for one in found if one.term not in stored]
+        elif wanted and isinstance(table, ContractsConfig):
+            *_, last_month = wanted.values()
+            found += [one for one in edits.overridden(stored, last_month, keys) if one.key in edited or one in earlier]
         self._now.pending[name] = [one for one in found if one.has_command]
         if fixed := sorted({one.key for one in found if not one.has_command}):
             self._notice(f"{', '.join(fixed)} of {name}")
@@ -209,8 +228,7 @@ class ConfigEdits:
     def _describe(self) -> Iterator[str]:
         for name, found in self._now.pending.items():
             if found:
-                months = edits.listed_contracts(self._machine, name) if self._machine.rules.has_products else []
-                yield edits.warning(name, found, [month.instrument_id for month in months])
+                yield edits.warning(name, found, whole_product=self._decides_all_months(name))
         for edit, contracts in self._left_over.items():
             if listed := [one for one in contracts if self._machine.instruments[one].status not in ENDED]:
                 commands = " && ".join(f"qaexchange market delist {one} --as admin" for one in listed)
@@ -225,6 +243,12 @@ class ConfigEdits:
                     f"cluster.toml changes [market] {key}, but the exchange still trades on {min(days)}. "
                     f"To apply the change, run `qaexchange market holidays{file} --as admin`"
                 )
+
+    def _decides_all_months(self, name: str) -> bool:
+        """Return True if a product's command can apply a table's edits. It would overwrite a month's own table."""
+        if not self._machine.rules.has_products or not isinstance(self._tables[name], ContractsConfig):
+            return False
+        return not any(month.instrument_id in self._tables for month in edits.listed_contracts(self._machine, name))
 
     def _known_holidays(self) -> list[frozenset[date]]:
         return [holidays_of(calendar) for calendar in self._machine.calendars.values()]

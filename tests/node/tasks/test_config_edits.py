@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from api.commands.admin import modify_instrument
 from api.commands.products import modify_product
@@ -15,6 +16,7 @@ from node.cli.markets.market import _terms
 from node.config import default
 from node.config.loader import config_of
 from node.exchange.commands import AdvanceClock, SetPriceBand, SetSchedule
+from node.exchange.commands import ModifyProduct as ProductCommand
 from node.exchange.levels.rules import NEWEST
 from node.security import certificates
 from node.tasks.bootstrap import raise_rules_commands
@@ -53,6 +55,20 @@ class Node(Exchange):
         body = msgspec.convert(_terms(terms), ModifyInstrument, dec_hook=lambda kind, value: kind(value))
         self.enter(modify_instrument(SimpleNamespace(user_id="U1"), self.machine.instruments[instrument_id], body))
 
+    async def follow(self, warning):
+        """Run the commands that a warning gives."""
+        for name, *options in map(shlex.split, re.findall(r"market modify (.*?) --as admin", warning)):
+            if options[0] == "--reset":
+                self.enter(ProductCommand(name, [], reset=options[1::2]))
+            else:
+                self.modify(name, *options[1::2])
+        await self.task.refresh()
+
+    def margins(self):
+        """Return the long margin of each listed month, and of one that is listed now, in percent."""
+        self.enter(replace(self.task.configured_terms("SHFE.cu"), instrument_id="SHFE.cu2812"))
+        return {name: month.terms.margin_long_rate // 10**7 for name, month in self.machine.instruments.items()}
+
 
 @pytest.fixture
 def node(tmp_path):
@@ -73,9 +89,7 @@ async def test_an_edit_is_reported_until_its_command_is_run(node, edit):
     (warning,) = await node.start(COPPER + edit)
     assert f"{edit.split()[0]} of SHFE.cu" in warning
     assert await node.start(COPPER + edit) == [warning]
-    for words in map(shlex.split, re.findall(r"market modify (.*?) --as admin", warning)):
-        node.modify(words[0], *words[2::2])
-    await node.task.refresh()
+    await node.follow(warning)
     assert node.task.warnings() == []
     assert await node.start(COPPER + edit) == []
     assert len(await node.start(COPPER)) == 1, "removing the key is an edit too"
@@ -177,3 +191,44 @@ async def test_a_products_change_ends_the_warning_of_a_month_whose_schedule_is_s
     node.modify("SHFE.cu", "margin_long_rate=0.15")
     await node.task.refresh()
     assert node.task.warnings() == []
+
+
+async def test_the_advice_reaches_later_months_although_one_month_already_has_the_value(node):
+    await node.start(COPPER)
+    node.modify("SHFE.cu", "margin_long_rate=0.12")
+    node.enter(SetSchedule("SHFE.cu2701", [(2026_12_01, 15 * 10**7, 0, 0)]))
+    (warning,) = await node.start(COPPER + "margin_long_rate = 0.15")
+    await node.follow(warning)
+    assert node.task.warnings() == []
+    assert set(node.margins().values()) == {15}
+
+
+async def test_the_warning_lasts_while_a_products_change_overrides_the_edit(node):
+    await node.start(COPPER)
+    node.modify("SHFE.cu", "margin_long_rate=0.12")
+    for month in ("SHFE.cu2701", "SHFE.cu2702"):
+        node.modify(month, "margin_long_rate=0.15")
+    (warning,) = await node.start(COPPER + "margin_long_rate = 0.15")
+    assert "later months inherit" in warning
+    assert await node.start(COPPER + "margin_long_rate = 0.15") == [warning]
+    await node.follow(warning)
+    assert node.task.warnings() == []
+    assert set(node.margins().values()) == {15}
+
+
+async def test_the_advice_spares_a_month_with_its_own_table(node):
+    own = '[[instruments]]\ninstrument_id = "SHFE.cu2701"\nproduct = "cu"\npre_settlement = 70000\n'
+    await node.start(own + COPPER)
+    node.modify("SHFE.cu", "margin_long_rate=0.12")
+    node.modify("SHFE.cu2701", "margin_long_rate=0.3")
+    (warning,) = await node.start(own + COPPER + "margin_long_rate = 0.15")
+    await node.follow(warning)
+    assert node.task.warnings() == []
+    assert node.margins() == {"SHFE.cu2701": 30, "SHFE.cu2702": 15, "SHFE.cu2812": 15}
+
+
+async def test_a_products_change_is_not_reported_after_a_restore(node):
+    await node.start(COPPER + "volume_max = 9")
+    node.modify("SHFE.cu", "volume_max=20")
+    (node.config.node_dir("n1") / FILE).unlink()
+    assert await node.start(COPPER + "volume_max = 9") == []
