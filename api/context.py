@@ -29,6 +29,7 @@ from api.ports import (
 )
 from api.settings import ApiSettings, FundingSettings
 from api.supervisor import Supervisor
+from node.exchange.commands import Terms
 from node.exchange.machine import Machine
 from node.market.tape import Tape
 from qaexchange.bodies.admin.cluster import ScheduledBackups
@@ -106,3 +107,5 @@ class ApiContext:
     pause_warning: Callable[[], str] = field(default=str)  # names contracts whose stops have waited long for quotes
     # Called for each accepted connection, with whether the node was at its limit of connections.
     count_connection: Callable[[bool], None] = field(default=lambda _is_full: None)
+    # Returns the terms that `cluster.toml` gives the new months of EXCHANGE.product, or None if it lists none.
+    configured_terms: Callable[[str], Terms | None] = field(default=lambda _product_id: None)

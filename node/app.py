@@ -398,6 +398,7 @@ class Node:
             holiday_warning=lambda: self._rollover.calendar_warning(),
             settlement_overdue_s=lambda: self._settlement.overdue_s(),
             config_warnings=lambda: self._config_edits.warnings(),
+            configured_terms=lambda product_id: self._config_edits.configured_terms(product_id),
             settlement_warning=lambda: self._settlement.warning(),
             pause_warning=self._long_pauses.warning,
             margins_cover_a_day=config.market.margins_cover_a_day,

@@ -16,6 +16,7 @@ from api.schemas import products as schemas
 from node.exchange import commands
 from node.exchange.contracts import products
 from node.exchange.contracts.instruments import Instrument
+from node.exchange.contracts.product_changes import SESSIONS
 from node.exchange.machine import Machine
 from node.exchange.types import InstrumentStatus
 from node.terms.decimals import TermError, money_units, rate_units
@@ -29,8 +30,6 @@ def modify_product(
     """Build the command that changes the product of `month`. Raises Malformed, naming the invalid term."""
     given = given_terms(body)
     reset = list(dict.fromkeys(term for name in body.reset for term in term_names(name)))
-    if both := [name for name in reset if name in given]:
-        raise Malformed(f"reset: {both[0]} is also set by this request", zh=f"不能同时设置和重置 {both[0]}")
     sessions = given.pop("sessions", "")
     try:
         if sessions == BY_PRODUCT:
@@ -41,6 +40,17 @@ def modify_product(
     command = commands.ModifyProduct(month.product_key, terms, sessions, reset, principal.user_id)
     check_rules(partial(products.check_level, command), machine)
     return command
+
+
+def remaining_reset(command: commands.ModifyProduct) -> commands.ModifyProduct | None:
+    """Return the command that must follow one that both sets and resets a term, because the exchange stores every
+    value that is set.
+    """
+    given = {name for name, _ in command.terms}
+    if command.sessions:
+        given.add(SESSIONS)
+    reset = [name for name in command.reset if name in given]
+    return commands.ModifyProduct(command.product_id, [], "", reset, command.by) if reset else None
 
 
 def _stored(name: str, value: Any) -> int:

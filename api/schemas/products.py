@@ -21,7 +21,7 @@ ProductTerm = Literal[
 class ModifyProduct(ProductTerms, frozen=True, kw_only=True):
     """New terms for all months of a product, including those listed later. Omitted terms keep their values."""
 
-    # Terms that later months take from `cluster.toml` again. Listed months keep their values.
+    # Terms that later months take from `cluster.toml` again. Listed months keep them, unless the request sets them.
     reset: Annotated[list[ProductTerm], Meta(max_length=32)] = field(default_factory=list)
 
 

@@ -8,6 +8,7 @@ from api.commands import admin as admin_commands
 from api.commands import term_warnings
 from api.identity.permissions import P, any_of
 from api.queries import state as queries_state
+from api.queries import term_changes
 from api.render import objects as render
 from api.rest.market import InstrumentsQuery, list_instruments
 from api.rest.route import Call, Result, Route, read, write
@@ -73,7 +74,7 @@ async def create(call: Call) -> Result:
         if isinstance(result, Exception):
             raise result
     assert isinstance(results[0], Result)
-    return warned(results[0], warning)
+    return warned(results[0], warning, *term_warnings.about_fees(admin_commands.given_terms(call.body), terms))
 
 
 async def modify(call: Call) -> Result:
@@ -85,18 +86,22 @@ async def modify(call: Call) -> Result:
     terms = admin_commands.modify_instrument(call.principal, named, call.body)
     admin_commands.check_supported(call.context.machine, terms)
     warning = admin_commands.check_margin(call.context, terms, named.pre_settlement_ticks)
-    others = _about_change(call, named, terms)
+    others = about_change(call, named, terms)
     return warned(await call.submit(terms), warning, *others)
 
 
-def _about_change(call: Call, instrument: Instrument, terms: Terms) -> list[str]:
+def about_change(call: Call, instrument: Instrument, terms: Terms) -> list[str]:
+    """Return the warnings about the requested change of one month."""
     assert isinstance(terms, ModifyInstrument)
     try:
         in_force = checked_terms(call.context.machine, terms)
     except Refused:  # the command is still logged, so that the audit log records its rejection
         return []
     change = term_warnings.TermsChange(instrument.terms, terms, in_force)
-    return term_warnings.about_terms(admin_commands.given_terms(call.body), [change])
+    return [
+        *term_warnings.about_terms(admin_commands.given_terms(call.body), [change]),
+        *term_warnings.about_limits([term_changes.revise(instrument, in_force)]),
+    ]
 
 
 async def price_band(call: Call) -> Result:

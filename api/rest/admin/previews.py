@@ -5,29 +5,28 @@ Accounts are visited in batches (`api.queries.all_accounts`), so a large exchang
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from decimal import Decimal
 from typing import Any, Final
-
-from msgspec.structs import replace
 
 from api.commands import admin as admin_commands
 from api.commands import trading as trading_commands
 from api.errors import Refused
 from api.identity.permissions import P, any_of
 from api.queries import state as queries_state
+from api.queries import term_changes
 from api.queries.what_if import Effect, Ranking, Scenario, effect_on
 from api.render import admin as admin_views
 from api.render import objects as render
+from api.rest.admin.instruments import about_change, warned
 from api.rest.route import Access, Call, Result, Route
 from api.schemas import previews as schemas
 from api.schemas.trading import BodyReader, ReadQuery
 from node.exchange import rejects
 from node.exchange.codes import OPEN
-from node.exchange.commands import ModifyInstrument, SetRiskParameters, SetSettlementPrices, Terms
+from node.exchange.commands import ModifyInstrument, SetRiskParameters, SetSettlementPrices
 from node.exchange.contracts import listing
-from node.exchange.contracts.instruments import Instrument, day_limits
+from node.exchange.contracts.instruments import Instrument
 from node.exchange.funds import risk_monitor
 from node.exchange.funds.ledger import Account
 from node.exchange.machine import Machine
@@ -185,31 +184,30 @@ async def modify_instrument(call: Call) -> Result:
     old = queries_state.contract(machine, call.path["instrument_id"])
     command = admin_commands.modify_instrument(call.principal, old, call.body)
     assert isinstance(command, ModifyInstrument)
-    admin_commands.check_margin(call.context, command, old.pre_settlement_ticks)
+    thin = admin_commands.check_margin(call.context, command, old.pre_settlement_ticks)
     with exchange_checks(machine):
         terms = listing.checked_terms(machine, command)
-    return await of_terms(call, [(old, terms)])
+    warnings = about_change(call, old, command)
+    revision = term_changes.revise(old, terms)
+    return warned(await of_terms(call, [revision], revision), thin, *warnings)
 
 
-async def of_terms(call: Call, planned: Sequence[tuple[Instrument, Terms]]) -> Result:
-    """Return the preview of giving instruments new terms. It lists the old and new values of the first."""
-    changed, outside = [], 0
-    for old, terms in planned:
-        new = Instrument(replace(terms, pre_settlement_ticks=_reference_ticks(old, terms)), old.venue, old.rules)
-        new.book, new.holders, new.open_interest = old.book, old.holders, old.open_interest  # `day_limits` reads these
-        new.played = old.played
-        lower, upper = new.lower_limit_ticks, new.upper_limit_ticks = day_limits(new)
+async def of_terms(call: Call, revisions: Sequence[term_changes.Revision], shown: term_changes.Revision) -> Result:
+    """Return the preview of giving instruments new terms. Its `changes` are those of `shown`."""
+    outside = 0
+    for old, new in revisions:
+        lower, upper = new.lower_limit_ticks, new.upper_limit_ticks
         levels = (level for side in old.book_sides() for level in side.levels.values())
         outside += sum(level.count for level in levels if not lower <= level.price_ticks <= upper)
-        changed.append(new)
+    values = {
+        "changes": term_changes.of_instrument(shown),
+        "orders_outside_limits": outside,
+        "month_changes": term_changes.by_month(revisions),
+    }
+    changed = [revision.new for revision in revisions]
     margins = {new.instrument_id: (new.margin_long, new.margin_short) for new in changed}
-    changes = _changes(_terms(planned[0][0]), _terms(changed[0]))
     crossings = await _crossings(call, Scenario(call.context.machine.risk, margins=margins), changed)
-    return Result(crossings | {"changes": changes, "orders_outside_limits": outside})
-
-
-def _reference_ticks(old: Instrument, terms: Terms) -> int:
-    return old.pre_settlement_ticks * old.tick_units // terms.tick_units
+    return Result(crossings | values)
 
 
 async def set_risk_parameters(call: Call) -> Result:
@@ -219,7 +217,7 @@ async def set_risk_parameters(call: Call) -> Result:
     assert isinstance(command, SetRiskParameters)
     with exchange_checks(machine):
         new = risk_monitor.checked_parameters(machine, command)
-    changes = _changes(admin_views.risk_parameters(machine.risk), admin_views.risk_parameters(new))
+    changes = term_changes.value_changes(admin_views.risk_parameters(machine.risk), admin_views.risk_parameters(new))
     return Result(await _crossings(call, Scenario(new), ()) | {"changes": changes, "orders_outside_limits": 0})
 
 
@@ -254,26 +252,6 @@ def _is_over_limit(account: Account, instrument: Instrument) -> bool:
     position = account.positions[instrument.instrument_id]
     limit = account.position_limits.get(instrument.instrument_id) or instrument.terms.position_limit
     return 0 < limit < max(position.long.volume, position.short.volume)
-
-
-def _terms(instrument: Instrument) -> dict[str, Any]:
-    body = render.instrument_body(instrument)
-    shown = {name: body[name] for name in ("calendar", "lower_limit", "upper_limit")}
-    return admin_commands.current_terms(instrument) | shown
-
-
-def _changes(old: Mapping[str, Any], new: Mapping[str, Any]) -> list[dict[str, str | None]]:
-    return [
-        {"name": name, "old": _text(old.get(name)), "new": _text(new.get(name))}
-        for name in {**old, **new}
-        if old.get(name) != new.get(name)
-    ]
-
-
-def _text(value: object) -> str | None:
-    if value is None:
-        return None
-    return f"{value:f}" if isinstance(value, Decimal) else str(value)
 
 
 ROUTES: Final[tuple[Route, ...]] = tuple(

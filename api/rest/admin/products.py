@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
 from api.commands import admin as admin_commands
+from api.commands import product_warnings, term_warnings
 from api.commands import products as product_commands
-from api.commands import term_warnings
+from api.errors import Refused
 from api.queries import products as product_queries
 from api.queries import state as queries_state
+from api.queries import term_changes
 from api.render import admin as admin_views
 from api.render import objects as render
 from api.rest.admin import previews
@@ -19,7 +21,7 @@ from api.rest.admin.instruments import MODIFY, SUSPEND, VIEW, warned
 from api.rest.route import Access, Call, Result, Route, read, write
 from api.schemas import products as schemas
 from api.schemas.trading import BodyReader, ReadQuery
-from node.exchange.commands import ModifyProduct, SetCalendar
+from node.exchange.commands import ModifyProduct, RecordAccess, SetCalendar
 from node.exchange.contracts import products
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.contracts.listing import ENDED
@@ -69,10 +71,21 @@ async def product(call: Call) -> Result:
     return Result(_product_row(call.context.machine, call.path["product"]))
 
 
-def _plan(call: Call) -> tuple[ModifyProduct, SetCalendar | None, list[products.MonthChange]]:
-    """Return the requested change, the calendar to add for it if any, and each month's new terms. Raises ApiError."""
+class Plan(NamedTuple):
+    """The effect of a request. The preview shows it and the change carries it out, so the two always agree."""
+
+    calendar: SetCalendar | None  # to add first
+    revisions: list[term_changes.Revision]  # of all listed months
+    warnings: list[str]
+
+
+def _command(call: Call) -> ModifyProduct:
+    return product_commands.modify_product(call.context.machine, call.principal, _months(call)[0], call.body)
+
+
+def _plan(call: Call, command: ModifyProduct) -> Plan:
+    """Work out what a command would do. Raises ApiError."""
     machine = call.context.machine
-    command = product_commands.modify_product(machine, call.principal, _months(call)[0], call.body)
     calendar = product_commands.missing_calendar(call.context, command)
     with previews.exchange_checks(machine):
         planned = products.plan(machine, command if calendar is None else replace(command, sessions=ALWAYS))
@@ -81,7 +94,18 @@ def _plan(call: Call) -> tuple[ModifyProduct, SetCalendar | None, list[products.
         planned = [
             products.MonthChange(one.month, hours.over(one.ordinary), hours.over(one.in_force)) for one in planned
         ]
-    return command, calendar, planned
+    months = [change.month for change in planned]
+    revisions = [term_changes.revise(change.month, change.in_force) for change in planned]
+    configured = call.context.configured_terms(command.product_id) if command.reset else None
+    warnings = [
+        _thin_margin(call, planned),
+        *product_warnings.about_own_values(command, months),
+        *_about_terms(command, planned),
+        *term_warnings.about_limits(revisions),
+        *product_warnings.about_calendar(machine, calendar),
+        *product_warnings.about_reset(command, months, configured),  # last, because it ends with a request to copy
+    ]
+    return Plan(calendar, revisions, warnings)
 
 
 def _thin_margin(call: Call, planned: Sequence[products.MonthChange]) -> str:
@@ -90,33 +114,60 @@ def _thin_margin(call: Call, planned: Sequence[products.MonthChange]) -> str:
     return next(filter(None, texts), "")
 
 
-async def modify(call: Call) -> Result:
-    """Change a product's margins, fees, limits or trading hours.
-
-    The change applies to all listed months or to none, and months that are listed later inherit it. It is safe to
-    retry. Resting orders that the new terms forbid are cancelled. Needs rules level 10.
-    """
-    command, calendar, planned = _plan(call)
+def _about_terms(command: ModifyProduct, planned: Sequence[products.MonthChange]) -> list[str]:
     changes = [term_warnings.TermsChange(one.month.terms, one.ordinary, one.in_force) for one in planned]
     warnings = term_warnings.about_terms(dict(command.terms), changes)
     if warnings == [term_warnings.NOTHING_CHANGED]:
-        warnings = [] if command.reset else ["the listed months already have these values"]
-    thin = _thin_margin(call, planned)
-    if calendar is not None:
-        await call.submit(calendar)
-    return warned(await call.submit(command), thin, *warnings)
+        return [] if command.reset else ["the listed months already have these values"]
+    return warnings
+
+
+async def modify(call: Call) -> Result:
+    """Change a product's margins, fees, limits or trading hours.
+
+    The change applies to all listed months or to none, and replaces a month's own value. Months that are listed later
+    inherit it. It is safe to retry. Resting orders that the new terms forbid are cancelled. Needs rules level 10.
+    """
+    command = _command(call)
+    try:
+        plan = _plan(call, command)
+    except Refused as error:
+        _record_rejection(call, command, error)
+        raise
+    month_changes = term_changes.by_month(plan.revisions)
+    if plan.calendar is not None:
+        await call.submit(plan.calendar)
+    result = await call.submit(command)
+    if (reset := product_commands.remaining_reset(command)) is not None:
+        result.receipt = (await call.submit(reset)).receipt
+    result.data["month_changes"] = month_changes
+    return warned(result, *plan.warnings)
+
+
+def _record_rejection(call: Call, command: ModifyProduct, error: Refused) -> None:
+    """Add a change that was rejected before it reached the exchange to the audit log."""
+    record = RecordAccess(
+        "ModifyProduct",
+        command.product_id,
+        code=error.body.code,
+        detail=error.body.message,
+        by=command.by,
+        origin=call.origin,
+    )
+    call.services.trail.note(record)
 
 
 async def preview(call: Call) -> Result:
     """Preview a change of a product's terms: old and new values, and the accounts whose risk level would change.
 
-    `changes` has the values of the main contract, or else of the first month that changes. The counts cover all months.
+    `month_changes` has every value that would change in any month. `changes` has those of the main contract, or else of
+    the first month that changes.
     """
-    _, _, planned = _plan(call)
-    _thin_margin(call, planned)
+    plan = _plan(call, _command(call))
     main = _product_row(call.context.machine, call.path["product"])["main_instrument_id"]
-    planned.sort(key=lambda change: (change.in_force == change.month.terms, change.month.instrument_id != main))
-    return await previews.of_terms(call, [(change.month, change.in_force) for change in planned])
+    changing = [revision for revision in plan.revisions if term_changes.of_instrument(revision)]
+    shown = min(changing or plan.revisions, key=lambda revision: revision.old.instrument_id != main)
+    return warned(await previews.of_terms(call, plan.revisions, shown), *plan.warnings)
 
 
 async def status(call: Call) -> Result:

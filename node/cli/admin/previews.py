@@ -38,12 +38,20 @@ def settlement_preview(preview: SettlementPreview) -> RenderableType:
 def change_preview(preview: ChangePreview) -> RenderableType:
     return Group(
         Text("Dry run. Nothing was changed."),
-        *_section(f"Changed values: {len(preview.changes)}", preview.changes, "name old new"),
+        *([Text(f"Warning: {preview.warning}", style="yellow")] if preview.warning else []),
+        *_changed_values(preview),
         *_accounts("Accounts whose risk level would change", preview.accounts, preview.accounts_total),
         Text(f"\nAccounts that would be liquidated: {preview.liquidations_total:,}"),
         Text(f"Orders outside the new price limits, which would be cancelled: {preview.orders_outside_limits:,}"),
         Text(f"Accounts above the new position limit: {preview.accounts_over_position_limit:,}"),
     )
+
+
+def _changed_values(preview: ChangePreview) -> Iterator[RenderableType]:
+    if preview.month_changes:
+        changes = preview.month_changes
+        return _section(f"Changed values: {len(changes)}", changes, "name old new instrument_ids")
+    return _section(f"Changed values: {len(preview.changes)}", preview.changes, "name old new")  # an older node
 
 
 def _accounts(heading: str, accounts: Sequence[AccountEffect], total: int) -> Iterator[RenderableType]:

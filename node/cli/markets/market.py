@@ -294,7 +294,7 @@ def modify(
     terms = _terms(term)
     if _is_product(client, instrument):
         if dry_run:
-            return client.preview_product(instrument, limit=limit, **terms)
+            return client.preview_product(instrument, limit=limit, reset=reset or None, **terms)
         return client.modify_product(instrument, reset=reset or None, **terms)
     if reset:
         raise typer.BadParameter(f"{instrument} is one contract; name its product", param_hint="--reset")

@@ -39,6 +39,7 @@ async def test_below_level_10_nothing_reaches_the_log(node):
 
 async def test_one_request_changes_all_months_and_a_created_one_inherits_what_it_omits(office):
     changed = await data(await office.put(CU, json=RATES | {"volume_max": 40}))
+    assert changed.pop("month_changes")
     assert changed == {"product_id": "SHFE.cu", "instrument_ids": [COPPER, FAR], "cancelled_orders": []}
     new = {"instrument_id": "SHFE.cu2712", "pre_settlement": 70_000, "volume_max": 7}
     await data(await office.post("/admin/instrument/create", json=new))
@@ -108,7 +109,6 @@ async def test_a_change_without_the_expected_effect_succeeds_with_a_warning(node
         (CU, {"margin_rate": 12}, 400, "must be between 0 and 1"),
         (CU, {"limit_down_rate": 1}, 400, "below 1"),
         (CU, {"price_tick": 5}, 400, "price_tick"),
-        (CU, {"volume_max": 5, "reset": ["volume_max"]}, 400, "volume_max is also set"),
         (CU, {"volume_max": 0}, 422, f"{COPPER}: volume_max"),
         (CU, {"margin_rate": 0.1, "margin_long_rate": 0.2}, 400, "margin_long_rate: contradicts margin_rate"),
         (f"/admin/products/{COPPER}", RATES, 404, "name a product"),

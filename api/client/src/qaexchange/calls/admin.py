@@ -245,12 +245,15 @@ class AdminCalls:
     ) -> o.ProductChange:
         """Change the margins, fees, limits or hours of all months of a product, including those listed later.
 
-        Later months take the terms in `reset` from `cluster.toml` again.
+        Later months take the terms in `reset` from `cluster.toml` again. Listed months keep them, unless you also give
+        their new values.
         """
 
     @post("/admin/products/<product>/preview")
-    def preview_product(self, product: str, *, limit: int = 100, **terms: Unpack[o.ProductTerms]) -> o.ChangePreview:
-        """Preview a change to a product without applying it. The old and new values are those of its main contract."""
+    def preview_product(
+        self, product: str, *, limit: int = 100, reset: Sequence[str] | None = None, **terms: Unpack[o.ProductTerms]
+    ) -> o.ChangePreview:
+        """Preview a change to a product without applying it. `month_changes` has every value that would change."""
 
     @write("POST", "/admin/products/<product>/status")
     def set_product_status(
@@ -757,8 +760,12 @@ class AdminCalls:
         cursor: str | None = None,
         page: int = 1,
         page_size: int = 50,
+        automatic: bool | None = None,
     ) -> o.Report:
-        """List audit records with their user, action, address and log index, newest first."""
+        """List audit records with their user, action, address and log index, newest first.
+
+        `automatic=False` leaves out what the exchange did by itself, such as listing months.
+        """
 
     @get("/admin/audit/logs/<log_id>", share=QUESTION)
     def audit_log(self, log_id: str) -> o.Report:

@@ -62,6 +62,15 @@ class ValueChange(msgspec.Struct):
     new: str | None
 
 
+class MonthChange(msgspec.Struct):
+    """The old and new value, as text, of a term in some months of a product. A value that is not set is null."""
+
+    name: str
+    old: str | None
+    new: str | None
+    instrument_ids: list[str]  # the months in which the term goes from `old` to `new`
+
+
 class ChangePreview(msgspec.Struct):
     """A preview of how accounts would be affected by a change of an instrument's terms or of the risk parameters."""
 
@@ -71,3 +80,5 @@ class ChangePreview(msgspec.Struct):
     liquidations_total: int  # accounts that would reach the liquidation level
     orders_outside_limits: int  # resting orders that the new price limits would cancel
     accounts_over_position_limit: int  # they keep their lots but cannot open more
+    month_changes: list[MonthChange] = []  # every value that would change in any month; `changes` has only one month
+    warning: str | None = None  # the warning that the change would return

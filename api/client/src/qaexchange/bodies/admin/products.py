@@ -6,6 +6,7 @@ from decimal import Decimal
 
 import msgspec
 
+from qaexchange.bodies.admin.previews import MonthChange
 from qaexchange.bodies.receipts import Receipt
 
 
@@ -58,3 +59,4 @@ class ProductChange(msgspec.Struct):
     cancelled_orders: list[str] = []
     warning: str | None = None  # set if the change has no effect on some month, or may have an unexpected one
     receipt: Receipt | None = None
+    month_changes: list[MonthChange] = []  # every value that changed in any month, with its old value

@@ -1,0 +1,66 @@
+"""Compares instruments with what they would be under new terms, for previews and for the response to a change."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from decimal import Decimal
+from typing import Any, NamedTuple
+
+from msgspec.structs import replace
+
+from api.commands.admin import current_terms
+from api.render import objects as render
+from node.exchange.commands import Terms
+from node.exchange.contracts.instruments import Instrument, day_limits
+from qaexchange.bodies.admin.previews import MonthChange, ValueChange
+
+
+class Revision(NamedTuple):
+    """A listed instrument, and a copy of it with new terms."""
+
+    old: Instrument
+    new: Instrument
+
+
+def revise(old: Instrument, terms: Terms) -> Revision:
+    """Return an instrument together with a copy that has `terms`, and the price limits that follow from them."""
+    reference_ticks = old.pre_settlement_ticks * old.tick_units // terms.tick_units
+    new = Instrument(replace(terms, pre_settlement_ticks=reference_ticks), old.venue, old.rules)
+    new.book, new.holders, new.open_interest = old.book, old.holders, old.open_interest  # `day_limits` reads these
+    new.played = old.played
+    new.lower_limit_ticks, new.upper_limit_ticks = day_limits(new)
+    return Revision(old, new)
+
+
+def of_instrument(revision: Revision) -> list[ValueChange]:
+    return value_changes(_values(revision.old), _values(revision.new))
+
+
+def by_month(revisions: Sequence[Revision]) -> list[MonthChange]:
+    """Return every value that changes in any month. Months with the same old and new value share one item."""
+    months: dict[tuple[str, str | None, str | None], list[str]] = {}
+    for revision in revisions:
+        for change in of_instrument(revision):
+            months.setdefault((change.name, change.old, change.new), []).append(revision.old.instrument_id)
+    groups = [MonthChange(name, old, new, ids) for (name, old, new), ids in months.items()]
+    return sorted(groups, key=lambda group: group.name)
+
+
+def value_changes(old: Mapping[str, Any], new: Mapping[str, Any]) -> list[ValueChange]:
+    return [
+        ValueChange(name, _text(old.get(name)), _text(new.get(name)))
+        for name in {**old, **new}
+        if old.get(name) != new.get(name)
+    ]
+
+
+def _values(instrument: Instrument) -> dict[str, Any]:
+    body = render.instrument_body(instrument)
+    shown = {name: body[name] for name in ("calendar", "lower_limit", "upper_limit")}
+    return current_terms(instrument) | shown
+
+
+def _text(value: object) -> str | None:
+    if value is None:
+        return None
+    return f"{value:f}" if isinstance(value, Decimal) else str(value)
