@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from decimal import Decimal
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 import msgspec
 
@@ -19,6 +19,7 @@ from api.render import contests as contest_views
 from api.render import fields as views
 from api.render import objects as render
 from node.exchange.admin.contests import public_id
+from node.exchange.commands import AnyCommand
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.contracts.product_changes import ALWAYS
 from node.exchange.markets import generator_state
@@ -51,6 +52,8 @@ ACTION_NAMES: Final = {
     "LoseSession": "Disconnect",
     "SetPace": "ControlPlayback",
 }
+_COMMANDS: Final = [command.__name__ for command in get_args(AnyCommand)]
+PUBLIC_ACTIONS: Final = sorted({ACTION_NAMES.get(stored, stored) for stored in _COMMANDS})
 _INTERNAL: Final = ("generation", "login_id", "device", "step", "connection", "demo_run")
 _SCENARIOS: Final = {
     0: "none",
@@ -63,6 +66,11 @@ _SCENARIOS: Final = {
 
 def action_name(stored: str) -> str:
     return ACTION_NAMES.get(stored, stored)
+
+
+def is_action(name: str) -> bool:
+    """Return True if a filter has a command's public or stored name, in any letter case."""
+    return name.lower() in map(str.lower, (*PUBLIC_ACTIONS, *ACTION_NAMES))
 
 
 def stored_actions(name: str) -> list[str]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import difflib
+from collections.abc import Iterator
 from typing import Any, Final, Literal
 
 from api.errors import RECORD_NOT_FOUND, NotServed, Refused
@@ -9,15 +11,19 @@ from api.identity.permissions import P, any_of
 from api.queries import history_lists
 from api.queries import state as queries_state
 from api.queries.history_pages import gaps, match
-from api.render.audit import stored_actions
+from api.render.audit import PUBLIC_ACTIONS, is_action, stored_actions
+from api.rest.admin.instruments import warned
 from api.rest.route import Call, Result, Route, read
 from api.schemas import trading as trading_schemas
 from node.exchange import rejects
 from node.exchange.codec import describe_command
+from node.exchange.commands import ADDED, SOURCE_LIMITS
 from node.exchange.machine import Machine
 
 VIEW: Final = any_of(P.VIEW_AUDIT_LOGS)
 ENTRIES: Final = any_of(P.MANAGE_CLUSTER)
+OWN_ORIGINS: Final = ("", ADDED, SOURCE_LIMITS)  # instead of a client's address
+PLAUSIBLE_NS_MIN: Final = 10**17  # in 1973; today in seconds, milliseconds or microseconds is far less
 
 
 class AuditQuery(trading_schemas.PastQuery, frozen=True, kw_only=True):
@@ -25,20 +31,39 @@ class AuditQuery(trading_schemas.PastQuery, frozen=True, kw_only=True):
 
     user_id: trading_schemas.Text = ""  # Only what this user (an id or a name) did, and what was done to them.
     account_id: trading_schemas.Text = ""  # Only records about this account.
-    subject: trading_schemas.Text = ""  # Only records about this account, user, instrument or product.
+    # Only records about this account, user, instrument or product. An instrument's records include those of its
+    # product, and a product's those of all its months.
+    subject: trading_schemas.Text = ""
     # Only this `action_name` or `action`, in any letter case, such as `ModifyProduct`, `SetRoles` or `AttemptLogin`.
     action: trading_schemas.Text = ""
     result: Literal["SUCCESS", "FAILED", ""] = ""  # Only executed requests, or only rejected ones.
+    # If false, only requests from a client's address. If true, only the rest, such as the listings and the simulated
+    # history that the exchange adds by itself.
+    automatic: bool | None = None
 
 
-def _in_full(machine: Machine, subject: str) -> str:
-    """Expand an instrument or product code in an audit log filter to its full id. Return any other text unchanged."""
-    if contracts := queries_state.product_contracts(machine, subject):
-        return contracts[-1].product_key
+def _market_subjects(machine: Machine, code: str) -> list[str]:
+    """Return the ids of a product and all its months, or of an instrument and its product, or else nothing."""
+    if contracts := queries_state.contracts_of(machine, code):
+        products = dict.fromkeys(contract.product_key for contract in contracts)
+        return [*products, *(contract.instrument_id for contract in contracts)]
     try:
-        return queries_state.contract(machine, subject).instrument_id
+        contract = queries_state.contract(machine, code)
     except Refused:
-        return subject
+        return []
+    return [contract.instrument_id, contract.product_key]
+
+
+def _filter_warnings(query: AuditQuery, total: int) -> Iterator[str]:
+    """Yield a warning for each filter that probably does not mean what the caller thinks."""
+    if query.action and not total and not is_action(query.action):
+        names = {name.lower(): name for name in PUBLIC_ACTIONS}
+        closest = difflib.get_close_matches(query.action.lower(), names, n=1)
+        hint = f"; did you mean {names[closest[0]]}?" if closest else ""
+        yield f"action {query.action!r} is not the name of a command{hint}"
+    for name, time_ns in ("start_ns", query.start_ns), ("end_ns", query.end_ns):
+        if 0 < time_ns < PLAUSIBLE_NS_MIN:
+            yield f"{name} {time_ns} is before 1974; give nanoseconds, or a time such as 2026-11-23 09:00:00"
 
 
 async def _user_subjects(call: Call, text: str) -> list[str]:
@@ -62,17 +87,19 @@ async def logs(call: Call) -> Result:
         where.append(match("subject", query.account_id))
     if query.subject:
         subjects = await _user_subjects(call, query.subject)
-        where.append(match("subject", *subjects, _in_full(call.context.machine, query.subject)))
+        where.append(match("subject", *subjects, *_market_subjects(call.context.machine, query.subject)))
     if query.action:
         where.append(match("action", *stored_actions(query.action), lowercase=True))
     if query.result:
         where.append(match("code", 0, negated=query.result != "SUCCESS"))
+    if query.automatic is not None:
+        where.append(match("origin", *OWN_ORIGINS, negated=not query.automatic))
     found = await history_lists.audit_records(call.context, query, where)
     if not found["total"]:  # checked only now, because a rejection may name a user or account that never existed
         queries_state.account_id(call.context.machine, query.account_id)
         if user and not any(name in call.context.machine.users for name in user):
             raise Refused(rejects.USER_NOT_FOUND, f"user_id {query.user_id!r}", zh=query.user_id)
-    return Result(found, headers=gaps(call.context))
+    return warned(Result(found, headers=gaps(call.context)), *_filter_warnings(query, found["total"]))
 
 
 async def one(call: Call) -> Result:

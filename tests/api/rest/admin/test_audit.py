@@ -15,7 +15,7 @@ from node.exchange.levels.rules import NEWEST
 from node.history.rows import DETAIL_MAX, ORDER_FLOW, SECRETS
 from tests.api.exchange import COPPER, PASSWORD
 from tests.api.rest.admin.test_administration import data
-from tests.api.rest.admin.test_products import office  # noqa: F401 (a fixture)
+from tests.api.rest.admin.test_products import FAR, office  # noqa: F401 (a fixture)
 from tests.node.exchange.driver import Driver, copper
 from tests.node.exchange.stream import run
 from tests.node.exchange.stream.likely import ODDS, likely_command
@@ -72,6 +72,37 @@ async def test_a_user_name_finds_the_users_records(node, office, query):  # noqa
     await data(await office.post(f"/admin/users/{alice}/freeze"))
     logs = (await data(await office.get(f"/admin/audit/logs?{query}")))["logs"]
     assert [record["action_name"] for record in logs] == ["SetUserStatus", "OpenAccount", "RegisterUser"]
+
+
+async def test_a_months_records_include_its_products_and_the_reverse(office):  # noqa: F811
+    async def subjects(name):
+        found = await data(await office.get(f"/admin/audit/logs?subject={name}&automatic=false"))
+        return [record["subject"] for record in reversed(found["logs"])]
+
+    for path in ("/admin/products/cu", MONTH, f"/admin/instrument/{FAR}", "/admin/products/IF"):
+        await data(await office.put(path, json={"volume_max": 9}))
+    assert await subjects("cu2701") == await subjects(COPPER) == ["SHFE.cu", COPPER]
+    assert await subjects("CU") == await subjects("SHFE.cu") == ["SHFE.cu", COPPER, FAR]
+    listings = await data(await office.get("/admin/audit/logs?subject=cu&automatic=true"))
+    assert [record["action_name"] for record in listings["logs"]] == ["CreateInstrument"] * 2
+
+
+async def test_a_rejected_change_of_a_product_is_recorded(node, office):  # noqa: F811
+    error = await data(await office.put("/admin/products/cu", json={"volume_max": 0}), 422)
+    await node.apply(commands.AdvanceClock())  # commits after the record
+    (record,) = (await data(await office.get("/admin/audit/logs?subject=cu&action=ModifyProduct")))["logs"]
+    assert (record["result"], record["code"], record["details"]) == ("FAILED", error["code"], error["message"])
+    assert record["user_id"] and record["ip_address"]
+
+
+async def test_a_mistyped_filter_gets_a_warning(office):  # noqa: F811
+    async def warning(query):
+        return (await data(await office.get(f"/admin/audit/logs?{query}"))).get("warning")
+
+    assert "did you mean ModifyProduct?" in await warning("action=modifyprodukt")
+    assert "start_ns 1798632974 is before 1974" in await warning("start_ns=1798632974")
+    assert "end_ns 1798632974125 is before 1974" in await warning("end_ns=1798632974125")
+    assert await warning("action=modifyproduct&start_ns=2026-11-23 09:00:00") is None
 
 
 @pytest.mark.parametrize("cut", range(24))

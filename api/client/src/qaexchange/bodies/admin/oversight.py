@@ -138,6 +138,7 @@ class DecisionPage(PastPage, kw_only=True):
     """A page of audit records."""
 
     logs: list[Decision]
+    warning: str | None = None  # set if a filter is probably mistyped
 
 
 class LoggedCommand(msgspec.Struct):
