@@ -44,7 +44,8 @@ class InstrumentsQuery(trading_schemas.ReadQuery, frozen=True, kw_only=True):
 class QuotesQuery(trading_schemas.ReadQuery, frozen=True, kw_only=True):
     """The instruments whose quotes to return."""
 
-    instruments: Annotated[str, Meta(min_length=1, max_length=4_000)]  # Their names, separated by commas.
+    # Up to 100 names, separated by commas. If this parameter is repeated, only the first counts.
+    instruments: Annotated[str, Meta(min_length=1)]
     depth: Annotated[int, Meta(ge=0, le=10)] = 5  # Price levels on each side.
 
 

@@ -175,6 +175,8 @@ async def test_a_trade_appears_everywhere_without_the_counterparty(node: Node) -
         assert (quotes[1]["tick"]["last_price"], quotes[1]["bids"], quotes[1]["asks"]) == (70_000, book["bids"], [])
         too_many = await http.get("/api/market/quotes", params={"instruments": ",".join(["cu"] * 101)})
         assert "101 are named; at most 100" in too_many.json()["error"]["message"]
+        all_names = await http.get("/api/market/quotes", params={"instruments": ",".join([COPPER] * 782)})
+        assert "782 are named; at most 100" in all_names.json()["error"]["message"]
         listed = (await http.get("/api/market/instruments")).json()["data"]["instruments"]
         assert [i["instrument_id"] for i in listed] == [COPPER, "CFFEX.IF2701"]
         terms = exact((await http.get("/api/market/instrument/IF2701")).content)["data"]

@@ -16,6 +16,7 @@ from consensus.errors import Overloaded
 from node.exchange.commands import Deposit, OpenAccount, PlaceConditional, PlaceOrder, PublishAnnouncement
 from node.exchange.types import Role
 from qaexchange import (
+    BadRequest,
     Cancel,
     ConditionalEvent,
     Conflict,
@@ -48,6 +49,35 @@ async def socket(node: Node, user_id: str, **settings: Any) -> AsyncIterator[Tra
 
 def buy(account: str, price: int = 70_000) -> NewOrder:
     return NewOrder(account, COPPER, "BUY", "OPEN", 1, Decimal(price))
+
+
+async def test_many_names_may_be_a_text_or_a_generator(node: Node) -> None:
+    alice, _ = await node.add_trader("alice")
+    async with socket(node, alice) as opened:
+        feeds = await opened.subscribe_many("tick", "IF, cu")
+        assert [feed.key[1] for feed in feeds] == ["CFFEX.IF2701", COPPER]
+        assert [book.instrument_id for book in await opened.subscribe_orderbooks("cu")] == [COPPER]
+        feeds = await opened.subscribe_many("trades", (name for name in ["cu"]))
+        assert [feed.key[1] for feed in feeds] == [COPPER]
+
+
+async def test_an_empty_name_among_many_never_gives_a_silent_feed(node: Node) -> None:
+    root, account = await node.add_trader("root", role=Role.ADMIN | Role.TRADER)
+    async with socket(node, root) as opened:
+        with pytest.warns(RuntimeWarning, match="a name is empty"):
+            empty, copper = await opened.subscribe_many("tick", ["", "cu"])
+        assert [message async for message in empty] == []
+        assert (await anext(copper)).instrument_id == COPPER
+        _, everything = await opened.subscribe_many("orders", ["IF", ""])
+        await opened.submit(buy(account))
+        assert (await anext(everything)).instrument_id == COPPER
+
+
+async def test_a_subscription_that_exceeds_a_frame_says_what_to_do(node: Node) -> None:
+    alice, _ = await node.add_trader("alice")
+    async with socket(node, alice) as opened:
+        with pytest.raises(BadRequest, match="split it into smaller requests"):
+            await opened.subscribe_many("tick", [f"SHFE.cu{number}" for number in range(9_000)])
 
 
 async def test_one_request_subscribes_to_many_and_a_failed_one_changes_nothing(node: Node) -> None:

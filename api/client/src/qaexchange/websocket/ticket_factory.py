@@ -64,7 +64,9 @@ class TicketFactory:
         if size + count * TRACE_BYTES <= limit:
             ticket.traceparent = tracing.current()
         elif size > limit:
-            why = f"a frame of {size} bytes exceeds frame_bytes_max {limit}; use `send_many` for long lists"
+            is_query = type(requests[0]) is Query
+            remedy = "split it into smaller requests" if is_query else "use `send_many` for long lists"
+            why = f"a frame of {size} bytes exceeds frame_bytes_max {limit}; {remedy}"
             raise ticket.failure(0, errors.BadRequest, why)
         return ticket
 

@@ -6,8 +6,9 @@ or time out. The ids are idempotency keys, so a resent order is executed at most
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any, TypeVar
+import warnings
+from collections.abc import Iterable, Sequence
+from typing import Any, Final, TypeVar
 
 import msgspec
 import trio
@@ -35,6 +36,13 @@ from qaexchange.websocket.stream import PrivateEvents
 from qaexchange.websocket.ticket import Query, Ticket
 
 T = TypeVar("T")
+_NEED_INSTRUMENT: Final = ("tick", "last_price", "kline", "trades")
+
+
+def _names(instrument_ids: str | Iterable[str]) -> list[str]:
+    if isinstance(instrument_ids, str):
+        return instrument_ids.replace(",", " ").split()
+    return list(instrument_ids)
 
 
 class _IgnoredData(msgspec.Struct):
@@ -178,10 +186,10 @@ class TradingSocket:
         return mirror
 
     async def subscribe_orderbooks(
-        self, instrument_ids: Sequence[str], *, depth: int = 10, timeout_s: float | None = None
+        self, instrument_ids: str | Iterable[str], *, depth: int = 10, timeout_s: float | None = None
     ) -> list[BookMirror]:
-        """Do the same as `subscribe_orderbook` for many instruments in one request."""
-        books, names = self._connection.books, list(instrument_ids)
+        """Do the same as `subscribe_orderbook` in one request, for a list of names, or names separated by commas."""
+        books, names = self._connection.books, _names(instrument_ids)
         before = {name: books[name] for name in names if name in books}
         for name in names:
             if name not in books or books[name].depth != depth:
@@ -227,9 +235,24 @@ class TradingSocket:
         return feed
 
     async def subscribe_many(
-        self, channel: Channel, instrument_ids: Sequence[str], *, period: str = "1m"
+        self, channel: Channel, instrument_ids: str | Iterable[str], *, period: str = "1m"
     ) -> list[Feed]:
-        """Do the same as `subscribe` for many instruments in one request."""
+        """Do the same as `subscribe` in one request, for a list of names, or names separated by commas."""
+        names = _names(instrument_ids)
+        if all(names) or not any(names):
+            return await self._subscribe_all(channel, names, period)
+        named = iter(await self._subscribe_all(channel, [name for name in names if name], period))
+        if channel in _NEED_INSTRUMENT:
+            warnings.warn(
+                f"a name is empty, so its {channel} feed ends without a message", RuntimeWarning, stacklevel=2
+            )
+            unnamed = Feed((channel, "", ""))
+            unnamed.close(StopAsyncIteration())
+        else:
+            unnamed = await self.subscribe(channel)
+        return [next(named) if name else unnamed for name in names]
+
+    async def _subscribe_all(self, channel: Channel, instrument_ids: Sequence[str], period: str) -> list[Feed]:
         keys: list[FeedKey] = [(channel, name, period if channel == "kline" else "") for name in instrument_ids]
         feeds = self._connection.feeds
         new = {key: Feed(key) for key in keys if key not in feeds}
@@ -250,7 +273,7 @@ class TradingSocket:
         for key in new:
             if full.get(key[1], key[1]) != key[1]:
                 feeds.pop(key, None)
-        return await self.subscribe_many(channel, [full.get(name, name) for name in instrument_ids], period=period)
+        return await self._subscribe_all(channel, [full.get(name, name) for name in instrument_ids], period)
 
     async def unsubscribe(self, feed: Feed) -> None:
         """Unsubscribe from a feed. Iteration stops after the buffered messages."""
