@@ -54,6 +54,7 @@ _MARKET_IS_OPEN: Final = re.compile(
     r"|(照常|正常|恢复)(开市|交易)|开市|交易日|工作日|否",
     re.IGNORECASE,
 )
+_DAY_NUMBER: Final = re.compile(r"\d{5}(\.0+)?")  # a date in a cell that is formatted as a number
 _OPEN_FLAG: Final = re.compile(r"is[ _]?(open|trad\w+( day)?)|是否(开市|交易日?)", re.IGNORECASE)
 
 
@@ -166,6 +167,12 @@ def _split(cells: list[str]) -> tuple[list[str], list[str]]:
         texts += found
         remarks += [rest] if rest else []
         date_cells += 1
+    if not texts and any(map(_DAY_NUMBER.fullmatch, remarks)):
+        raise Unreadable(
+            "expected a date like 2027-01-01, not a spreadsheet's day number; format the column as dates, and save the "
+            "file again",
+            "应为日期，例如 2027-01-01，而不是表格软件的日期序号；请将该列设为日期格式后重新保存",
+        )
     if not texts:
         raise not_a_date()
     if len(texts) > 1 and (remarks or len(texts) == date_cells == 2):  # perhaps the two ends of a range

@@ -33,7 +33,7 @@ def test_dates_are_read(text, days):
         ("10/1/2027\n2027-02-10", "line 1, date '10/1/2027': the date is ambiguous; write 2027-01-10 or 2027-10-01"),
         ("5/4/2027\n15/9/2027\n9/16/2027", "line 1, date '5/4/2027': the date is ambiguous"),
         ("10月1日\n2027-02-10", "line 1 '10月1日': expected a date"),
-        ("46388\n2027-02-10", "line 1 '46388': expected a date"),
+        ("46388\n2027-02-10", "line 1 '46388': expected a date like 2027-01-01, not a spreadsheet's day number"),
         ("2027-02-08至2027-02-12", "expected one date, without a range"),
         ("2027-02-08 - 12", "expected one date, without a range"),
         ("2026-12-31T16:00:00Z", "without a range or a time"),
