@@ -33,6 +33,7 @@ log = logging.getLogger(__name__)
 POLL_S: Final = 0.5
 REJECTED_RETRY_S: Final = 60.0  # each rejected attempt adds a row to the audit trail
 BEFORE_OPENING_NS: Final = 30 * 60 * SECOND_NS  # a day should be settled this long before the next session opens
+STARTUP_S: Final = 30.0  # a node that has just started gives the leader this long to settle before it warns
 GRACE_NS: Final = 5 * 60 * SECOND_NS  # an automatic settlement is overdue after this delay
 
 
@@ -65,6 +66,7 @@ class DailySettlement:
         self._clock = clock
         self._settle_at = time.fromisoformat(settle_at) if settle_at else None
         self._rejected = (0, "")  # the trading day of the last rejected attempt, and the reason
+        self._is_starting = False
 
     def _late_ns(self) -> int:
         """Return the nanoseconds since the current trading day became due for settlement.
@@ -83,7 +85,7 @@ class DailySettlement:
 
     def warning(self) -> str:
         """Return a warning with a remedy if the settlement is overdue, or an empty string."""
-        if not self.overdue_s():
+        if self._is_starting or not self.overdue_s():
             return ""
         day = date_of(self._machine.trading_day)
         text = f"the settlement of trading day {day} is overdue, and the next day cannot open without it"
@@ -98,7 +100,9 @@ class DailySettlement:
         if self._settle_at is None:
             await trio.sleep_forever()
         retry_at = 0.0
+        started_at = trio.current_time()
         while True:
+            self._is_starting = trio.current_time() < started_at + STARTUP_S and not self._rejected[0]
             await trio.sleep_until(next_tick(POLL_S))
             day = self._machine.trading_day
             if day == self._rejected[0] and trio.current_time() < retry_at:

@@ -166,6 +166,8 @@ class PlainScreen:
         before, self._shown = self._shown, _without_counters(overview, below)
         if self._changes_only and before == self._shown:
             return
+        if self._changes_only and self.address:
+            below = [*below, _hint(overview, self.address)]  # these lines would otherwise push the address out of sight
         now = datetime.fromtimestamp(self._clock.wall_ns() // 10**9, UTC)
         say(self._console, plain_line(overview, f"{now:%H:%M:%S}Z", below))
 

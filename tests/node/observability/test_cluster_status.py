@@ -193,6 +193,15 @@ def test_piped_output_shows_only_changes():
     assert ["n3 down" in line for line in captured.get().splitlines()] == [False, True, False]
 
 
+def test_piped_output_ends_with_the_address():
+    console = Console(width=200)
+    screen = PlainScreen(console, changes_only=True)
+    screen.address = "http://127.0.0.1:8100"
+    with console.capture() as captured:
+        screen.show(overview(LEADER, view("n2"), view("n3")), {}, [])
+    assert "; Open http://127.0.0.1:8100 in a browser" in captured.get()
+
+
 def test_up_shows_each_step_of_compiling():
     console = Console(width=200)
     screen = PlainScreen(console)

@@ -116,6 +116,15 @@ async def test_rejected_settlement_is_reported_and_retried_once_a_minute(autojum
     assert (exchange.machine.trading_day, exchange.task.warning()) == (WEDNESDAY, "")
 
 
+async def test_a_node_that_starts_late_warns_only_if_no_leader_settles_soon(autojump_clock):
+    exchange = Exchange("05 10:00")
+    exchange.become("follower")
+    await exchange.run_at("05 18:00", seconds=5)
+    assert exchange.task.overdue_s() > 0 and exchange.task.warning() == ""
+    await exchange.run_at("05 18:01", seconds=35)
+    assert "2027-01-05 is overdue" in exchange.task.warning()
+
+
 async def test_manual_settlement_becomes_overdue_before_the_next_session(autojump_clock):
     exchange = Exchange("05 10:00", settle_at="")
     await exchange.run_at("05 20:29")
