@@ -59,6 +59,24 @@ def test_only_these_routes_are_public() -> None:
     assert PUBLIC.public
 
 
+def test_a_permission_to_view_allows_no_change() -> None:
+    views = {permission for permission in Permission if permission.startswith("View")}
+    writes = [route for route in rest.ROUTES if route.method != "GET"]
+    assert {route.path for route in writes if route.allow.any_of & views} == {
+        "/api/data/query", "/api/data/export",  # these only read
+        "/api/auth/logout", "/api/auth/refresh", "/api/auth/password", "/api/auth/email",  # the caller's own login
+        "/api/auth/sessions/<session_id>", "/api/auth/keys", "/api/auth/keys/<key_id>",
+        "/api/auth/second-factor", "/api/auth/second-factor/confirm", "/api/auth/second-factor/end",
+    }  # fmt: skip
+
+
+@pytest.mark.parametrize("role", [Role.TRADER, Role.ANALYST, Role.READ_ONLY])
+def test_an_ordinary_role_can_change_nothing_under_admin(role: Role) -> None:
+    writes = [route for route in rest.ROUTES if route.method != "GET" and route.path.startswith("/admin/")]
+    assert len(writes) > 50
+    assert [route.path for route in writes if route.allow.any_of & permissions_of(role)] == []
+
+
 async def test_an_undeclared_route_fails_the_start(node: Node) -> None:
     app = create_app(services_for(node.context))
 

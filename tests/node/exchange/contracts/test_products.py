@@ -52,6 +52,15 @@ def test_a_change_reaches_listed_and_later_months_but_no_other_product():
     assert values(driver, "volume_max", LATER) == [77]
 
 
+def test_later_months_keep_a_products_hours_after_another_change():
+    driver = exchange()
+    driver.do(SetCalendar("SHFE.day", "SHFE", [(9 * 3_600, 15 * 3_600, int(Phase.CONTINUOUS))], []))
+    driver.do(ModifyProduct("SHFE.cu", [], "SHFE.day"))
+    driver.do(MARGIN)
+    driver.do(copper(LATER))
+    assert values(driver, "calendar", NEAR, LATER) == ["SHFE.day"] * 2
+
+
 def test_a_retry_changes_nothing_more():
     driver = exchange()
     first = driver.do(MARGIN)
