@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from api.commands import admin as admin_commands
 from api.commands import product_warnings, term_warnings
 from api.commands import products as product_commands
-from api.errors import Refused
+from api.errors import OUTCOME_UNKNOWN, ApiError, Refused, Unavailable
 from api.queries import products as product_queries
 from api.queries import state as queries_state
 from api.queries import term_changes
@@ -21,6 +21,7 @@ from api.rest.admin.instruments import MODIFY, SUSPEND, VIEW, warned
 from api.rest.route import Access, Call, Result, Route, read, write
 from api.schemas import products as schemas
 from api.schemas.trading import BodyReader, ReadQuery
+from consensus.errors import ConsensusError
 from node.exchange.commands import ModifyProduct, RecordAccess, SetCalendar
 from node.exchange.contracts import products
 from node.exchange.contracts.instruments import Instrument
@@ -139,9 +140,22 @@ async def modify(call: Call) -> Result:
         await call.submit(plan.calendar)
     result = await call.submit(command)
     if (reset := product_commands.remaining_reset(command)) is not None:
-        result.receipt = (await call.submit(reset)).receipt
+        result.receipt = (await _finish_reset(call, reset)).receipt
     result.data["month_changes"] = month_changes
     return warned(result, *plan.warnings)
+
+
+async def _finish_reset(call: Call, reset: ModifyProduct) -> Result:
+    """Submit a request's second command. The first has been executed, so no error may say that nothing was."""
+    try:
+        return await call.submit(reset)
+    except (ApiError, ConsensusError) as error:
+        raise Unavailable(
+            OUTCOME_UNKNOWN,
+            f"the terms are set, but may not be reset yet ({error}); send the same request again",
+            outcome="unknown",
+            retry="same_id",
+        ) from None
 
 
 def _record_rejection(call: Call, command: ModifyProduct, error: Refused) -> None:

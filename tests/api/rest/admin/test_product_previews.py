@@ -8,6 +8,7 @@ from decimal import Decimal
 
 import pytest
 
+from consensus.errors import NotLeader, Overloaded
 from node.exchange.commands import SetSchedule
 from tests.api.exchange import COPPER, client, order
 from tests.api.rest.admin.test_administration import data
@@ -127,6 +128,28 @@ async def test_a_reset_gives_the_request_that_undoes_the_change(node, office):
     assert await values(node, office) == before
     assert (await data(await office.get(CU)))["changes"] == {}
     assert await warning(office, reset=["volume_max"]) == ""
+
+
+@pytest.mark.parametrize("failure", [NotLeader("n2", 2), Overloaded(10, 10, 100)])
+async def test_a_failure_between_set_and_reset_is_not_called_unexecuted(node, office, monkeypatch, failure):
+    submit = node.replica.submit
+
+    async def fail(commands):
+        raise failure
+
+    async def submit_once(commands):
+        monkeypatch.setattr(node.replica, "submit", fail)
+        return await submit(commands)
+
+    monkeypatch.setattr(node.replica, "submit", submit_once)
+    request = {"volume_max": 40, "reset": ["volume_max"]}
+    error = (await office.put(CU, json=request)).json()["error"]
+    assert await listed(office, "product=cu", "volume_max") == [40, 40]
+    assert (error["name"], error["outcome"]) == ("OUTCOME_UNKNOWN", "unknown")
+
+    monkeypatch.undo()
+    await data(await office.put(CU, json=request))
+    assert (await data(await office.get(CU)))["changes"] == {}
 
 
 async def test_a_reset_warns_even_if_the_file_does_not_list_the_product(office):
