@@ -218,8 +218,8 @@ def result_csv(board: bodies.Leaderboard, language: str) -> bytes:
     return write_csv([row[:width] for row in (_TITLES[language], *rows)])
 
 
-def totals_csv(table: bodies.Totals, language: str) -> bytes:
-    """Write totals as CSV. The last column names the skipped rounds, and is added only if there are any."""
+def totals_csv(table: bodies.Totals, language: str, *, skipped_rounds: bool = False) -> bytes:
+    """Write totals as CSV. The column `skipped_rounds` is optional, because programs expect rows to end in scores."""
     scale, titles = _score_scale(table.scoring), _TITLES[language]
     total, each = ("Total score", "Round {}") if language == "en" else ("总分", "第 {} 轮")
     scores = [
@@ -231,9 +231,9 @@ def totals_csv(table: bodies.Totals, language: str) -> bytes:
         for one in table.totals
     ]  # fmt: skip
     header = (*titles[:4], titles[-3], titles[6], *scores)
-    skipped = [", ".join(map(each.format, total.skipped_rounds)) for total in table.totals]
-    if not any(skipped):
+    if not skipped_rounds:
         return write_csv([header, *rows])
+    skipped = [", ".join(map(each.format, total.skipped_rounds)) for total in table.totals]
     marked = [(*row, rounds) for row, rounds in zip(rows, skipped, strict=True)]
     return write_csv([(*header, _SKIPPED_TITLES[language]), *marked])
 

@@ -120,3 +120,4 @@ class TotalsQuery(ReadQuery, frozen=True, kw_only=True):
     """A request for a contest's totals as CSV. `language` selects the language of the column titles."""
 
     language: Literal["en", "zh"] = "en"
+    skipped_rounds: bool = False  # Add a last column that names the rounds in which an entrant made no trade.

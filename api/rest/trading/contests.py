@@ -116,7 +116,8 @@ async def totals_file(call: Call) -> Result:
     """Download a contest's totals as a CSV file for a spreadsheet."""
     table = _totals(call)
     headers = _download(f"{table.contest_id}-totals.csv")
-    return Result(None, document=views.totals_csv(table, call.query.language), headers=headers)
+    document = views.totals_csv(table, call.query.language, skipped_rounds=call.query.skipped_rounds)
+    return Result(None, document=document, headers=headers)
 
 
 def _totals(call: Call) -> bodies.Totals:

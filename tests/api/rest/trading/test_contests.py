@@ -161,9 +161,11 @@ async def test_totals_mark_the_rounds_without_a_trade(node: Node, root: str) -> 
     skipped = [(total["name"], total["skipped_rounds"]) for total in totals]
     assert skipped == [("Ada", [2]), ("Late", [1]), ("=Bo", []), ("陈静", [1, 2])]
     async with client(node, root) as http:
-        saved = (await http.get(f"{CUP}/totals")).content.decode("utf-8-sig")
-    last_column = [row[-1] for row in csv.reader(saved.splitlines())]
-    assert last_column == ["Skipped rounds", "Round 2", "Round 1", "", "Round 1, Round 2"]
+        files = [await http.get(f"{CUP}/totals{query}") for query in ("", "?skipped_rounds=true")]
+    plain, marked = (list(csv.reader(file.content.decode("utf-8-sig").splitlines())) for file in files)
+    assert plain[0][-1] == "Round 2 (%)", "programs read the rest of a row as scores"
+    assert [row[:-1] for row in marked] == plain
+    assert [row[-1] for row in marked] == ["Skipped rounds", "Round 2", "Round 1", "", "Round 1, Round 2"]
 
 
 async def test_a_recording_waits_during_a_pause(node: Node, root: str) -> None:

@@ -469,8 +469,13 @@ class AdminCalls:
         """Return a contest's standings as a CSV file for a spreadsheet."""
 
     @get("/admin/contests/<contest_id>/totals")
-    def contest_totals_file(self, contest_id: str, *, language: Literal["en", "zh"] = "en") -> bytes:
-        """Return a contest's totals over its finished rounds as a CSV file for a spreadsheet."""
+    def contest_totals_file(
+        self, contest_id: str, *, language: Literal["en", "zh"] = "en", skipped_rounds: bool | None = None
+    ) -> bytes:
+        """Return a contest's totals over its finished rounds as a CSV file for a spreadsheet.
+
+        `skipped_rounds=True` adds a last column that names the rounds in which an entrant made no trade.
+        """
 
     @write("POST", "/admin/contests")
     def create_contest(

@@ -12,7 +12,8 @@ type Total = Table['totals'][number]
 
 export const exportTotals = (contest: Contest): Promise<void> =>
   runAction(async () => {
-    await download(`/admin/contests/${contest.contest_id}/totals?language=${language.value}`, `${contest.name}.csv`)
+    const query = `language=${language.value}&skipped_rounds=true`
+    await download(`/admin/contests/${contest.contest_id}/totals?${query}`, `${contest.name}.csv`)
   })
 
 export function Totals({ contest, organiser }: { contest: Contest; organiser: boolean }) {
