@@ -7,6 +7,7 @@ request. It therefore records the socket with `serving_client`, and slow work ru
 from __future__ import annotations
 
 import select
+import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -15,8 +16,11 @@ from typing import Final, TypeVar
 import trio
 
 from api.errors import SERVICE_UNAVAILABLE, Unavailable
+from consensus.network.system import is_abandoned
 
 T = TypeVar("T")
+
+POLL_S: Final = 0.1  # between looks at a connection, on systems without epoll
 
 _client: Final[ContextVar[int | None]] = ContextVar("client", default=None)  # file descriptor of the connection
 
@@ -58,11 +62,15 @@ async def while_connected(work: Callable[[], Awaitable[T]]) -> T:
 
 async def _cancel_when_left(descriptor: int, work: trio.CancelScope) -> None:
     """Cancel `work` when the client disconnects. A separate epoll object detects this without reading the socket."""
-    try:
-        watch = select.epoll()
-    except OSError:
-        return  # out of file descriptors: let the work run to completion
-    with watch:
-        watch.register(descriptor, select.EPOLLRDHUP)
-        await trio.lowlevel.wait_readable(watch.fileno())
+    if sys.platform == "linux":
+        try:
+            watch = select.epoll()
+        except OSError:
+            return  # out of file descriptors: let the work run to completion
+        with watch:
+            watch.register(descriptor, select.EPOLLRDHUP)
+            await trio.lowlevel.wait_readable(watch.fileno())
+    else:
+        while not is_abandoned(descriptor):  # noqa: ASYNC110
+            await trio.sleep(POLL_S)
     work.cancel()

@@ -20,6 +20,7 @@ import logging
 import os
 import random
 import signal
+import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from functools import partial
@@ -90,6 +91,7 @@ from node.runtime.loop_clock import LoopClock
 from node.security import api_tls, certificates, client_tls, disk_identity, sealing, token_key
 from node.security.secrets import Administrator, load_administrator, load_signing_keys
 from node.snapshots import views as snapshots_views
+from node.snapshots.in_process import InProcessSnapshotter
 from node.snapshots.scheduler import SnapshotScheduler
 from node.snapshots.writer import Snapshotter
 from node.tasks import bootstrap
@@ -149,7 +151,8 @@ class ExchangeStateMachine:
         self._quotes = quotes
         self._history = history
         self._tracer = tracer
-        self._snapshotter = Snapshotter(stall_s=SNAPSHOT_STALL_S, total_s=SNAPSHOT_TOTAL_S, checked=self._checked)
+        snapshotter = Snapshotter if sys.platform == "linux" else InProcessSnapshotter
+        self._snapshotter = snapshotter(stall_s=SNAPSHOT_STALL_S, total_s=SNAPSHOT_TOTAL_S, checked=self._checked)
         self.replay_s = 0.0
         self.broken_invariant = ""  # found in the last snapshot that this node wrote or loaded
 
@@ -189,7 +192,7 @@ class ExchangeStateMachine:
         return self._machine.digest()
 
     async def snapshot(self, fd: int) -> None:
-        """Write a snapshot of the current state from a forked child (`node.snapshots.writer`).
+        """Write a snapshot of the current state, on Linux from a forked child (`node.snapshots.writer`).
 
         The log before a snapshot may be deleted, and history is built from the log. This method therefore returns only
         once history is durable up to the snapshot's index.

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-import resource
+import sys
 from typing import Final
 
 from api.limits.files import connections_allowed
 from node.config.loader import ClusterConfig
 
+if sys.platform != "win32":  # it has no such limit
+    import resource
+
+MACOS_FILES_MAX: Final = 10_240  # what macOS always allows, whatever hard limit it reports
 RESERVED_FILES: Final = 1_024  # peer connections, log and history files, pipes to query processes
 
 
@@ -26,15 +30,22 @@ def raise_limit(config: ClusterConfig) -> None:
 
 def raise_to(files: int) -> None:
     """Raise the soft limit, up to the hard limit. It is usually 1024 for the sake of select(2), which we do not use."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = files if hard == resource.RLIM_INFINITY else min(files, hard)
-    if soft != resource.RLIM_INFINITY and soft < wanted:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+    if sys.platform != "win32":
+        soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        wanted = files if hard == resource.RLIM_INFINITY else min(files, hard)
+        if soft == resource.RLIM_INFINITY or soft >= wanted:
+            return
+        try:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+        except (ValueError, OSError):
+            if sys.platform != "darwin" or wanted <= MACOS_FILES_MAX:
+                raise
+            raise_to(MACOS_FILES_MAX)
 
 
 def limit_warning(config: ClusterConfig) -> str:
     """Return a warning with a remedy if the hard limit is too low for a node, or an empty string."""
-    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    hard = sys.maxsize if sys.platform == "win32" else resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     doubles = config.api.forward_to_leader or config.api.workers == 1  # a tunnel or a worker takes two files for each
     allowed = connections_allowed(hard=True) // (2 if doubles else 1)
     if allowed >= config.api.connections_max or hard >= needed(config):

@@ -15,7 +15,6 @@ reloads the manifest first.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import threading
 from collections.abc import Callable, Collection, Iterator
@@ -26,6 +25,7 @@ from typing import Final, NamedTuple
 import msgspec
 from xxhash import xxh3_128, xxh3_128_hexdigest
 
+from storage import system
 from storage.errors import DamagedHistory, UnknownFormat, WriteFailed
 from storage.files import make_directory, remove, replace
 
@@ -42,7 +42,7 @@ def file_name(trading_day: int) -> str:
 def digest_of(path: Path) -> str:
     """Return the hex XXH3-128 of a file. It detects corruption, not tampering."""
     hashed = xxh3_128()
-    with path.open("rb") as file:
+    with system.open_shared(path) as file:
         while piece := file.read(CHUNK_BYTES):
             hashed.update(piece)
     return hashed.hexdigest()
@@ -230,15 +230,15 @@ class Archive:
         """
         with self._committing:
             try:
-                descriptor = os.open(self.directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+                descriptor = system.open_for_lock(self.directory)
             except OSError as error:
                 raise WriteFailed(self.directory, "open", error) from error
             try:
-                fcntl.flock(descriptor, fcntl.LOCK_EX)
+                system.lock(descriptor, wait=True)
                 self._reload()
                 yield
             finally:
-                fcntl.flock(descriptor, fcntl.LOCK_UN)  # a forked snapshot writer may share the descriptor
+                system.unlock(descriptor)  # a forked snapshot writer may share the descriptor
                 os.close(descriptor)
 
     def _reload(self) -> None:

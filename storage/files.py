@@ -7,20 +7,20 @@ directory is synced, and a file is never written again after a failure.
 from __future__ import annotations
 
 import errno
-import fcntl
-import os
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
+from storage import system
 from storage.errors import DirectoryInUse, WriteFailed
+from storage.system import os
 
 _CANNOT_ALLOCATE: Final = (errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL)
 _ZEROS: Final = 1024 * 1024
 
 
 def _datasync(descriptor: int) -> None:
-    """Call fdatasync, or fsync on macOS, which lacks it. Commands such as `init` and `join` write files there."""
+    """Call fdatasync, or fsync on macOS and Windows, which lack it."""
     getattr(os, "fdatasync", os.fsync)(descriptor)
 
 
@@ -58,9 +58,13 @@ class AppendFile:
     def preallocate(self, size: int) -> None:
         """Extend the file to `size` bytes with zeros, without syncing."""
         self._check()
+        allocate = getattr(os, "posix_fallocate", None)
+        if allocate is None:
+            self._fill(size)
+            return
         try:
             if size > self.size:
-                os.posix_fallocate(self._fd, 0, size)
+                allocate(self._fd, 0, size)
         except OSError as error:
             if error.errno not in _CANNOT_ALLOCATE:
                 raise self._fail("preallocate", error) from error
@@ -111,7 +115,7 @@ class AppendFile:
         self._check()
         try:
             if self.path != path:
-                self.path.rename(path)
+                system.rename(self.path, path)
         except OSError as error:
             raise self._fail("rename", error) from error
         self.path = path
@@ -131,6 +135,8 @@ class AppendFile:
 
 def sync_directory(path: Path) -> None:
     """Sync a directory, making its entries durable."""
+    if not system.CAN_SYNC_DIRECTORIES:
+        return
     try:
         fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
@@ -158,7 +164,7 @@ def make_directory(path: Path) -> None:
 def remove(path: Path) -> None:
     """Delete the file `path`, durably."""
     try:
-        path.unlink(missing_ok=True)
+        system.unlink(path)
     except OSError as error:
         raise WriteFailed(path, "unlink", error) from error
     sync_directory(path.parent)
@@ -168,7 +174,7 @@ def remove_all(paths: Iterable[Path]) -> None:
     """Delete files without syncing. Use this only for files that are harmless if they reappear after a crash."""
     for path in paths:
         try:
-            path.unlink(missing_ok=True)
+            system.unlink(path)
         except OSError as error:
             raise WriteFailed(path, "unlink", error) from error
 
@@ -185,14 +191,14 @@ def replace(path: Path, data: bytes) -> None:
     """Replace the content of `path` atomically: after a crash it holds either the old or the new bytes."""
     temporary = path.with_name(path.name + ".tmp")
     try:
-        temporary.unlink(missing_ok=True)
+        system.unlink(temporary)
         file = AppendFile(temporary, create=True)
         try:
             file.write(data)
             file.datasync()
         finally:
             file.close()
-        temporary.replace(path)
+        system.rename(temporary, path)
     except OSError as error:
         raise WriteFailed(path, "replace", error) from error
     sync_directory(path.parent)
@@ -209,7 +215,7 @@ class DirectoryLock:
         except OSError as error:
             raise WriteFailed(path, "open", error) from error
         try:
-            fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            system.lock(self._fd)
         except OSError as error:
             os.close(self._fd)
             raise DirectoryInUse(directory) from error

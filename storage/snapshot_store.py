@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import json
 import logging
-import os
+import shutil
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
@@ -24,9 +24,11 @@ from typing import IO, Annotated, Any
 
 import msgspec
 
+from storage import system
 from storage.added_fields import serialized_fields
 from storage.errors import LaterFormat, StorageError, UnknownFormat, WriteFailed
 from storage.files import AppendFile, make_directory, remove, sync_directory
+from storage.system import os
 
 log = logging.getLogger(__name__)
 
@@ -98,7 +100,7 @@ class Snapshot:
         cannot be read.
         """
         try:
-            with self.path.open("rb") as file:
+            with system.open_shared(self.path) as file:
                 file.seek(self.body_start)
                 left = self.body_end - self.body_start
                 while left and (chunk := file.read(min(CHUNK_BYTES, left))):
@@ -149,7 +151,7 @@ class Draft:
             os.fsync(self.fd)
             os.close(self.fd)
             self.fd = -1
-            self._temporary.rename(self._path)
+            system.rename(self._temporary, self._path)
         except OSError as error:
             raise WriteFailed(self._temporary, "write", error) from error
         sync_directory(self._path.parent)
@@ -201,8 +203,7 @@ class Incoming:
         self._header, self._size, self._digest = header, size, digest
         temporary = path.with_name(path.name + _INCOMING)
         remove(temporary)
-        disk = os.statvfs(path.parent)
-        free = disk.f_bavail * disk.f_frsize
+        free = shutil.disk_usage(path.parent).free
         if free < size + SPARE_BYTES:
             raise InsufficientSpace(path.parent, size, free)
         self._file = AppendFile(temporary, create=True)
@@ -321,7 +322,7 @@ class SnapshotStore:
     def quarantine(self, path: Path) -> None:
         """Rename a damaged snapshot, so that it is kept but never used."""
         try:
-            path.rename(path.with_name(path.name + _DAMAGED))
+            system.rename(path, path.with_name(path.name + _DAMAGED))
         except OSError as error:
             raise WriteFailed(path, "rename", error) from error
         sync_directory(self._directory)
@@ -333,7 +334,7 @@ def verify(path: Path, name: str | None = None, *, start: int = 0, size: int | N
     `start` and `size` locate a snapshot embedded in a larger file. Raises DamagedSnapshot, UnknownFormat, WriteFailed.
     """
     try:
-        with path.open("rb") as file:
+        with system.open_shared(path) as file:
             file.seek(start)
             size = (os.fstat(file.fileno()).st_size if size is None else size) - _TRAILER.size
             prefix = file.read(len(_MAGIC) + _LENGTH.size)

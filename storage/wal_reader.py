@@ -14,12 +14,12 @@ one is gone.
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 from storage import record, wal
 from storage.errors import Damaged, StorageError, WriteFailed
 from storage.record import Fault, Record
+from storage.system import os
 from storage.wal import Segment
 
 PIECE_BYTES = 1024 * 1024  # read size; grows for larger records

@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import gc
 import os
-import resource
 import signal
+import sys
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
@@ -16,19 +16,24 @@ import bcrypt
 import hypothesis
 import pytest
 
+from node import open_files
 from node.history import query_pool
 from node.local import cluster as local_cluster
 from node.native import loader as native_loader
-from tests.cli_server import forked_cli
-from tests.fork_server import ForkServerPool, quick_salt
-from tests.shared_fork_servers import SharedForkServers
+from tests.portable import IS_PORTABLE, SELECTION
 
-pytest_plugins = ["tests.timeouts"]
+if not IS_PORTABLE:  # only Linux has what the fork servers need
+    from tests.cli_server import forked_cli
+    from tests.fork_server import ForkServerPool, quick_salt
+    from tests.shared_fork_servers import SharedForkServers
+
+pytest_plugins = ["tests.timeouts"] if hasattr(signal, "SIGALRM") else []
+collect_ignore = [] if IS_PORTABLE else ["portable"]
 
 GC_THRESHOLD = (
     50_000  # allocations between collections; at Python's default of 700, collection takes a tenth of the run
 )
-SHARED_SERVERS = pytest.StashKey[SharedForkServers]()
+SHARED_SERVERS = pytest.StashKey["SharedForkServers"]()
 FOLDERS_SHOWN = 20
 LONG_S = 600  # a test with at least this timeout counts as long
 
@@ -56,10 +61,17 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Let the options that choose tests choose from all of them, and not only from `testpaths`."""
+    """Let the options that choose tests choose from all of them, and not only from `testpaths`.
+
+    Windows and macOS have a selection of their own.
+    """
     option = config.option
     chooses = option.integration or option.slow or option.keyword or option.markexpr
-    if chooses and config.args_source is pytest.Config.ArgsSource.TESTPATHS:
+    if config.args_source is not pytest.Config.ArgsSource.TESTPATHS:
+        return
+    if IS_PORTABLE:
+        config.args = list(SELECTION)
+    elif chooses:
         config.args = ["tests"]
 
 
@@ -74,6 +86,8 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> int | None:
         return 0
     if config.option.keyword or config.option.capture == "no" or not any(Path(one).is_dir() for one in config.args):
         return 0
+    if IS_PORTABLE:  # without fork servers, each process starts slowly
+        return 2
     # tests also wait on timers and disks; more workers make nodes miss heartbeats
     return len(os.sched_getaffinity(0)) + 2
 
@@ -86,7 +100,7 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     """
     worker = getattr(session.config, "workerinput", None)
     if worker is None:
-        if session.config.getoption("numprocesses", None):
+        if session.config.getoption("numprocesses", None) and not IS_PORTABLE:
             ancestors = session.config.stash[SHARED_SERVERS] = SharedForkServers()
             session.config.add_cleanup(ancestors.close)
         return
@@ -104,16 +118,14 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 @pytest.hookimpl(optionalhook=True)
 def pytest_configure_node(node: Any) -> None:
     """Pass the fork servers' directory to an xdist worker before it starts."""
-    node.workerinput["ancestors"] = node.config.stash[SHARED_SERVERS].folder
+    if not IS_PORTABLE:
+        node.workerinput["ancestors"] = node.config.stash[SHARED_SERVERS].folder
 
 
 def pytest_collection() -> None:
     """Raise the open-file limit, as a node does. A login shell allows 1,024, and in-process nodes and their clients
     share that."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = 8192 if hard == resource.RLIM_INFINITY else min(8192, hard)
-    if soft != resource.RLIM_INFINITY and soft < wanted:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+    open_files.raise_to(8192)
 
 
 def pytest_collection_finish() -> None:
@@ -155,7 +167,10 @@ def pytest_unconfigure() -> None:
 
 
 @pytest.fixture(scope="session", autouse=True)
-def processes_are_forked(request: pytest.FixtureRequest) -> Iterator[ForkServerPool]:
+def processes_are_forked(request: pytest.FixtureRequest) -> Iterator[ForkServerPool | None]:
+    if IS_PORTABLE:
+        yield None
+        return
     worker = getattr(request.config, "workerinput", None)
     pool = ForkServerPool(worker and Path(worker["ancestors"]))
     with pytest.MonkeyPatch.context() as patch:
@@ -169,6 +184,9 @@ def processes_are_forked(request: pytest.FixtureRequest) -> Iterator[ForkServerP
 @pytest.fixture
 def qaexchange(processes_are_forked: ForkServerPool) -> Iterator[Path]:
     """Yield a fast-starting `qaexchange` executable. Processes that it leaves running are killed after the test."""
+    if IS_PORTABLE:
+        yield Path(sys.executable).with_name("qaexchange")
+        return
     with forked_cli(processes_are_forked) as program:
         yield program
 

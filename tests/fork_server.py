@@ -95,6 +95,9 @@ class Worker(Child):
         super().__init__(parent, pid, trio.lowlevel.FdStream(question))
         self.stdout = trio.lowlevel.FdStream(answer)
 
+    def kill(self) -> None:
+        self.send_signal(signal.SIGKILL)
+
     async def wait(self) -> int | None:  # type: ignore[override]
         return super().wait()  # it has already been killed
 

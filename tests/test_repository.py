@@ -14,6 +14,7 @@ ROOT = Path(__file__).parents[1]
 BIN = Path(sys.executable).parent
 AGREED = {
     ".ci",
+    ".gitattributes",
     ".gitignore",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
@@ -60,12 +61,12 @@ def test_static_check_passes(command: tuple[str, ...]) -> None:
 
 def test_every_dependency_is_pinned_without_a_host() -> None:
     lines = [line for line in (ROOT / "constraints.txt").read_text().splitlines() if line and not line.startswith("#")]
-    assert all(re.fullmatch(r"[A-Za-z0-9._-]+==[A-Za-z0-9.]+", line) for line in lines)
+    assert all(re.fullmatch(r"[A-Za-z0-9._-]+==[A-Za-z0-9.]+(; [a-z0-9_ \"=!]+)?", line) for line in lines)
     pinned = {re.sub(r"[-_.]+", "-", line.partition("==")[0]).lower() for line in lines}
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     extras = project["optional-dependencies"] | {"vnpy": []}  # its users have their own version
     wanted = [*project["dependencies"], *(spec for specs in extras.values() for spec in specs)]
-    names = {re.sub(r"[-_.]+", "-", re.split(r"[=<>\[]", spec)[0]).lower() for spec in wanted}
+    names = {re.sub(r"[-_.]+", "-", re.split(r"[=<>;\[]", spec)[0]).lower() for spec in wanted}
     assert names <= pinned
 
 

@@ -2,6 +2,7 @@
 
 Clients send a `peek_message` after every update and rarely anything else. Waking a task for each one costs several
 times as much as the reply. Any other data is handed to the connection's own task, as on other sockets.
+Without epoll, which only Linux has, that task reads everything.
 """
 
 from __future__ import annotations
@@ -9,10 +10,11 @@ from __future__ import annotations
 import os
 import select
 import ssl
+import sys
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 import trio
 from websockets.frames import apply_mask  # type: ignore[attr-defined]
@@ -21,6 +23,7 @@ from api.http.tls import ClientStream, TlsStream, receive_in_turn
 
 BATCH_SIZE: Final = 100  # clients read before yielding to the event loop
 MASK_BYTES: Final = 4
+_READABLE: Final = select.EPOLLIN if sys.platform == "linux" else 0
 # The spellings that known clients use. Other spellings still work, through the connection's own task.
 PEEKS: Final = frozenset((b'{"aid":"peek_message"}', b'{"aid": "peek_message"}'))
 # Frame length by the first two header bytes (RFC 6455, 5.2): a final, masked text frame and its payload length.
@@ -49,7 +52,7 @@ class PeekReader:
     def __init__(self, turn: Callable[[], Awaitable[None]], spent: Callable[[float], None]) -> None:
         self._turn = turn
         self._spent = spent
-        self._epoll = select.epoll()
+        self._epoll: Any = select.epoll() if sys.platform == "linux" else None
         self._waiting: dict[int, IdleClient] = {}  # by file descriptor
 
     async def read(
@@ -63,7 +66,9 @@ class PeekReader:
         number = stream.socket.fileno()
         if number < 0:
             raise trio.ClosedResourceError
-        if not isinstance(stream, TlsStream):
+        if self._epoll is None:
+            came = None
+        elif not isinstance(stream, TlsStream):
             came = await self._wait(number, IdleClient(partial(os.read, number, max_bytes), peeked))
         elif not stream.socket.pending():  # epoll does not report data that TLS has already buffered
             came = await self._wait(number, IdleClient(partial(stream.receive_now, max_bytes), peeked))
@@ -74,7 +79,7 @@ class PeekReader:
         return came if came is not None else await receive_in_turn(stream, max_bytes, turn)
 
     async def _wait(self, number: int, waiting: IdleClient) -> bytes | OSError | None:
-        self._epoll.register(number, select.EPOLLIN)
+        self._epoll.register(number, _READABLE)
         self._waiting[number] = waiting
 
         def abort(_raise_cancel: object) -> trio.lowlevel.Abort:
@@ -86,6 +91,8 @@ class PeekReader:
 
     async def run(self) -> None:
         """Read incoming data from all idle DIFF connections, until cancelled."""
+        if self._epoll is None:
+            await trio.sleep_forever()
         while True:
             await trio.lowlevel.wait_readable(self._epoll)
             await self._turn()

@@ -6,7 +6,6 @@ Unfinished handshakes do not count as connections. They have their own limits, `
 
 from __future__ import annotations
 
-import os
 import socket
 import ssl
 from collections.abc import Awaitable, Callable
@@ -19,7 +18,9 @@ from api.errors import Malformed
 from api.http.unavailable import send_error
 from api.limits.defaults import HANDSHAKE_TIMEOUT_S, HANDSHAKES_MAX
 from api.limits.pacing import pace, readable
+from consensus.network import system
 from consensus.network.handshake import WOULD_BLOCK, HandshakeSlots
+from consensus.network.system import read_socket, write_socket
 from qaexchange.tls_stream import RECEIVE_BYTES as RECEIVE_BYTES
 from qaexchange.tls_stream import TlsStream as TlsStream
 
@@ -46,8 +47,7 @@ ClientStream = trio.SocketStream | TlsStream
 def keep_alive(sock: socket.socket | trio.socket.SocketType) -> None:
     """Turn on TCP keepalive, to detect dead peers that are allowed to stay silent."""
     try:
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, SILENT_S)
+        system.keep_alive(sock, SILENT_S)
     except OSError:
         pass  # already disconnected, or not a TCP socket
 
@@ -95,7 +95,7 @@ def receive_at_once(stream: ClientStream, max_bytes: int) -> bytes:
     try:
         if isinstance(stream, TlsStream):
             return stream.receive_now(max_bytes)
-        return os.read(stream.socket.fileno(), max_bytes)
+        return read_socket(stream.socket.fileno(), max_bytes)
     except WOULD_BLOCK:
         raise
     except OSError as error:
@@ -110,7 +110,7 @@ def send_at_once(stream: ClientStream, data: bytes) -> int:
     try:
         if isinstance(stream, TlsStream):
             return stream.send_now(data)
-        return os.write(stream.socket.fileno(), data)
+        return write_socket(stream.socket.fileno(), data)
     except BlockingIOError:
         return 0
     except OSError as error:

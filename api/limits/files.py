@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 import os
-import resource
 import sys
 from typing import Final
+
+if sys.platform != "win32":
+    import resource
 
 RESERVED_MAX: Final = 2_048  # half for the node itself, and half for connections that are being refused
 
 
 def _limit(*, hard: bool = False) -> int:
-    files = resource.getrlimit(resource.RLIMIT_NOFILE)[hard]
-    return sys.maxsize if files == resource.RLIM_INFINITY else files
+    if sys.platform == "win32":  # it has no such limit for sockets
+        return sys.maxsize
+    else:
+        files = resource.getrlimit(resource.RLIMIT_NOFILE)[hard]
+        return sys.maxsize if files == resource.RLIM_INFINITY else files
 
 
 def connections_allowed(*, hard: bool = False) -> int:
@@ -23,6 +28,8 @@ def connections_allowed(*, hard: bool = False) -> int:
 
 def has_room_beside(descriptor: int) -> bool:
     """Return True if an open connection may take a second file."""
+    if sys.platform == "win32":
+        return True
     try:
         os.close(lowest_free := os.dup(descriptor))
     except OSError:

@@ -18,15 +18,18 @@ import trio
 
 from api.limits import files
 from api.limits.pacing import PACED_MAX, pace
+from consensus.network.system import is_abandoned
 
 log = logging.getLogger(__name__)
 
 WAITING_MAX: Final = 16_384  # beyond this, the oldest connection is closed
 TAKEN_MAX: Final = 512  # from the kernel in one pass
-_ESTABLISHED: Final = b"\x01"  # the first byte of TCP_INFO
 _EXHAUSTED: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 _EXHAUSTED_PAUSE_S: Final = 0.1
 _REMINDER_S: Final = 60.0
+
+# Every descriptor that a connection has had, for `node.local.faults`. The system reuses them, so the set stays small.
+DESCRIPTORS: Final[set[int]] = set()
 
 
 class PacedListener(trio.abc.Listener[trio.SocketStream]):
@@ -43,13 +46,13 @@ class PacedListener(trio.abc.Listener[trio.SocketStream]):
         if waiting and self._left_in_turn:
             self._left_in_turn -= 1
             self._drop_abandoned(-1)
-            return _stream(waiting.pop())
+            return _noted(_stream(waiting.pop()))
         await pace()
         self._drop_abandoned(0)
         oldest = _stream(waiting.popleft()) if waiting else await self._accept_when_possible()
         self._take_from_kernel()
         self._left_in_turn = PACED_MAX - 1
-        return oldest
+        return _noted(oldest)
 
     async def _accept_when_possible(self) -> trio.SocketStream:
         """Wait for a connection and a free file. trio would log a traceback for every attempt."""
@@ -82,7 +85,7 @@ class PacedListener(trio.abc.Listener[trio.SocketStream]):
         """During a rush, close the connections at one end of the list whose clients have closed theirs."""
         waiting = self._waiting
         for _ in range(min(TAKEN_MAX, len(waiting) - PACED_MAX)):
-            if waiting[end].getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) == _ESTABLISHED:
+            if not is_abandoned(waiting[end].fileno()):
                 return
             waiting[end].close()
             del waiting[end]
@@ -91,6 +94,11 @@ class PacedListener(trio.abc.Listener[trio.SocketStream]):
         while self._waiting:
             self._waiting.pop().close()
         await self._listener.aclose()
+
+
+def _noted(stream: trio.SocketStream) -> trio.SocketStream:
+    DESCRIPTORS.add(stream.socket.fileno())
+    return stream
 
 
 def _stream(accepted: socket.socket) -> trio.SocketStream:

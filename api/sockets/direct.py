@@ -7,7 +7,6 @@ offered, because compression would cost 150 KiB per connection.
 from __future__ import annotations
 
 import logging
-import os
 import ssl
 from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
 from http import HTTPStatus
@@ -31,6 +30,7 @@ from api.sockets.connection import BINARY, CONT, DATA, FRAGMENTS_MAX, RECEIVE_BY
 from api.sockets.encoding import EncodingT
 from api.sockets.outbox import OUTBOX_BYTES_MAX, Outbox
 from consensus.network.handshake import WOULD_BLOCK
+from consensus.network.system import read_socket
 from qaexchange import poller
 from qaexchange.frame_reader import FrameReader
 
@@ -208,7 +208,7 @@ class DirectConnection(BaseConnection[EncodingT]):
             handler, most = None, _PONG_BYTES + 1  # probably a pong, which needs no time slice
         fd = self._plain_fd
         try:
-            data = receive_at_once(self._stream, most) if fd is None else os.read(fd, most)
+            data = receive_at_once(self._stream, most) if fd is None else read_socket(fd, most)
         except (OSError, trio.BrokenResourceError):
             return False  # the reading task will hit the same condition, or the end of the stream, and handle it
         if len(data) == _PONG_BYTES and data.startswith(_PONG_HEAD) and self._reader.between_messages:

@@ -7,11 +7,6 @@ Under the `CORK`, small writes are held and then sent together. This module is c
 
 from __future__ import annotations
 
-import fcntl
-import os
-import socket
-import sys
-import termios
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable
@@ -22,9 +17,9 @@ from mypy_extensions import mypyc_attr
 
 from api.http.tls import ClientStream, TlsStream
 from api.sockets.cork import CORK
+from consensus.network.system import is_acknowledged, write_socket
 
 OUTBOX_BYTES_MAX: Final = 1_048_576
-_TCP_OPEN: Final = (1, 8)  # the states ESTABLISHED and CLOSE_WAIT
 WRITE_MAX: Final = 262_144  # bytes joined into one system call
 HELD_BYTES_MAX: Final = 16_384  # per socket; with more, a system call is cheap in comparison
 
@@ -139,13 +134,9 @@ class Outbox(BaseOutbox):
 
     def is_acknowledged(self) -> bool:
         """Return True if the peer's TCP has acknowledged all output, and has not reset the connection. Needs Linux."""
-        if self.closed or self._queue or self._held or sys.platform != "linux":
+        if self.closed or self._queue or self._held:
             return False
-        try:
-            state = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0]
-            return state in _TCP_OPEN and not any(fcntl.ioctl(self._fd, termios.TIOCOUTQ, bytes(4)))
-        except OSError:
-            return False
+        return is_acknowledged(self._socket)
 
     def close(self) -> None:
         self.release()
@@ -223,7 +214,7 @@ class Outbox(BaseOutbox):
         If the connection is broken, close the send queue. The task that reads the socket detects the failure itself.
         """
         try:
-            return os.write(self._fd, data) if self._tls is None else self._tls.send_now(data)
+            return write_socket(self._fd, data) if self._tls is None else self._tls.send_now(data)
         except BlockingIOError:
             return 0
         except OSError:

@@ -13,6 +13,7 @@ import socket
 from typing import Final
 
 from consensus.errors import Fatal
+from consensus.network.system import reuse_address
 
 LOOKUP_S: Final = 0.5  # timeout of one DNS lookup
 FRESH_S: Final = 5.0  # how long a DNS result is cached
@@ -118,7 +119,7 @@ def listen(host: str, port: int, *, secured: bool) -> socket.socket:
         raise OSError(error.errno, f"cannot listen on {host}:{port} for the other members: {error.strerror}") from error
     address = next((one for one in found if ":" not in one), found[0])
     sock = new_socket(address)
-    sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    reuse_address(sock)
     try:
         sock.bind((address, port))
         sock.listen(16)

@@ -15,7 +15,6 @@ from __future__ import annotations
 import errno
 import logging
 import random
-import select
 import socket
 import ssl
 from collections.abc import Callable
@@ -29,6 +28,7 @@ from consensus.network.addresses import DnsCache, check_secured, new_socket
 from consensus.network.handshake import WOULD_BLOCK, HandshakeSlots, readiness
 from consensus.network.link_errors import LinkRejected, RejectionLog, explain, explain_member
 from consensus.network.peer_admission import PeerInfo, PeerRejection
+from consensus.network.system import input_check
 from consensus.network.tls import Identity, LinkSecurity
 from consensus.network.wire import Hello, MalformedFrame, UnknownKind
 from consensus.peers import Peer
@@ -424,8 +424,7 @@ class Links:
         grows = protocols.agreed(sock) >= protocols.EXTENSIBLE
         # Polling is much cheaper than a read that fails. TLS holds back no data: a read takes one whole record from the
         # socket, and returns all of it.
-        unread = select.poll()
-        unread.register(sock, select.POLLIN)
+        has_input = input_check(sock)
         while True:
             # Read everything that has arrived, so that one sync and one step handle it all. The limit keeps a peer that
             # never stops sending from monopolising the event loop.
@@ -437,7 +436,7 @@ class Links:
                     total += count
                     buffer += chunk[:count]
                     self._deliver(peer, buffer, grows)
-                    if not unread.poll(0):
+                    if not has_input(0):
                         break
             except WOULD_BLOCK as error:
                 blocked = error.with_traceback(None)

@@ -34,6 +34,7 @@ from node.runtime.clock import SystemClock
 from node.security import certificates, disk_identity, private_files, secrets
 from node.security.secrets import ADMIN_USERNAME, Administrator
 from node.terms.products import shipped
+from storage import system
 from storage.errors import StorageError
 from storage.files import replace as replace_file
 from storage.files import sync_directory
@@ -223,7 +224,7 @@ def _build_atomically(target: Path, build: Callable[[Path], Restored]) -> Restor
         try:
             made = build(building)
             sync_directory(building)
-            building.rename(target)  # the target is absent or an empty directory
+            system.rename(building, target)  # the target is absent or an empty directory
         except BaseException:
             shutil.rmtree(building, ignore_errors=True)
             raise

@@ -20,6 +20,7 @@ from typing import Final, NamedTuple, Protocol
 from node.backup.archive import CHUNK_BYTES, BackupError, SealCheck
 from node.config.loader import ClusterConfig
 from node.config.schema import BackupConfig
+from storage import system
 from storage.files import sync_directory
 
 S3: Final = "s3://"
@@ -151,7 +152,7 @@ def fetch(store: Store, name: str, path: Path) -> int:
     """Download a backup to a new private file and return its size. Raises BackupError, after deleting the file."""
     seal = SealCheck()
     try:
-        with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600), "wb") as file:
+        with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
             try:
                 for piece in store.read(name):
                     seal.feed(piece)
@@ -159,6 +160,7 @@ def fetch(store: Store, name: str, path: Path) -> int:
                 if not seal.holds():
                     raise BackupError(f"{store.place}: {name} is damaged; use another backup")
             except BaseException:
+                file.close()
                 path.unlink()
                 raise
             return file.tell()
@@ -232,7 +234,7 @@ class DirectoryStore:
 
     def read(self, name: str) -> Iterator[bytes]:
         try:
-            with (self._directory / name).open("rb") as file:
+            with system.open_shared(self._directory / name) as file:
                 while chunk := file.read(CHUNK_BYTES):
                     yield chunk
         except OSError as error:
@@ -240,7 +242,7 @@ class DirectoryStore:
 
     def delete(self, name: str) -> None:
         try:
-            (self._directory / name).unlink(missing_ok=True)
+            system.unlink(self._directory / name)
         except OSError as error:
             raise self._failed(error) from error
 
@@ -258,7 +260,7 @@ class _FileWriter:
         self._path = path
         self._part = path.with_name(f".{path.name}{_PART}")
         self._failed = failed
-        self._file = os.fdopen(os.open(self._part, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600), "wb")
+        self._file = os.fdopen(os.open(self._part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb")
 
     def write(self, data: bytes) -> None:
         try:
@@ -271,7 +273,7 @@ class _FileWriter:
             self._file.flush()
             os.fsync(self._file.fileno())
             self._file.close()
-            self._part.rename(self._path)
+            system.rename(self._part, self._path)
             sync_directory(self._path.parent)
         except OSError as error:
             raise self._failed(error) from error

@@ -22,7 +22,7 @@ from consensus.log.pinned_log import PinnedLog
 from consensus.log.recovery import SNAPSHOTS_DIRECTORY
 from consensus.replica import Replica
 from node.backup.archive import CHUNK_BYTES, FORMAT, FORMAT_FILE, SNAPSHOTS, FormatFile, Manifest, Packer, SnapshotEntry
-from storage import snapshot_store
+from storage import snapshot_store, system
 from storage.errors import StorageError, WriteFailed
 from storage.snapshot_store import DamagedSnapshot, Reader, Snapshot
 
@@ -181,7 +181,7 @@ def _piece(packer: Packer, reader: Reader, snapshot: Snapshot, offset: int) -> b
 
 def _piece_of_file(packer: Packer, path: Path, offset: int, size: int) -> bytes:
     count = min(CHUNK_BYTES, size - offset)
-    with path.open("rb") as file:
+    with system.open_shared(path) as file:
         file.seek(offset)
         return packer.feed(_whole(file.read(count), count, path))
 

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import gc
 import os
-import platform
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -22,13 +21,7 @@ from node.errors import OperatorError
 from node.native import loader as native_loader
 from node.runtime.plain_text import make_streams_tolerant, plain
 
-# Commands that run a node or work on its files. All others are clients, and work on macOS too.
-LINUX_ONLY: Final = frozenset(
-    (
-        "chaos", "compile", "doctor", "history", "reject-command", "replay", "restore", "rewind", "serve", "service",
-        "up", "verify", "wal",
-    )
-)  # fmt: skip
+LINUX_ONLY: Final = frozenset(("chaos", "compile", "doctor", "reject-command", "service"))  # except `chaos inject`
 STATUS_TIMEOUT_S: Final = 1.0
 GC_THRESHOLD: Final = (
     50_000  # allocations between collections; startup allocates about 100,000 objects and little garbage
@@ -79,10 +72,19 @@ def _repeat_if_compiled_code_failed(error: BaseException) -> None:
         fallback.execute_interpreted()
 
 
+def _check_system(words: list[str]) -> None:
+    """Raise OperatorError if the command cannot run on this operating system."""
+    if sys.platform == "linux" or not words or words[0] not in LINUX_ONLY or words[:2] == ["chaos", "inject"]:
+        return
+    command = " ".join(words[:2]) if words[0] == "chaos" else words[0]
+    if sys.platform == "win32":
+        raise OperatorError(f"`{command}` needs Linux; on Windows, run it in WSL or a container")
+    system = "macOS" if sys.platform == "darwin" else sys.platform
+    raise OperatorError(f"`{command}` needs Linux; on {system}, run it in a container or a virtual machine")
+
+
 def _run(words: Sequence[str]) -> int:
-    if words and words[0] in LINUX_ONLY and (system := platform.system()) != "Linux":
-        system = "macOS" if system == "Darwin" else system
-        raise OperatorError(f"`{words[0]}` needs Linux; on {system}, run it in a container or a virtual machine")
+    _check_system(list(words))
     # Fast paths for `serve` and `status` as service files and health checks call them. Importing typer takes a third of
     # the startup time, and it would stay in a node's memory.
     match words:

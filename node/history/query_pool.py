@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import os
 import re
-import signal
 import subprocess
 import sys
 import time
@@ -133,7 +132,7 @@ class QueryProcess:
         """Kill the process and close its pipes."""
         with trio.CancelScope(shield=True):
             if self._process.poll() is None:
-                self._process.send_signal(signal.SIGKILL)
+                self._process.kill()
             await self._process.wait()
             assert self._process.stdin is not None
             assert self._process.stdout is not None

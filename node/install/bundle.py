@@ -31,6 +31,7 @@ from node.errors import SecretsError
 from node.install import restored_data
 from node.runtime import json_files
 from node.security import private_files, sealing
+from node.security.private_files import is_open_to_others
 
 SUFFIX: Final = ".tar.gz"
 DIRECTORY: Final = "bundles"
@@ -127,7 +128,7 @@ def read(path: Path) -> Bundle:
         ) from None
     except OSError as error:
         raise SecretsError(f"{path}: cannot be read: {error.strerror or error}") from error
-    if manifest.node and mode & 0o077:
+    if manifest.node and is_open_to_others(mode):
         raise SecretsError(f"{path}: mode {mode:04o} gives other users access to its keys; run `chmod 600 {path}`")
     secrets = {name.removeprefix(SECRETS): content for name, content in files.items()}
     return Bundle(manifest, config, secrets, path if manifest.format == RESTORED_FORMAT else None)

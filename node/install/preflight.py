@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from datetime import date
 from typing import Final
 
+from consensus.network.system import reuse_address
 from node.config.loader import ENVIRONMENT, Address, ClusterConfig, NodeConfig
 from node.errors import ConfigError, IdentityError, SecretsError
 from node.observability import tracing
@@ -51,7 +52,7 @@ def bind_problem(node: NodeConfig) -> str:
         try:
             found = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
             with socket.socket(found[0][0]) as probe:
-                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # as the node does
+                reuse_address(probe)  # as the node does
                 probe.bind(found[0][4])
         except OSError as error:
             why = "is not an address of this machine" if error.errno == errno.EADDRNOTAVAIL else error.strerror or error

@@ -14,6 +14,7 @@ that started the child exits, and worker threads are short-lived.
 
 Each child has its own process group. Ctrl-C in a terminal therefore reaches only the parent, which shuts the nodes down
 cleanly. Also, a node that is paused (SIGSTOP) when its parent dies gets SIGHUP and SIGCONT from the kernel and exits.
+Windows has its own ways for these signals (`node.runtime.processes`).
 """
 
 from __future__ import annotations
@@ -33,15 +34,17 @@ from typing import IO, Any, Final, Self
 import trio
 
 from api.settings import PASSWORD_COST_MIN
+from consensus.network.system import reuse_address
 from node.config import default as config_default
 from node.config.loader import ANY_MONTH, ClusterConfig, NodeConfig, load_config, tables_of
 from node.config.writer import to_toml
 from node.errors import LocalClusterError
 from node.local.ports import free_ports
 from node.observability.cluster_status import Overview, StatusPoller, explain, problems
-from node.runtime import log_file
+from node.runtime import log_file, processes
 from node.security import certificates, disk_identity, secrets
 from node.terms.listings import TermsConfig
+from storage import system
 
 STOP_GRACE_S: Final = 5.0  # time between SIGTERM and SIGKILL
 POLL_S: Final = 0.1
@@ -161,7 +164,7 @@ class LocalCluster:
         for name in chosen:
             self.resume(name)
             self._children[name].dismissed = True
-            self._signal(name, signal.SIGTERM)
+            processes.ask_to_stop(self._children[name].process)
         with trio.move_on_after(STOP_GRACE_S):
             while any(self.is_running(name) for name in chosen):  # noqa: ASYNC110 (a process has no trio.Event)
                 await trio.sleep(POLL_S / 4)
@@ -175,21 +178,21 @@ class LocalCluster:
         """Send SIGKILL to simulate a crash. Raises LocalClusterError if the node is not running."""
         child = self._running(name)
         child.dismissed = True
-        self._signal(name, signal.SIGKILL)
+        processes.kill(child.process)
         child.process.wait()  # returns promptly after SIGKILL; the pid cannot be reused until it is reaped
         self._release(name)
 
     def pause(self, name: str) -> None:
         """Send SIGSTOP. The process freezes and its connections stay open."""
         child = self._running(name)
-        self._signal(name, signal.SIGSTOP)
+        processes.pause(child.process)
         child.paused = True
 
     def resume(self, name: str) -> None:
         """Send SIGCONT if the node is paused."""
         child = self._running(name)
         if child.paused:
-            self._signal(name, signal.SIGCONT)
+            processes.resume(child.process)
             child.paused = False
 
     async def restart(self, name: str) -> None:
@@ -224,7 +227,7 @@ class LocalCluster:
     def log_tail(self, name: str) -> str:
         """Return the last lines of the node's log, indented for an error message."""
         try:
-            with self.log_path(name).open("rb") as file:
+            with system.open_shared(self.log_path(name)) as file:
                 file.seek(max(0, os.fstat(file.fileno()).st_size - 8_192))
                 lines = file.read().decode(errors="replace").splitlines()
         except OSError:
@@ -266,7 +269,7 @@ class LocalCluster:
     def _check_alive(self) -> None:
         for name, child in self._children.items():
             status = child.process.poll()
-            if status is not None and not child.dismissed and status != -signal.SIGKILL:
+            if status is not None and not child.dismissed and status != processes.KILLED:
                 where = self.log_path(name)
                 raise LocalClusterError(
                     f"{name} ended with {describe_exit(status)}; the end of {where}:\n{self.log_tail(name)}"
@@ -290,7 +293,7 @@ class LocalCluster:
             log.parent.mkdir(parents=True, exist_ok=True)
             if log.exists() and log.stat().st_size > log_file.BYTES_MAX:  # left by a release without log rotation
                 log.replace(log_file.previous(log))
-            with log.open("ab") as output:
+            with system.open_shared(log, "ab") as output:
                 return start_process([*command, "--lifeline"], output, environ)
         except OSError as error:
             raise LocalClusterError(f"{node.name} cannot be started: {error}") from error
@@ -299,10 +302,6 @@ class LocalCluster:
         if not self.is_running(name):
             raise LocalClusterError(f"{name} is not running")
         return self._children[name]
-
-    def _signal(self, name: str, number: signal.Signals) -> None:
-        # Popen checks that the process has not been reaped, so the pid cannot have been reused.
-        self._children[name].process.send_signal(number)
 
     def _release(self, name: str) -> None:
         """Close the parent's end of the pipe to an exited process."""
@@ -319,9 +318,7 @@ class LocalCluster:
 
 def start_process(command: Sequence[str], output: IO[bytes], environ: Mapping[str, str]) -> subprocess.Popen[bytes]:
     """Start a child in its own process group, with a pipe as its standard input. Raises OSError."""
-    return subprocess.Popen(  # noqa: S603 (our own interpreter and module)
-        command, stdin=subprocess.PIPE, stdout=output, stderr=output, env=environ, process_group=0
-    )
+    return processes.start(command, output, environ)
 
 
 def describe_exit(status: int | None) -> str:
@@ -361,7 +358,7 @@ def check_free(node: NodeConfig) -> None:
             continue
         family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
         with socket.socket(family) as probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # matches the node's own socket options
+            reuse_address(probe)  # matches the node's own socket options
             try:
                 probe.bind((address.host, address.port))
             except OSError as error:

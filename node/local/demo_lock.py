@@ -6,13 +6,13 @@ serve` therefore never simulate a market unless an administrator starts one.
 
 from __future__ import annotations
 
-import fcntl
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
 from node.runtime import entropy
+from storage import system
 
 FILE: Final = "demo.lock"
 RUN_BYTES: Final = 8
@@ -28,10 +28,10 @@ def hold(data_dir: Path) -> Iterator[None]:
 @contextmanager
 def hold_file(path: Path, text: str) -> Iterator[None]:
     """Write a short text, which `read_held` returns until the `with` block or this process ends."""
-    with path.open("w") as file:
+    with path.open("w", encoding="ascii") as file:
         file.write(text)
         file.flush()
-        fcntl.flock(file, fcntl.LOCK_EX)
+        system.lock(file.fileno(), wait=True)
         yield
 
 
@@ -47,7 +47,7 @@ def read_held(path: Path) -> str:
     try:
         with path.open("rb") as file:
             try:
-                fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+                system.lock(file.fileno(), shared=True)
             except BlockingIOError:
                 return file.read(2 * RUN_BYTES).decode("ascii", "ignore")
     except OSError:

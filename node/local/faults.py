@@ -10,11 +10,12 @@ import re
 import socket
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import trio
 
+from api.limits import listener
+from consensus.network.system import borrowed
 from node.errors import LocalClusterError
 from node.exchange.codec import decode_command
 from node.exchange.commands import PlaceOrder
@@ -101,11 +102,7 @@ class NodeFaults:
 
 def _disconnect(ports: Collection[int]) -> None:
     """Shut down the connections that this process has accepted on `ports`. Their owners notice, and close them."""
-    for entry in Path("/proc/self/fd").iterdir():
-        with suppress(OSError):  # not a socket, or not connected
-            borrowed = socket.socket(fileno=int(entry.name))
-            try:
-                if isinstance(borrowed.getpeername(), tuple) and borrowed.getsockname()[1] in ports:
-                    borrowed.shutdown(socket.SHUT_RDWR)
-            finally:
-                borrowed.detach()
+    for descriptor in listener.DESCRIPTORS:
+        with suppress(OSError), borrowed(descriptor) as sock:  # closed, or used for something else by now
+            if isinstance(sock.getpeername(), tuple) and sock.getsockname()[1] in ports:
+                sock.shutdown(socket.SHUT_RDWR)

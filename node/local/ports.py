@@ -2,12 +2,13 @@
 
 Another process could take a free port before its node listens, or while the node is down. Each port is therefore held
 by a bound socket that never listens. Searches for a free port skip it, but a node can still listen on it because it
-sets SO_REUSEADDR.
+sets SO_REUSEADDR. Only Linux allows that. Elsewhere the port is released, and only this process knows that it is taken.
 """
 
 from __future__ import annotations
 
 import socket
+import sys
 from collections import deque
 from typing import Final
 
@@ -18,6 +19,7 @@ from node.runtime import entropy
 _PORTS: Final = range(12_000, 32_000)
 _HELD_MAX: Final = 256  # the oldest reservations are released; their nodes have long since started or exited
 _held: Final[deque[socket.socket]] = deque()
+_given: Final[deque[int]] = deque(maxlen=_HELD_MAX)
 
 
 def free_ports(count: int) -> list[int]:
@@ -27,16 +29,22 @@ def free_ports(count: int) -> list[int]:
         if len(ports) == count:
             return ports
         port = _PORTS[entropy.random_below(len(_PORTS))]
+        if port in _given:
+            continue
         holder = socket.socket()
         try:
             holder.bind(("127.0.0.1", port))
         except OSError:
             holder.close()
             continue
+        ports.append(port)
+        _given.append(port)
+        if sys.platform != "linux":
+            holder.close()
+            continue
         # set after bind, or the bind could share a reserved port
         holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         _held.append(holder)
-        ports.append(port)
         if len(_held) > _HELD_MAX:
             _held.popleft().close()
     raise LocalClusterError(f"cannot find {count} free ports between {_PORTS.start} and {_PORTS.stop}")

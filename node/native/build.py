@@ -8,7 +8,6 @@ interpreted code.
 
 from __future__ import annotations
 
-import fcntl
 import logging
 import os
 import shutil
@@ -27,6 +26,7 @@ from node.errors import OperatorError
 from node.native import loader as native_loader
 from node.native.toolchain import missing_tool
 from node.runtime import parent_watch
+from storage import system
 
 log = logging.getLogger(__name__)
 
@@ -203,7 +203,7 @@ def _run(command: list[str], directory: Path, environ: Mapping[str, str] | None 
 def _cache_lock(directory: Path) -> Iterator[None]:
     """Lock the cache directory of native builds, because all nodes on one machine try to compile at the same time."""
     with (directory / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+        system.lock(lock.fileno(), wait=True)
         yield
 
 

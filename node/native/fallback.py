@@ -22,7 +22,9 @@ from node.native import loader
 
 log = logging.getLogger(__name__)
 
-SIGNAL: Final = signal.SIGURG  # ignored by default, so it cannot end a process that does not expect it
+# SIGURG is ignored by default, so it cannot end a process that does not expect it. Windows runs no compiled code, and
+# never sends the stand-in.
+SIGNAL: Final = signal.SIGILL if sys.platform == "win32" else signal.SIGURG
 REASON: Final = "QAEXCHANGE_COMPILED_FAILURE"  # tells the restarted node what failed
 FAILED: Final = "its compiled code failed"
 RESTARTING: Final = "compiled code failed; restarting interpreted"

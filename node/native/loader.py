@@ -203,8 +203,9 @@ def is_trusted(build: Path) -> bool:
     """Return True if a native build exists and only this user or root can have written it."""
     if not build.is_dir():
         return False
+    user = 0 if sys.platform == "win32" else os.geteuid()  # there, the modes below rule out any build
     found = [path.stat() for path in (build, build.parent)]
-    return all(one.st_uid in (0, os.geteuid()) and not one.st_mode & 0o022 for one in found)
+    return all(one.st_uid in (0, user) and not one.st_mode & 0o022 for one in found)
 
 
 class _Finder:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+import shutil
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -85,5 +85,5 @@ class NodeStats:
         )
 
     def disk(self) -> DiskStats:
-        found = os.statvfs(self._directory)
-        return DiskStats(found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize)
+        usage = shutil.disk_usage(self._directory)
+        return DiskStats(usage.total, usage.free)

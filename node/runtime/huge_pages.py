@@ -14,6 +14,7 @@ from __future__ import annotations
 import ctypes
 import mmap
 import re
+import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -40,6 +41,8 @@ _FIELD: Final = re.compile(r"(\w+): +(\d+) kB")
 
 def is_supported() -> bool:
     """Return True if the kernel can merge pages into huge pages, and the administrator has not disabled them."""
+    if sys.platform != "linux":
+        return False
     try:
         enabled, size = ((SETTINGS / name).read_text() for name in ("enabled", "hpage_pmd_size"))
     except OSError:

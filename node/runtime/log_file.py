@@ -12,6 +12,8 @@ import time
 from pathlib import Path
 from typing import Final
 
+from storage import system
+
 BYTES_MAX: Final = 16 * 1024 * 1024  # with two files, a node keeps the latest 16 to 32 MiB
 CHECK_S: Final = 1.0
 _STANDARD: Final = (1, 2)
@@ -46,8 +48,9 @@ def rotate_if_full(path: Path) -> None:
     if not mine or file.st_size <= BYTES_MAX:
         return
     fresh = path.with_suffix(f"{path.suffix}.new")
-    with fresh.open("ab") as output:
-        path.replace(previous(path))
-        fresh.replace(path)
+    with system.open_shared(fresh, "ab") as output:
+        system.unlink(previous(path))  # Windows cannot replace a file that is open
+        system.rename(path, previous(path))
+        system.rename(fresh, path)
         for number in mine:
             os.dup2(output.fileno(), number)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import logging
 import os
-import signal
 import stat
 import threading
 from typing import Final
 
 from node.errors import LifelineError
+from node.runtime import processes
 
 STOP_GRACE_S: Final = 10.0  # time between SIGTERM and a forced exit
 
@@ -30,13 +30,16 @@ def exit_with_parent(descriptor: int = 0) -> None:
         is_pipe = False
     if not is_pipe:
         raise LifelineError("--lifeline needs a pipe as standard input; it is for processes that start nodes")
-    threading.Thread(target=_wait, args=(descriptor,), name="lifeline", daemon=True).start()
+    lifeline = processes.take_input(descriptor)
+    threading.Thread(target=_wait, args=(lifeline,), name="lifeline", daemon=True).start()
 
 
 def _wait(descriptor: int) -> None:
-    while os.read(descriptor, 4_096):
-        pass
-    log.warning("the parent process has exited; stopping")
-    os.kill(os.getpid(), signal.SIGTERM)
+    last = b""
+    while data := os.read(descriptor, 4_096):
+        last = data
+    if last != processes.STOP_REQUEST:
+        log.warning("the parent process has exited; stopping")
+    processes.terminate_self()
     threading.Event().wait(STOP_GRACE_S)
     os._exit(1)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import os
 import socket
+import sys
 from typing import IO, Final
 
 log = logging.getLogger(__name__)
@@ -37,9 +38,10 @@ def _notify(state: str, status: str) -> None:
     if address.startswith("@"):  # a socket in the abstract namespace
         address = f"\0{address[1:]}"
     try:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as sender:
-            sender.setblocking(False)
-            sender.sendto(f"{state}\nSTATUS={line}\n".encode(), address)
+        if sys.platform == "linux":
+            with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as sender:
+                sender.setblocking(False)
+                sender.sendto(f"{state}\nSTATUS={line}\n".encode(), address)
     except OSError as error:
         log.warning("could not send %s to systemd: %s", state, error.strerror or error)
 

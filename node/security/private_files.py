@@ -5,12 +5,14 @@ from __future__ import annotations
 import os
 import shutil
 import stat
+import sys
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
 from node.errors import SecretsError
 from node.runtime import entropy
+from storage import system
 
 FILE_BYTES_MAX: Final = 65_536
 
@@ -32,11 +34,16 @@ def read(path: Path, missing: str, *, private: bool = True) -> bytes:
         raise SecretsError(f"{path}: {problem}") from error
     except OSError as error:
         raise SecretsError(f"{path}: cannot be read: {error.strerror or error}") from error
-    if private and mode & 0o077:
+    if private and is_open_to_others(mode):
         raise SecretsError(f"{path}: mode {mode:04o} gives other users access; run `chmod 600 {path}`")
     if len(data) > FILE_BYTES_MAX:
         raise SecretsError(f"{path}: larger than {FILE_BYTES_MAX} bytes")
     return data
+
+
+def is_open_to_others(mode: int) -> bool:
+    """Return True if a file's mode gives other users access. Windows has no modes, so SECURITY.md names its limits."""
+    return sys.platform != "win32" and bool(mode & 0o077)
 
 
 def make_directory(target: Path, files: Mapping[str, bytes]) -> None:
@@ -48,7 +55,7 @@ def make_directory(target: Path, files: Mapping[str, bytes]) -> None:
         for name, data in files.items():
             write_new(building / name, data)
         _sync_directory(building)
-        building.rename(target)
+        system.rename(building, target)
     except BaseException:
         shutil.rmtree(building, ignore_errors=True)
         raise
@@ -62,7 +69,7 @@ def replace(directory: Path, files: Mapping[str, bytes]) -> None:
         for name, data in files.items():
             write_new(directory / (name + mark), data)
         for name in files:
-            (directory / (name + mark)).replace(directory / name)
+            system.rename(directory / (name + mark), directory / name)
     except BaseException:
         for name in files:
             (directory / (name + mark)).unlink(missing_ok=True)
@@ -80,7 +87,9 @@ def write_new(path: Path, data: bytes) -> None:
 
 
 def _sync_directory(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    if not system.CAN_SYNC_DIRECTORIES:
+        return
+    descriptor = os.open(path, os.O_RDONLY)
     try:
         os.fsync(descriptor)
     finally:

@@ -8,7 +8,7 @@ remaining space for cancels, settlement and timers. It accepts orders again once
 from __future__ import annotations
 
 import logging
-import os
+import shutil
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -43,8 +43,7 @@ class Replica(Protocol):
 
 def free_bytes(directory: Path) -> int:
     """Return the bytes available to a non-root user."""
-    disk = os.statvfs(directory)
-    return disk.f_bavail * disk.f_frsize
+    return shutil.disk_usage(directory).free
 
 
 def thresholds_for(limits: DiskConfig, directory: Path) -> DiskConfig:
@@ -54,8 +53,7 @@ def thresholds_for(limits: DiskConfig, directory: Path) -> DiskConfig:
     """
     if limits != DiskConfig():
         return limits
-    disk = os.statvfs(directory)
-    size = disk.f_blocks * disk.f_frsize // MEGABYTE
+    size = shutil.disk_usage(directory).total // MEGABYTE
     return DiskConfig(min(limits.low_megabytes, size // 4), min(limits.full_megabytes, size // 10))
 
 

@@ -25,6 +25,7 @@ from node.config.writer import to_toml
 from node.errors import LocalClusterError, OperatorError
 from node.local import fault_socket, faults
 from node.local.cluster import Launch, LocalCluster, loopback_nodes
+from node.runtime import processes
 from node.security import disk_identity, secrets
 from node.terms.listings import state_day
 from node.testing import plan
@@ -118,11 +119,12 @@ async def _inject_faults(cluster: LocalCluster, requests: Requests, nursery: tri
 
 
 async def _run(cluster: LocalCluster, password: str) -> None:
+    pipe = processes.take_input(0)
     send, requests = trio.open_memory_channel[Any](1)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_serve, cluster, password, requests, nursery)
         # The test waits for each answer, so a read returns one line.
-        while line := (await trio.to_thread.run_sync(os.read, 0, 4_096, abandon_on_cancel=True)).strip():
+        while line := (await trio.to_thread.run_sync(os.read, pipe, 4_096, abandon_on_cancel=True)).strip():
             name, argument = json.loads(line)
             if name == "plan":
                 plan.write(cluster.config.path.parent, msgspec.convert(argument, plan.Plan))

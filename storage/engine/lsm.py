@@ -31,7 +31,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from storage import files
-from storage.engine import compaction, manifest
+from storage.engine import compaction, manifest, table_worker
 from storage.engine.block import KEY_BYTES_MAX, VALUE_BYTES_MAX, Absent, Rows
 from storage.engine.manifest import LEVELS, MISSING_MAX, Edit, Erasure, Manifest, Missing, State, coalesce_missing
 from storage.engine.memtable import MemTable
@@ -488,7 +488,7 @@ class Lsm:
         added: tuple[tuple[int, TableInfo], ...] = ()
         if len(memtable):
             first, last, outputs = memtable.first_index + 1, memtable.last_index, None
-            if len(memtable) >= self._options.worker_rows_min:
+            if table_worker.AVAILABLE and len(memtable) >= self._options.worker_rows_min:
                 job = Flush(self._options, *memtable.unsorted(), first, last)
                 outputs = self._write_in_worker(self._flush_worker, job, pace)
             info = outputs[0] if outputs else self._write_table(0, memtable.scan(b"", None, last), first, last, pace)
@@ -570,7 +570,7 @@ class Lsm:
 
     def _merge(self, task: compaction.Task, state: State, pace: Pace) -> list[TableInfo]:
         outputs = None
-        if sum(info.rows for info in task.inputs) >= self._options.worker_rows_min:
+        if table_worker.AVAILABLE and sum(info.rows for info in task.inputs) >= self._options.worker_rows_min:
             outputs = self._write_in_worker(self._compaction_worker, Compact(self._options, task, state), pace)
         if outputs is None:
             outputs = self._merge_here(task, state, pace)

@@ -12,7 +12,6 @@ are not memory-mapped, because an unreadable sector would then kill the process.
 
 from __future__ import annotations
 
-import os
 import struct
 from array import array
 from bisect import bisect_left, bisect_right
@@ -31,6 +30,7 @@ from storage.engine import block, bloom
 from storage.engine.block import ABSENT, Absent, BlockBuilder, Rows
 from storage.errors import DamagedHistory, UnknownFormat, WriteFailed
 from storage.files import AppendFile
+from storage.system import os
 
 VERSION = 1
 _MAGIC = b"QAXTABLE"

@@ -36,6 +36,7 @@ from storage.engine.tables import Tables
 from storage.files import AppendFile
 from storage.release import RELEASE
 
+AVAILABLE: Final = sys.platform == "linux"  # elsewhere, the node encodes its tables itself
 IDLE_S: Final = 30.0  # an unused child exits after this long
 SILENCE_S: Final = 60.0  # a child that sends nothing for this long is killed
 POLL_S: Final = 0.05  # the waiting parent calls its throttling callback at least this often

@@ -10,8 +10,6 @@ from __future__ import annotations
 
 import gc
 import io
-import os
-import resource
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -30,9 +28,10 @@ from storage.keys import tail_of
 from storage.queries import jobs, pages, query
 from storage.queries.dataframes import FrameCache, HistoryFrames, MemoryRows, Row, Source, TooLarge, to_frame
 from storage.queries.jobs import Export, Header, Job, RowRange
+from storage.queries.memory import NICENESS as NICENESS
+from storage.queries.memory import confine
 from storage.schema import DAY_BYTES
 
-NICENESS: Final = 10
 OPEN_TABLES: Final = 64
 BLOCK_CACHE_BYTES: Final = 1024 * 1024  # small: a scan reads each block once, and frames are cached instead
 ROWS_PER_PIECE: Final = 512
@@ -286,19 +285,9 @@ def serve(source: BinaryIO, sink: BinaryIO, memory_bytes: int) -> None:
 
 def main() -> None:
     memory_bytes = int(sys.argv[1])
-    os.nice(NICENESS)
-    resource.setrlimit(resource.RLIMIT_DATA, (memory_bytes, memory_bytes))
-    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    used_bytes = confine(memory_bytes)
     to_frame(TRADES, ()).lazy().collect()  # starts polars' threads, whose stacks count against the limit
-    serve(sys.stdin.buffer, sys.stdout.buffer, memory_bytes - _data_bytes())
-
-
-def _data_bytes() -> int:
-    """Return the bytes of memory that this process already uses for modules and thread stacks, which count against its
-    memory limit.
-    """
-    lines = Path("/proc/self/status").read_text().splitlines()
-    return next((int(line.split()[1]) * 1024 for line in lines if line.startswith("VmData:")), 0)
+    serve(sys.stdin.buffer, sys.stdout.buffer, memory_bytes - used_bytes())
 
 
 if __name__ == "__main__":

@@ -1,8 +1,6 @@
 """vn.py's Windows package trades under Wine after `ctp swap`.
 
-It needs Debian's `wine64` and `wine`, the `ctp` extra, and QAEXCHANGE_WINDOWS_PYTHON, the folder of this Python:
-
-    micromamba create -p FOLDER --platform win-64 -c conda-forge python=3.13
+It needs the `ctp` extra, and QAEXCHANGE_WINDOWS_PYTHON=$(.ci/wine).
 """
 
 from __future__ import annotations

@@ -45,7 +45,7 @@ def documented() -> set[tuple[str, ...]]:
     found = set()
     for name in run("git", "ls-files", "*.md", cwd=ROOT).splitlines():
         for line in (ROOT / name).read_text("utf-8").splitlines():
-            commands = tuple(words.strip() for words in re.findall(r"pip install ([^`&\n]+)", line))
+            commands = tuple(words.strip() for words in re.findall(r"pip install ([^`&;\n]+)", line))
             if commands and "…" not in line and name != "CHANGELOG.md":
                 found.add(commands)
     return found

@@ -60,7 +60,7 @@ class Disks:
             """Report fixed free space, because other processes also write to the real disk."""
             found = look(path)
             left = found.f_blocks // (20 if self.full is not None and Path(path).is_relative_to(self.full) else 2)
-            return SimpleNamespace(f_blocks=found.f_blocks, f_frsize=found.f_frsize, f_bavail=left)
+            return SimpleNamespace(f_blocks=found.f_blocks, f_frsize=found.f_frsize, f_bavail=left, f_bfree=left)
 
         patch.setattr(os, "fdatasync", fdatasync)
         patch.setattr(os, "statvfs", statvfs)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hmac
 import logging
-import sys
 from collections.abc import Awaitable, Callable
 from functools import partial
 from operator import countOf
@@ -102,7 +101,7 @@ class Front:
         """Return a client for one program. Nodes on this machine can tell the programs' computers apart."""
         own, alias = self._client, self._settings.alias
         is_local = all("//127.0.0.1:" in url for url in (*own.route.urls, own.leader_url))
-        source = alias(peer) if alias and is_local and ":" not in peer and sys.platform == "linux" else None
+        source = alias(peer) if alias and is_local and ":" not in peer else None
         return TrioClient(own.route.urls, ssl_context=own.ssl_context, local_address=source)
 
     async def _converse(

@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import logging
 import os
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from node import open_files
+from node.config import linux_only
 from node.config.loader import ClusterConfig, load_config
 from node.errors import ConfigError
 from node.native import fallback
 from node.runtime import log_file, logs
 from node.runtime import parent_watch as lifelines
 from node.security import disk_identity
+
+log = logging.getLogger(__name__)
 
 
 def run(path: Path | None, name: str | None, *, lifeline: bool, form_without: Sequence[str] = ()) -> int:
@@ -26,6 +30,9 @@ def run(path: Path | None, name: str | None, *, lifeline: bool, form_without: Se
     if form_without:
         config = _without(config, node.name, form_without)
     logs.configure(node.name, config.log_level, form=config.log_format)
+    for warning in linux_only.warnings(config):
+        log.warning(warning)
+    config = linux_only.without(config)
     fallback.watch(os.getpid())
     if lifeline:
         lifelines.exit_with_parent()

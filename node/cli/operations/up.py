@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import fcntl
 import math
 import os
 import re
-import shlex
 import shutil
-import signal
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
@@ -24,6 +21,7 @@ from rich.live import Live
 
 from api.settings import SecondFactor
 from node.cli.operations import init
+from node.config import linux_only
 from node.config.loader import CLASSROOM, ENVIRONMENT, ClusterConfig, NodeConfig, find_config
 from node.console.cluster_table import live_panel, notes, plain_line
 from node.console.playback_line import PlaybackWatcher
@@ -35,16 +33,16 @@ from node.local.demo import DemoTraders
 from node.local.leader_proxy import LOOPBACK, LocalLeaderProxy
 from node.observability.cluster_status import Overview, StatusPoller, compilation_status, config_warnings
 from node.playback import opening
-from node.runtime import logs
+from node.runtime import logs, processes
 from node.runtime.clock import SystemClock
 from node.security import api_tls, certificates, sealing, secrets
+from storage import system
 
 if TYPE_CHECKING:
     from node.cli.operations.up_play import PlayRequest
 
 READY_TIMEOUT_S: Final = 120.0  # generous for busy machines; a node that exits ends the wait immediately
 REFRESH_S: Final = 1.0
-_STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 def run(
@@ -77,6 +75,8 @@ def run(
     sealing.load(config)
     console = Console()
     screen = PlainScreen(console, changes_only=not plain) if plain or not console.is_terminal else TableScreen(console)
+    for warning in linux_only.warnings(config):
+        say(console, f"Warning: {warning}")
     with _alone(config.data_dir):
         if renewed := certificates.renew_old(config):
             say(console, f"Renewed the certificates of {', '.join(renewed)}.")
@@ -89,10 +89,10 @@ def run(
 @contextmanager
 def _alone(data_dir: Path) -> Iterator[None]:
     """Keep a second `up` out of a data directory. It would take the first one's starting nodes for its own."""
-    descriptor = os.open(data_dir, os.O_RDONLY)
+    descriptor = system.open_for_lock(data_dir)
     try:
         try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            system.lock(descriptor)
         except BlockingIOError:
             raise LocalClusterError(f"another `qaexchange up` is running on {data_dir}; stop it first") from None
         yield
@@ -209,7 +209,7 @@ async def _cancel_on_signal(
     scope: trio.CancelScope, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
 ) -> None:
     """Cancel `scope` on the first stop signal. Later signals have no effect, since shutdown has its own deadline."""
-    with trio.open_signal_receiver(*_STOP_SIGNALS) as signals:
+    with trio.open_signal_receiver(*processes.STOP_SIGNALS) as signals:
         task_status.started()
         async for _ in signals:
             scope.cancel()
@@ -330,10 +330,10 @@ def _dead(cluster: LocalCluster, overview: Overview) -> dict[str, str]:
 def serve_command(config: ClusterConfig, name: str) -> str:
     """Return the shell command that runs node `name` from the current directory."""
     program = "qaexchange"
-    if shutil.which(program) is None and Path(sys.argv[0]).name == program:
+    if shutil.which(program) is None and Path(sys.argv[0]).stem == program:
         program = sys.argv[0]  # the virtual environment is not activated, so reuse the typed path
     words = [program, "serve", "--node", name]
     if config.path != find_config().absolute():
         words += ["--config", str(config.path)]
-    settings = [f"{key}={shlex.quote(value)}" for key in (*ENVIRONMENT, CLASSROOM) if (value := os.environ.get(key))]
-    return " ".join([*settings, shlex.join(words)])
+    variables = {key: os.environ[key] for key in (*ENVIRONMENT, CLASSROOM) if os.environ.get(key)}
+    return processes.shell_command(variables, words)

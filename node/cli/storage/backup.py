@@ -73,7 +73,7 @@ def _best_follower(overview: Overview) -> str:
 def download(http: httpx.Client, headers: dict[str, str], part: Path) -> None:
     """Stream the backup into the new file `part`. Raises RequestFailed or OSError."""
     timeout = httpx.Timeout(cluster.TIMEOUT_S, read=READ_TIMEOUT_S)
-    descriptor = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+    descriptor = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     with os.fdopen(descriptor, "wb") as file:
         try:
             with http.stream("POST", BACKUP, headers=headers, timeout=timeout) as answer:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import date
@@ -88,7 +89,7 @@ def _archive_directory(node_dir: Path) -> Path:
         owner = directory.stat().st_uid
     except OSError as error:
         raise HistoryError(f"{directory}: {error.strerror}; name a node's data directory, like data/n1") from error
-    if owner != os.geteuid():  # the node could not read a manifest that another user wrote
+    if sys.platform != "win32" and owner != os.geteuid():  # the node could not read a manifest that another user wrote
         raise HistoryError(f"{directory}: belongs to user id {owner}; run this command as that user")
     return directory
 

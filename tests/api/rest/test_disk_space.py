@@ -56,8 +56,8 @@ async def test_a_full_disk_rejects_only_orders(node: Node) -> None:
 def test_a_small_disk_still_accepts_orders_with_the_default_limits(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, given: DiskConfig, found: DiskConfig
 ) -> None:
-    disk = SimpleNamespace(f_blocks=200 * 256, f_frsize=4_096)  # 200 MiB
-    monkeypatch.setattr(disk_space, "os", SimpleNamespace(statvfs=lambda _path: disk))
+    disk = SimpleNamespace(total=200 * 2**20)
+    monkeypatch.setattr(disk_space, "shutil", SimpleNamespace(disk_usage=lambda _path: disk))
     assert disk_space.thresholds_for(given, tmp_path) == found
 
 

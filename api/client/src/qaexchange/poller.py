@@ -6,20 +6,24 @@ each socket is registered once, and a single task waits for all of them. Where p
 
 Because the epoll is edge-triggered, a reader that may have left data unread must call `more`. A socket that has ended
 is never waited for.
+
+Only Linux has epoll. Elsewhere, each task waits for its own socket in trio, and does its own reading.
 """
 
 from __future__ import annotations
 
 import select
+import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, Final
 
 import trio
 
-AVAILABLE: Final = hasattr(select, "epoll") and hasattr(select, "EPOLLRDHUP")
+AVAILABLE: Final = sys.platform == "linux"
 _EVENTS_MAX: Final = 128  # sockets handled in one pass of the event loop
-_ENDED: Final = select.EPOLLRDHUP | select.EPOLLHUP | select.EPOLLERR if AVAILABLE else 0
+_WATCHED: Final = select.EPOLLIN | select.EPOLLRDHUP | select.EPOLLET if sys.platform == "linux" else 0
+_ENDED: Final = select.EPOLLRDHUP | select.EPOLLHUP | select.EPOLLERR if sys.platform == "linux" else 0
 
 
 class Registration:
@@ -82,15 +86,42 @@ class Registration:
         return trio.lowlevel.Abort.SUCCEEDED
 
 
+class _TrioRegistration(Registration):
+    """A registration on a system without epoll. It never calls `read`."""
+
+    __slots__ = ("_scope",)
+
+    async def wait(self) -> None:
+        if self._ready:
+            self._ready = False
+            await trio.lowlevel.checkpoint()
+            return
+        self._task = trio.lowlevel.current_task()
+        try:
+            with trio.CancelScope() as self._scope, suppress(trio.ClosedResourceError, OSError):  # the read will tell
+                await trio.lowlevel.wait_readable(self._fd)
+        finally:
+            self._task = None
+
+    def wake(self) -> None:
+        task, self._task = self._task, None
+        if task is None:
+            self._ready = True
+        else:
+            self._scope.cancel()
+
+
 class _Poller:
     def __init__(self) -> None:
-        self._epoll = select.epoll()
+        self._epoll: Any = select.epoll() if sys.platform == "linux" else None
         self._registrations: dict[int, Registration] = {}
         self.listeners: list[Callable[[bool], None]] = []
 
     def enter(self, fd: int) -> Registration:
+        if not AVAILABLE:
+            return _TrioRegistration(self, fd)
         place = self._registrations[fd] = Registration(self, fd)
-        self._epoll.register(fd, select.EPOLLIN | select.EPOLLRDHUP | select.EPOLLET)
+        self._epoll.register(fd, _WATCHED)
         return place
 
     def leave(self, fd: int) -> None:
@@ -142,5 +173,6 @@ def _current() -> _Poller:
     except LookupError:
         poller = _Poller()
         _intake.set(poller)
-        trio.lowlevel.spawn_system_task(poller.run)  # a system task, because sockets close last during shutdown
+        if AVAILABLE:
+            trio.lowlevel.spawn_system_task(poller.run)  # a system task, because sockets close last during shutdown
     return poller

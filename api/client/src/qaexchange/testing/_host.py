@@ -35,14 +35,16 @@ class Host:
                 bufsize=0,
                 cwd=directory,
                 env=environ,
-                start_new_session=True,  # so that Ctrl-C in a debugger does not reach it
+                # Ctrl-C in a debugger must not reach it. Windows ignores the first of these, and the others the second.
+                start_new_session=True,
+                creationflags=getattr(subprocess, "CREATE_NEW_PROCESS_GROUP", 0),
             )
 
     def ask(self, *request: object) -> dict[str, Any]:
         """Send a request, if there is one, and return the next answer. Raises RuntimeError."""
         assert self._process.stdin is not None and self._process.stdout is not None
         if request:
-            with suppress(BrokenPipeError):
+            with suppress(OSError):  # it has exited
                 self._process.stdin.write(json.dumps(request).encode() + b"\n")
         line = self._process.stdout.readline()
         if not line:
@@ -55,7 +57,7 @@ class Host:
     def stop(self) -> None:
         with self._process as process:
             assert process.stdin is not None
-            with suppress(BrokenPipeError):
+            with suppress(OSError):
                 process.stdin.write(b"\n")  # closing would not do, because a forked child may hold the pipe
             try:
                 process.wait(STOP_S)
@@ -80,13 +82,12 @@ def keep_only_logs(directory: Path) -> None:
             with suppress(OSError):  # it has a log
                 path.rmdir()
         elif ".log" not in path.suffixes:
-            path.unlink(missing_ok=True)
+            with suppress(OSError):  # on Windows, another program may have it open
+                path.unlink()
 
 
 def _environment() -> dict[str, str]:
     """Return the variables of the server's processes, in which its packages come before any of the user's."""
-    if sys.platform != "linux":
-        raise RuntimeError("a test exchange needs Linux; run the tests in a container, or in WSL on Windows")
     root = _reserved.server_folder()
     if root is None:
         raise RuntimeError("a test exchange needs the whole exchange: install qaexchange instead of qaexchange-client")
@@ -95,4 +96,4 @@ def _environment() -> dict[str, str]:
     others = [str(Path(one).absolute()) for one in environ.get("PYTHONPATH", "").split(os.pathsep) if one]
     if others or root != Path(sysconfig.get_path("purelib")):
         environ["PYTHONPATH"] = os.pathsep.join([str(root), *others])
-    return environ | {"QAEXCHANGE_COMPILED": "no"}
+    return environ | {"QAEXCHANGE_COMPILED": "no", "PYTHONIOENCODING": "utf-8"}
