@@ -11,12 +11,13 @@ from typing import Final
 from node.config.loader import ClusterConfig, NodeConfig
 from node.doctor import disks, ports
 from node.doctor.findings import Finding
-from node.errors import ConfigError, IdentityError, SecretsError
+from node.errors import SecretsError
 from node.install import preflight, systemd_unit
 from node.observability.cluster_status import PollResult
 from node.rescue.blocklist import Blocklist
 from node.runtime.clock import SystemClock
-from node.security import api_tls, certificates, disk_identity, secrets
+from node.security import api_tls, certificates, secrets
+from node.security.disk_identity import has_started as has_started
 
 LOG_TAIL_BYTES: Final = 16_384
 
@@ -79,14 +80,6 @@ def fatal_log_line(log: Path) -> str:
     except OSError:
         return ""
     return lines[-1] if lines and ("Z CRITICAL " in lines[-1] or '"level":"CRITICAL"' in lines[-1]) else ""
-
-
-def has_started(config: ClusterConfig, name: str) -> bool:
-    """Return True if the node has ever run."""
-    try:
-        return disk_identity.load(config, name).began
-    except (IdentityError, ConfigError):
-        return False
 
 
 def _expiring_certificates(config: ClusterConfig, name: str, runs: bool) -> Iterator[Finding]:

@@ -23,7 +23,7 @@ from consensus.errors import Fatal
 from consensus.log.journal import Journal
 from consensus.ports import Member
 from node.config.loader import ClusterConfig
-from node.errors import IdentityError
+from node.errors import ConfigError, IdentityError
 from node.runtime import entropy, json_files
 from storage.errors import StorageError
 from storage.files import make_directory, replace
@@ -190,3 +190,11 @@ def _make(config: ClusterConfig, name: str, *, joining: bool, adopt: bool = Fals
     except StorageError as error:
         raise IdentityError(str(error)) from error
     return identity
+
+
+def has_started(config: ClusterConfig, name: str) -> bool:
+    """Return True if the node has ever run."""
+    try:
+        return load(config, name).began
+    except (IdentityError, ConfigError):
+        return False

@@ -10,6 +10,9 @@ from pathlib import Path
 from tests.install.debian import NotHere
 from tests.install.pythons import ENVIRON, ROOT, run
 
+# Wine 8 lacks CopyFile2, and its WMI takes a minute to fail. Python can do without both.
+REPAIRS = "import _winapi, sys; vars(_winapi).pop('CopyFile2', None); sys.modules['_wmi'] = None"
+
 
 def windows_python():
     """Return the folder of the Python for Windows. Raises NotHere."""
@@ -29,17 +32,24 @@ class Windows:
         self.environ = ENVIRON | {
             "WINEPREFIX": str(folder),
             "WINEDEBUG": "-all",
-            "WINEDLLOVERRIDES": "mscoree,mshtml=",
+            "WINEDLLOVERRIDES": "mscoree,mshtml,winedbg.exe=",
             "WINEPATH": r"C:\python;C:\python\Library\bin",
             "LC_ALL": "C.UTF-8",
         }
         self.environ.pop("XDG_CACHE_HOME", None)
 
     def create(self):
-        self.run("wineboot", "--init")
-        self.run("winecfg", "-v", "win10")
+        self.drive.parent.mkdir(exist_ok=True)
+        # Wine's services start now and stay. They would keep the pipe of a later command open.
+        for command in (
+            ("wineserver", "--persistent"),
+            ("wine", "wineboot", "--init"),
+            ("wine", "winecfg", "-v", "win10"),
+        ):
+            subprocess.run(command, env=self.environ, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=True)
         (self.drive / "python").symlink_to(self._python)
-        self.run(r"C:\python\python.exe", "-m", "venv", "--without-pip", r"C:\venv")
+        self.run(r"C:\python\python.exe", "-c", f"{REPAIRS}; import venv; venv.create('C:/venv')")
+        (self.packages / "wine.pth").write_text(REPAIRS)
         self._add_random_numbers()
 
     def install(self, *packages):
@@ -57,11 +67,9 @@ class Windows:
         """Run a Windows program that must succeed, and return its output."""
         directory = self.drive / folder
         directory.mkdir(parents=True, exist_ok=True)
-        log = self.drive.with_name("output.log")  # not a pipe, which Wine's services would keep open
-        with log.open("wb") as output:
-            command = ("wine", *words)
-            done = subprocess.run(command, cwd=directory, env=self.environ, input=b"", stdout=output, stderr=output)
-        text = log.read_text("utf-8", "replace")
+        # Python under Wine starts only with pipes.
+        done = subprocess.run(("wine", *words), cwd=directory, env=self.environ, input=b"", capture_output=True)
+        text = (done.stdout + done.stderr).decode(errors="replace")
         assert done.returncode == 0, text[-20_000:]
         return text
 

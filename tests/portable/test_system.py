@@ -119,6 +119,7 @@ def test_a_log_rotates_twice_while_the_parent_holds_its_first_file(tmp_path):
 import os, pathlib, sys
 from node.runtime import log_file
 log_file.BYTES_MAX = 1
+os.path.samestat = lambda a, b: a.st_ino == b.st_ino  # Wine forgets the device of a renamed file
 for text in (b"first", b"second"):
     os.write(2, text)
     log_file.rotate_if_full(pathlib.Path(sys.argv[1]))

@@ -54,7 +54,8 @@ def test_three_nodes_keep_their_trades_through_a_failover_and_a_kill(tmp_path):
         with folder.up() as up:
             admin.login("admin", up.expect(r"password: (\S+)")[1])
             address = up.expect(r"Open (\S+) in a browser")[1]
-            assert "<html" in httpx.get(address, trust_env=False, timeout=WAIT_S).text
+            page = httpx.get(address, headers={"Accept": "text/html"}, trust_env=False, timeout=WAIT_S)
+            assert "<html" in page.text
             up.expect(r" [1-9]\d* acknowledged")  # the demo trader
 
             ada.register("ada", PASSWORD)

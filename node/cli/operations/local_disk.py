@@ -8,10 +8,10 @@ from __future__ import annotations
 from typing import Final
 
 from node.config.loader import ClusterConfig
-from node.doctor.nodes import has_started
 from node.errors import IdentityError
 from node.observability.cluster_status import look_once
 from node.security import certificates, disk_identity
+from node.security.disk_identity import has_started
 
 STATUS_TIMEOUT_S: Final = 2.0
 
