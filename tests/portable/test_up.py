@@ -35,7 +35,7 @@ async def buy_on_a_socket(urls, token, account):
 
 
 def see_a_position_over_diff(url):
-    with connect(url.replace("http", "ws") + "/diff", proxy=None, max_size=None, open_timeout=WAIT_S) as socket:
+    with connect(url.replace("http", "ws") + "/ws/diff", proxy=None, max_size=None, open_timeout=WAIT_S) as socket:
         socket.send(json.dumps({"aid": "req_login", "bid": "qaexchange", "user_name": "ada", "password": PASSWORD}))
         while "volume_long" not in socket.recv(WAIT_S):
             socket.send(json.dumps({"aid": "peek_message"}))
