@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from decimal import Decimal
@@ -144,7 +145,7 @@ async def test_a_node_whose_compiled_code_fails_restarts_interpreted(tmp_path: P
 async def test_a_node_restarts_interpreted_when_its_worker_reports_a_failure(tmp_path: Path) -> None:
     async with LocalCluster.temporary(tmp_path, raft=RELAXED_TIMINGS) as cluster:
         name = (await cluster.wait_until_ready()).leader.node
-        cluster._signal(name, fallback.SIGNAL)
+        os.kill(cluster.pid(name), fallback.SIGNAL)
         await until(lambda: fallback.RESTARTING in cluster.log_path(name).read_text())
         assert "transferred leadership" in cluster.log_path(name).read_text()
         view = (await cluster.wait_until_ready()).result_for(name).view

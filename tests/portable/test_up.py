@@ -66,8 +66,9 @@ def test_three_nodes_keep_their_trades_through_a_failover_and_a_kill(tmp_path):
             trio.run(buy_on_a_socket, folder.urls, ada.token, account)
             see_a_position_over_diff(address)
             order_over_fix(folder.fix_addresses, ada.token)
+            first_day = admin.session_state().trading_day
             folder.run("settle", token=admin.token)
-            assert admin.session_state().just_settled
+            assert admin.session_state().trading_day > first_day
             for url in folder.urls:
                 headers = {"Authorization": f"Bearer {admin.token}"}
                 snapshot = httpx.post(f"{url}/admin/cluster/snapshot", headers=headers, trust_env=False, timeout=WAIT_S)
