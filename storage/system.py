@@ -29,7 +29,7 @@ def rename(path: Path, target: Path) -> None:
     if sys.platform == "win32":
         os.move(path, target)
     else:
-        path.rename(target)
+        path.replace(target)
 
 
 def unlink(path: Path) -> None:
