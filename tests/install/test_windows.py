@@ -30,6 +30,7 @@ def test_the_wheel_works_under_wine(windows, wheels):
     for name in ("examples", "tests"):
         shutil.copytree(ROOT / name, project / name, ignore=shutil.ignore_patterns("__pycache__", "released"))
     shutil.copy(ROOT / "pyproject.toml", project)
-    output = windows.python("-m", "pytest", "-n", "0", "--durations", "5", "tests/portable", folder="project")
+    options = ("-n", "0", "--assert", "plain")  # rewriting assertions would compile the whole wheel twice
+    output = windows.python("-m", "pytest", *options, "tests/portable", folder="project")
     print(output)
     assert re.search(r"= \d\d+ passed in ", output)
