@@ -64,8 +64,11 @@ def _json_escaped(character: str) -> str:
 def make_streams_tolerant() -> None:
     """Make stdout and stderr substitute or escape characters that their encoding lacks, instead of raising."""
     codecs.register_error(_HANDLER, _readable)
+    handlers = ["strict", "backslashreplace"]
+    if sys.platform == "win32":
+        handlers.append("surrogateescape")  # redirected output has it, with a code page that lacks most characters
     for stream in (sys.stdout, sys.stderr):
-        if getattr(stream, "errors", None) in ("strict", "backslashreplace") and hasattr(stream, "reconfigure"):
+        if getattr(stream, "errors", None) in handlers and hasattr(stream, "reconfigure"):
             stream.reconfigure(errors=_HANDLER)
 
 
