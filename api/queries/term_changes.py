@@ -40,7 +40,7 @@ def by_month(revisions: Sequence[Revision]) -> list[MonthChange]:
     """Return every value that changes in any month. Months with the same old and new value share one item."""
     months: dict[tuple[str, str | None, str | None], list[str]] = {}
     for revision in revisions:
-        for change in of_instrument(revision):
+        for change in value_changes(_listed_values(revision.old), _listed_values(revision.new)):
             months.setdefault((change.name, change.old, change.new), []).append(revision.old.instrument_id)
     groups = [MonthChange(name, old, new, ids) for (name, old, new), ids in months.items()]
     return sorted(groups, key=lambda group: group.name)
@@ -58,6 +58,12 @@ def _values(instrument: Instrument) -> dict[str, Any]:
     body = render.instrument_body(instrument)
     shown = {name: body[name] for name in ("calendar", "lower_limit", "upper_limit")}
     return current_terms(instrument) | shown
+
+
+def _listed_values(instrument: Instrument) -> dict[str, Any]:
+    """Return the values as the instrument list shows them, where a `market_volume_max` of 0 follows `volume_max`."""
+    terms = instrument.terms
+    return _values(instrument) | {"market_volume_max": terms.market_volume_max or terms.volume_max}
 
 
 def _text(value: object) -> str | None:

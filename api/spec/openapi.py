@@ -296,9 +296,17 @@ _EXAMPLES: Final[dict[str, Any]] = {
 }
 
 
+def _document(media_type: str) -> dict[str, Any]:
+    """Describe a response without our JSON envelope. A generated client discards a file that has no schema."""
+    if media_type.startswith("application/json"):
+        return {}
+    return {"schema": {"type": "string", "contentMediaType": "application/octet-stream"}}
+
+
 def _success(route: Route, data: dict[str, Any]) -> dict[str, Any]:
     if route.produces != "application/json":
-        return {"description": "The document.", "content": {kind: {} for kind in route.produces.split(", ")}}
+        content = {kind: _document(kind) for kind in route.produces.split(", ")}
+        return {"description": "The document.", "content": content}
     properties: dict[str, Any] = {"success": {"type": "boolean", "const": True}, "data": data, "error": NULL}
     required = ["success", "data", "error"]
     if route.access is Access.WRITE:

@@ -60,7 +60,7 @@ def _filter_warnings(query: AuditQuery, total: int) -> Iterator[str]:
         names = {name.lower(): name for name in PUBLIC_ACTIONS}
         closest = difflib.get_close_matches(query.action.lower(), names, n=1)
         hint = f"; did you mean {names[closest[0]]}?" if closest else ""
-        yield f"action {query.action!r} is not the name of a command{hint}"
+        yield f"no record has the action {query.action!r}, and no command has that name{hint}"
     for name, time_ns in ("start_ns", query.start_ns), ("end_ns", query.end_ns):
         if 0 < time_ns < PLAUSIBLE_NS_MIN:
             yield f"{name} {time_ns} is before 1974; give nanoseconds, or a time such as 2026-11-23 09:00:00"

@@ -111,8 +111,10 @@ def _plan(call: Call, command: ModifyProduct) -> Plan:
 
 def _thin_margin(call: Call, planned: Sequence[products.MonthChange]) -> str:
     """Return the first month's warning about a thin margin. Raises Malformed if the exchange forbids those."""
-    texts = (admin_commands.check_margin(call.context, one.ordinary, one.month.pre_settlement_ticks) for one in planned)
-    return next(filter(None, texts), "")
+    for one in planned:
+        if text := admin_commands.check_margin(call.context, one.ordinary, one.month.pre_settlement_ticks):
+            return f"{text} (in {one.month.instrument_id})"
+    return ""
 
 
 def _about_terms(command: ModifyProduct, planned: Sequence[products.MonthChange]) -> list[str]:

@@ -76,6 +76,14 @@ def numeric_schemas(value):
     return [schema for schema in nested(value) if schema.get("type") in ("integer", "number")]
 
 
+def test_a_download_is_described_as_a_file() -> None:
+    """Without a schema, the method of a generated Java client returns nothing."""
+    paths = msgspec.json.decode(rest_document(rest.ROUTES))["paths"]
+    content = paths["/admin/contests/{contest_id}/totals"]["get"]["responses"]["200"]["content"]
+    file = {"type": "string", "contentMediaType": "application/octet-stream"}
+    assert content == {"text/csv; charset=utf-8": {"schema": file}}
+
+
 def test_every_number_has_a_format_that_holds_its_values() -> None:
     """Without a format, a generated Java client reads a time in nanoseconds into 32 bits."""
     for data in (rest_document(rest.ROUTES), socket_document(URL)):

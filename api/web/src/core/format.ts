@@ -31,10 +31,10 @@ export const ms = (value: number | null | undefined): string =>
 
 export const integer = (value: number): string => numbers({ maximumFractionDigits: 0 }).format(value)
 
-export function percent(value: number | null | undefined): string {
+export function percent(value: number | null | undefined, digits = 2): string {
   return value === null || value === undefined
     ? '–'
-    : numbers({ style: 'percent', minimumFractionDigits: 2 }).format(value)
+    : numbers({ style: 'percent', minimumFractionDigits: digits }).format(value)
 }
 
 /** Add a plus sign to positive values, so that colour is never the only cue. A value that is shown as 0 has no sign. */

@@ -44,12 +44,11 @@ def comparable(name, value):
     return value if name == "calendar" else Decimal(str(value or 0))
 
 
-async def values(node, office):
+async def values(office):
     """Return each month's values, as the instrument list shows them."""
     shown = {}
     for row in (await data(await office.get("/admin/instruments?product=cu")))["instruments"]:
         month = row["instrument_id"]
-        row["market_volume_max"] = node.machine.instruments[month].terms.market_volume_max  # listed as volume_max if 0
         shown |= {(month, name): comparable(name, row[name]) for name in (*NUMBERS, "calendar")}
     return shown
 
@@ -77,13 +76,13 @@ async def test_the_preview_shows_exactly_what_a_random_change_does(node, office,
         own_terms.pop("sessions", None)  # the calendar may not exist yet
         await data(await office.put(f"/admin/instrument/{rng.choice(MONTHS)}", json=own_terms))
         request = random_terms(rng) | {"reset": rng.sample(sorted(CHOICES), rng.randint(0, 1))}
-        before = await values(node, office)
+        before = await values(office)
 
         preview = await data(await office.post(f"{CU}/preview", json=request))
-        assert await values(node, office) == before
+        assert await values(office) == before
         changed = await data(await office.put(CU, json=request))
 
-        after = await values(node, office)
+        after = await values(office)
         happened = [(*key, before[key], after[key]) for key in before if before[key] != after[key]]
         groups = preview["month_changes"]
         shown = [
@@ -117,7 +116,7 @@ async def test_a_scheduled_value_is_not_a_months_own(node, office):
 
 async def test_a_reset_gives_the_request_that_undoes_the_change(node, office):
     object.__setattr__(node.context, "configured_terms", lambda _product_id: copper())  # the dataclass is frozen
-    before = await values(node, office)
+    before = await values(office)
     await data(await office.put(CU, json={"margin_rate": 0.15, "volume_max": 40, "sessions": "product"}))
     text = await warning(office, reset=["margin_rate", "sessions", "volume_max", "open_rate"])
     assert text.startswith("the listed months keep their margin_long_rate, margin_short_rate, sessions, volume_max;")
@@ -125,7 +124,7 @@ async def test_a_reset_gives_the_request_that_undoes_the_change(node, office):
 
     path, request = text.partition("PUT ")[2].split(" ", 1)
     await data(await office.put(path, json=json.loads(request)))
-    assert await values(node, office) == before
+    assert await values(office) == before
     assert (await data(await office.get(CU)))["changes"] == {}
     assert await warning(office, reset=["volume_max"]) == ""
 

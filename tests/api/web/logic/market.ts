@@ -80,6 +80,7 @@ test("exchanges are in traders' order, and have their Chinese names", (t) => {
 test('a figure that is rounded to zero has no sign', () => {
   const changes = [-0.0001, -0.00001, -0, 0.00001, 0.0001].map((value) => signed(percent(value), value))
   assert.deepEqual(changes, ['-0.01%', '0.00%', '0.00%', '0.00%', '+0.01%'])
+  assert.deepEqual([percent(0.000265, 3), percent(-0.000435, 3)], ['0.027%', '-0.044%'])
   assert.deepEqual([money(-0.001), signed((-0.0001).toFixed(3), -0.0001)], ['0.00', '0.000'])
 })
 
