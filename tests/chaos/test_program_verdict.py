@@ -329,3 +329,14 @@ def test_a_file_of_fills_is_read_as_editors_and_crashes_leave_it(tmp_path: Path)
     story.order(hit=True)
     story.write({"position": 0}, {"trade_id": "T7"})
     assert not story.verdict().valid and "line 2: a line needs" in story.verdict().notes[0]
+
+
+@pytest.mark.parametrize(("status", "valid"), [(1, True), (0, False)])
+def test_too_few_faults_do_not_excuse_a_program_that_a_fault_stopped(tmp_path, status, valid) -> None:
+    story = Story(tmp_path)
+    story.add(Program, "started", faults_min=6)
+    story.order("a", hit=True)
+    story.order("b", lots=2)
+    story.add(Program, "exited", status=status)
+    verdict = story.verdict()
+    assert (verdict.valid, verdict.passed) == (valid, False)

@@ -93,6 +93,7 @@ def test_second(module_exchange):
 """
     output = run(tmp_path, tests, PYTHONPATH=".", QAEXCHANGE_DATA_DIR=str(tmp_path / "mine"))
     assert "1 failed, 1 passed" in output and "'now 2026-03-03'" in output, output
+    assert "warnings summary" not in output, output
     log = output.partition("Captured qaexchange log")[2]
     assert f"{tmp_path}/tmp/qaexchange0/" in log and "elected leader" in log
     assert not (tmp_path / "mine").exists() and not processes_in(tmp_path)

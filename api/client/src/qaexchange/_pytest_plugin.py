@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import sys
 from collections.abc import Generator, Iterator
-from types import FunctionType
+from types import FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -23,10 +23,12 @@ def pytest_addoption(pluginmanager: pytest.PytestPluginManager) -> None:
     getattr(pluginmanager.rewrite_hook, "_must_rewrite", set()).difference_update(("qaexchange", *RESERVED))
     # The last plugin's fixture wins, and those from `-p` come before this one.
     taken = {name for plugin in pluginmanager.get_plugins() for name in _fixture_names(plugin)}
+    fixtures = ModuleType("qaexchange-fixtures")
     if "exchange" not in taken:
-        pluginmanager.register(_ExchangeFixture(), "qaexchange-fixture")
+        vars(fixtures)["exchange"] = pytest.fixture(exchange)
     if "module_exchange" not in taken:
-        pluginmanager.register(_ModuleFixture(), "qaexchange-module-fixture")
+        vars(fixtures)["module_exchange"] = pytest.fixture(module_exchange, scope="module")
+    pluginmanager.register(fixtures)
 
 
 def _fixture_names(plugin: object) -> Iterator[str]:
@@ -42,20 +44,14 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "qaexchange(nodes=1, trading_day=...): options of the test exchange")
 
 
-class _ExchangeFixture:
-    @pytest.fixture
-    def exchange(self, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Exchange]:
-        """A new qaexchange for this test. Give it options with @pytest.mark.qaexchange(nodes=3, trading_day=...)."""
-        yield from _run_exchange(request, tmp_path_factory)
+def exchange(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Exchange]:
+    """A new qaexchange for this test. Give it options with @pytest.mark.qaexchange(nodes=3, trading_day=...)."""
+    yield from _run_exchange(request, tmp_path_factory)
 
 
-class _ModuleFixture:
-    @pytest.fixture(scope="module")
-    def module_exchange(
-        self, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-    ) -> Iterator[Exchange]:
-        """A qaexchange that the tests of this module share. It takes its options from the module's `pytestmark`."""
-        yield from _run_exchange(request, tmp_path_factory)
+def module_exchange(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Exchange]:
+    """A qaexchange that the tests of this module share. It takes its options from the module's `pytestmark`."""
+    yield from _run_exchange(request, tmp_path_factory)
 
 
 def _run_exchange(request: pytest.FixtureRequest, factory: pytest.TempPathFactory) -> Iterator[Exchange]:
