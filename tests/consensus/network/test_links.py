@@ -189,6 +189,26 @@ async def test_a_listener_out_of_descriptors_backs_off_and_logs_once(
     ]
 
 
+async def test_a_connection_that_was_reset_before_its_accept_does_not_stop_the_listener(tmp_path: Path) -> None:
+    side, _, _ = linked(tmp_path)
+
+    def setsockopt(*_: int) -> None:
+        raise OSError(errno.EINVAL, os.strerror(errno.EINVAL))  # as on macOS
+
+    def accept() -> Any:
+        accepted.append(listener.accept()[0])
+        return Interposed(accepted[-1], setsockopt=setsockopt), None
+
+    accepted: list[socket.socket] = []
+    with addresses.listen("127.0.0.1", 0, secured=False) as listener:
+        for _ in range(2):
+            socket.create_connection(listener.getsockname()).close()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(side._accept, Interposed(listener, accept=accept), nursery)
+            await until(lambda: [sock.fileno() for sock in accepted] == [-1, -1])
+            nursery.cancel_scope.cancel()
+
+
 async def test_a_partial_frame_is_never_delivered(tmp_path: Path) -> None:
     side, transport, _ = linked(tmp_path)
     frame = wire.encode({"type": "ping"}, 5, 1)
