@@ -6,7 +6,6 @@ An exchange's time never goes back, so each recording gets its own data director
 from __future__ import annotations
 
 import os
-import shlex
 import shutil
 import tempfile
 from collections.abc import Iterator, Sequence
@@ -42,6 +41,7 @@ from node.playback.store import Store
 from node.recordings.imports import bar_commands, tick_commands
 from node.recordings.model import DAILY, Day
 from node.recordings.options import ReadOptions
+from node.runtime import processes
 from node.security import disk_identity
 
 DATA_DIR: Final = "QAEXCHANGE_DATA_DIR"
@@ -153,7 +153,8 @@ def _fingerprint(asked: PlayRequest, manifest: Manifest) -> str:
 def _create(config: ClusterConfig, own: ClusterConfig) -> None:
     if own.data_dir.exists():
         shutil.rmtree(own.data_dir)
-    shutil.copytree(config.secrets_dir, own.secrets_dir)
+    own.secrets_dir.mkdir(mode=0o700, parents=True)  # on Windows, `copytree` does not copy permissions
+    shutil.copytree(config.secrets_dir, own.secrets_dir, dirs_exist_ok=True)
     disk_identity.create_founders(own)
     typer.echo(f"Created an exchange for this recording in {own.data_dir}; the administrator's password is the same.")
 
@@ -169,7 +170,7 @@ def _list_others(config: ClusterConfig, others: Sequence[PlayedExchange]) -> Non
     for one in others[:LISTED_MAX]:
         name = one.start.name if one.start else "unknown recording"
         about = f"{name}, last used {datetime.fromtimestamp(one.used_at).astimezone():%Y-%m-%d %H:%M}"
-        typer.echo(f"  {DATA_DIR}={shlex.quote(str(one.directory))} {shlex.join(command)}  # {about}")
+        typer.echo(f"  {processes.shell_command({DATA_DIR: str(one.directory)}, command)}  # {about}")
     if len(others) > LISTED_MAX:
         typer.echo(f"  {config.data_dir} has {len(others) - LISTED_MAX} more.")
 

@@ -63,6 +63,12 @@ def test_the_same_data_continues_its_exchange(config, tmp_path, monkeypatch, cha
     assert opening.requested_pace(first) == SetPace(0, 5_000)
 
 
+def test_the_copy_of_the_secrets_is_private_from_its_creation(config, tmp_path, monkeypatch):
+    monkeypatch.setattr(shutil, "copystat", lambda *_, **__: None)  # Windows does not copy permissions
+    secrets_dir = play(config, bars(tmp_path / "lesson.csv")) / config.secrets_dir.name
+    assert not secrets_dir.stat().st_mode & 0o077
+
+
 @pytest.mark.parametrize("blind", [False, True])
 def test_other_prices_get_a_new_exchange_and_the_earlier_one_is_named(config, tmp_path, capsys, blind):
     first = play(config, bars(tmp_path / "boom.csv"), blind=blind)
