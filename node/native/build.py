@@ -220,7 +220,8 @@ async def run() -> None:
     if os.sep in os.environ.get(native_loader.SWITCH, ""):  # the next start would not use a build from the cache
         log.warning("running the exchange interpreted: %s", native_loader.why_not())
         return
-    if lack := missing_tool():
+    lack = missing_tool() if sys.platform == "linux" else "nodes compile it only on Linux"
+    if lack:
         native_loader.note(lack)
         log.info("running the exchange interpreted, which makes orders slower: %s", lack)
         return

@@ -11,8 +11,8 @@ from pathlib import Path
 
 def missing_tool() -> str:
     """Describe the missing build tool, or return an empty string if this machine can compile."""
-    if sys.platform != "linux":
-        return "compiling needs Linux"
+    if sys.platform == "win32":
+        return "compiling needs Linux or macOS"
     compiler = (os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc").split()[0]
     if shutil.which(compiler) is None:
         return f"there is no C compiler here ({compiler})"

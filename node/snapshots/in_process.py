@@ -15,6 +15,7 @@ from node.exchange import invariants
 from node.exchange.machine import Machine
 from node.exchange.snapshots import snapshot
 from node.exchange.snapshots.snapshot import Summary
+from node.native import fallback
 from node.snapshots.writer import REASON_MAX, SnapshotFailed, Snapshotter
 
 
@@ -33,6 +34,7 @@ class InProcessSnapshotter(Snapshotter):
             self.cpu_s = time.perf_counter() - began
             return await trio.to_thread.run_sync(_store, fd, views, state)
         except Exception as error:
+            fallback.report(error, fatal=True)
             raise SnapshotFailed(f"{type(error).__name__}: {error}"[:REASON_MAX]) from error
 
 
