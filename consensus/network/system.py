@@ -5,6 +5,7 @@ On Linux, those that run for every message are the system's own functions, with 
 
 from __future__ import annotations
 
+import errno
 import os
 import select
 import socket
@@ -24,6 +25,8 @@ _CLOSE_WAIT: Final = 8
 @contextmanager
 def borrowed(descriptor: int) -> Iterator[socket.socket]:
     """Yield a socket object for a descriptor that stays open afterwards. Raises OSError."""
+    if descriptor < 0:  # that of a closed socket, for which Python would raise ValueError
+        raise OSError(errno.EBADF, os.strerror(errno.EBADF))
     sock = socket.socket(fileno=descriptor)
     try:
         yield sock

@@ -74,7 +74,9 @@ def _repeat_if_compiled_code_failed(error: BaseException) -> None:
 
 def _check_system(words: list[str]) -> None:
     """Raise OperatorError if the command cannot run on this operating system."""
-    if sys.platform == "linux" or not words or words[0] not in LINUX_ONLY or words[:2] == ["chaos", "inject"]:
+    if sys.platform == "linux" or not words or words[0] not in LINUX_ONLY:
+        return
+    if words[0] == "chaos" and words[1:2] in ([], ["-h"], ["--help"], ["inject"]):
         return
     command = " ".join(words[:2]) if words[0] == "chaos" else words[0]
     if sys.platform == "win32":

@@ -39,7 +39,7 @@ if sys.platform == "win32":
 
     def ask_to_stop(process: Process) -> None:
         assert process.stdin is not None
-        with suppress(OSError), process.stdin as lifeline:  # it may have exited
+        with suppress(OSError, ValueError), process.stdin as lifeline:  # it has exited, or was asked before
             lifeline.write(STOP_REQUEST)
 
     def kill(process: Process) -> None:

@@ -16,7 +16,9 @@ from consensus.network import system as sockets
 from node import cli
 from node.errors import LocalClusterError
 from node.local import demo_lock, fault_port, fault_socket, faults
-from node.runtime import log_file
+from node.native import build as native_build
+from node.native import loader, toolchain
+from node.runtime import log_file, processes
 from qaexchange import poller
 from storage import files, system
 from storage.errors import DirectoryInUse
@@ -38,10 +40,31 @@ def test_a_command_that_needs_linux_says_so_in_one_line(command, capsys):
     assert line.startswith(f"qaexchange: `{command}` needs Linux; on ")
 
 
+def test_ctp_run_says_that_it_needs_linux(capsys):
+    assert cli.main(["ctp", "run", "--", "program"]) == 1
+    assert capsys.readouterr().err == "qaexchange: `ctp run` needs Linux\n"
+
+
+def test_a_wheel_can_be_compiled_on_macos(tmp_path, monkeypatch):
+    (tmp_path / "Python.h").touch()
+    monkeypatch.setattr(toolchain.shutil, "which", str)
+    monkeypatch.setattr(toolchain.sysconfig, "get_path", lambda _: tmp_path)
+    assert toolchain.missing_tool() == ("compiling needs Linux or macOS" if sys.platform == "win32" else "")
+
+
+async def test_a_node_does_not_compile_in_the_background(monkeypatch):
+    monkeypatch.delenv(loader.SWITCH, raising=False)
+    monkeypatch.setattr(loader, "_why", "it is not compiled yet")
+    monkeypatch.setattr(native_build, "missing_tool", str)
+    with trio.fail_after(native_build.START_DELAY_S / 6):
+        await native_build.run()
+    assert "only on Linux" in loader.why_not()
+
+
 def test_every_other_command_has_help(capsys):
     from node.cli.root import command
 
-    for name in sorted(set(command("").list_commands(None)) - cli.LINUX_ONLY):
+    for name in ("chaos", *sorted(set(command("").list_commands(None)) - cli.LINUX_ONLY)):
         assert cli.main([name, "--help"]) == 0, name
     assert cli.main(["--help"]) == 0
     assert "whoami" in capsys.readouterr().out
@@ -129,6 +152,25 @@ os.write(1, b"third")
         subprocess.run([sys.executable, "-c", code, path], input=b"", stdout=output, stderr=output, check=True)
     assert log_file.previous(path).read_bytes() == b"second"
     assert path.read_bytes() == b"third"
+
+
+def test_a_process_may_be_asked_twice_to_stop(tmp_path):
+    with (tmp_path / "log").open("wb") as output:
+        process = processes.start([sys.executable, "-c", "import sys; sys.stdin.read()"], output, os.environ)
+    processes.ask_to_stop(process)
+    processes.ask_to_stop(process)
+    process.wait(60)
+    process.stdin.close()
+
+
+def test_a_closed_socket_counts_as_a_broken_connection():
+    closed = socket.socket()
+    closed.close()
+    assert sockets.is_abandoned(closed.fileno())
+    with pytest.raises(OSError, match="Bad file descriptor"):
+        sockets.read_socket(closed.fileno(), 1)
+    with pytest.raises(OSError, match="Bad file descriptor"):
+        sockets.write_socket(closed.fileno(), b"x")
 
 
 @pytest.mark.parametrize(("megabytes", "survives"), [(10, True), (200, False)])
