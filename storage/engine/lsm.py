@@ -464,6 +464,8 @@ class Lsm:
         with self._lock:
             for view in self._readers.views:
                 self._readers.release(view)
+            for info in self._state.tables():
+                self._tables.forget(info.number)  # closes its file, so that Windows can rename the directory
         self._manifest.close()
         self._directory_lock.release()
 

@@ -572,3 +572,14 @@ def test_compaction_splits_output_at_the_table_size(lsm: Lsm) -> None:
 def test_an_invalid_option_is_rejected_by_name(field: str, value: int) -> None:
     with pytest.raises(ValueError, match=f"{field} is {value}"):
         Options(**{field: value})
+
+
+def test_a_closed_engine_has_no_file_open(tmp_path):
+    """Windows cannot rename a directory with an open file, and may not be able to delete it."""
+    lsm = Lsm.open(tmp_path)
+    lsm.apply(1, [(b"key", b"value")])
+    lsm.flush()
+    lsm.close()
+    lsm = Lsm.open(tmp_path)  # opens every table
+    lsm.close()
+    assert [path for path in Path("/proc/self/fd").iterdir() if path.resolve().is_relative_to(tmp_path)] == []
