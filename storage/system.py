@@ -6,6 +6,7 @@ at offsets, or that may be renamed or deleted while it is open. The functions ra
 
 from __future__ import annotations
 
+import shutil
 import sys
 from pathlib import Path
 from typing import IO, Final
@@ -38,6 +39,13 @@ def unlink(path: Path) -> None:
         os.delete(path)
     else:
         path.unlink(missing_ok=True)
+
+
+def discard_tree(directory: Path) -> None:
+    """Delete as much of a directory as possible, including files that are open. Never raises OSError."""
+    if sys.platform == "win32":
+        os.delete_files_under(directory)
+    shutil.rmtree(directory, ignore_errors=True)
 
 
 def lock(descriptor: int, *, shared: bool = False, wait: bool = False) -> None:

@@ -128,10 +128,28 @@ def delete(path: Path) -> None:
     if path.is_dir():
         raise IsADirectoryError(errno.EISDIR, os.strerror(errno.EISDIR), str(path))
     try:
-        _patiently(lambda: path.rename(path.with_name(uuid.uuid4().hex[:16] + DELETED)))
+        _set_aside(path, path.parent)
     except FileNotFoundError:
         return
-    for deleted in path.parent.glob(f"*{DELETED}"):
+    _sweep(path.parent)
+
+
+def delete_files_under(directory: Path) -> None:
+    """Delete the files that can be deleted. They leave the directory first, because an open one would keep it there."""
+    for folder, _, names in os.walk(directory):
+        for name in names:
+            with suppress(OSError):
+                _set_aside(Path(folder, name), directory.parent)
+    with suppress(OSError):
+        _sweep(directory.parent)
+
+
+def _set_aside(path: Path, directory: Path) -> None:
+    _patiently(lambda: path.rename(directory / (uuid.uuid4().hex[:16] + DELETED)))
+
+
+def _sweep(directory: Path) -> None:
+    for deleted in directory.glob(f"*{DELETED}"):
         with suppress(OSError):  # a query has mapped it, so the next deletion tries again
             deleted.unlink()
 

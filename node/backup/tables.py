@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from node.backup.sources import ARCHIVE, HISTORY, Source
-from storage import archive
+from storage import archive, system
 from storage.archive import Archive
 from storage.engine.lsm import Lsm
 from storage.engine.options import Options
@@ -92,13 +92,13 @@ class ArchivePart:
 
 
 def _clear(scratch: Path, stack: ExitStack) -> None:
-    shutil.rmtree(scratch, ignore_errors=True)  # left over from a backup that crashed
-    stack.callback(shutil.rmtree, scratch, ignore_errors=True)
+    system.discard_tree(scratch)  # left over from a backup that crashed
+    stack.callback(system.discard_tree, scratch)
 
 
 def _files(directory: Path) -> list[tuple[str, Path]]:
-    """Return the relative name and path of every file under a directory."""
-    return [(str(path.relative_to(directory)), path) for path in sorted(directory.rglob("*")) if path.is_file()]
+    """Return the relative name and path of every file under a directory. Names have slashes on every system."""
+    return [(path.relative_to(directory).as_posix(), path) for path in sorted(directory.rglob("*")) if path.is_file()]
 
 
 def open_tables(source: Source, place: Path, to: int | None = None) -> Lsm:
