@@ -9,7 +9,7 @@ from tests.install import wine
 from tests.install.debian import NotHere
 from tests.install.pythons import ROOT
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(1_200)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(1_800)]
 
 TOOLS = ("hypothesis", "pytest", "pytest-timeout", "pytest-trio", "pytest-xdist")
 
@@ -31,6 +31,6 @@ def test_the_wheel_works_under_wine(windows, wheels):
         shutil.copytree(ROOT / name, project / name, ignore=shutil.ignore_patterns("__pycache__", "released"))
     shutil.copy(ROOT / "pyproject.toml", project)
     options = ("-n", "0", "--assert", "plain")  # rewriting assertions would compile the whole wheel twice
-    output = windows.python("-m", "pytest", *options, "tests/portable", folder="project")
+    output = windows.python("-m", "pytest", *options, "--durations", "5", "tests/portable", folder="project")
     print(output)
     assert re.search(r"= \d\d+ passed in ", output)

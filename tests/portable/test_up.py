@@ -8,12 +8,15 @@ from decimal import Decimal
 from pathlib import Path
 
 import httpx
+import pytest
 import trio
 from websockets.sync.client import connect
 
 from qaexchange import NewOrder, TrioClient
 from tests.node.playback import ticks
 from tests.portable.up import WAIT_S, Folder, wait_until
+
+pytestmark = pytest.mark.timeout(900)
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 PASSWORD = "a good password"
@@ -82,7 +85,8 @@ def test_three_nodes_keep_their_trades_through_a_failover_and_a_kill(tmp_path):
         with folder.up("--no-demo") as up:
             assert lots(ada, account) == 3
             assert ada.sql("SELECT SUM(volume) FROM fills").rows == [[3]]
-            folder.run("backup", "--to", "backup.tar", token=admin.token)
+            for name in ("first.tar", "backup.tar"):
+                folder.run("backup", "--to", name, token=admin.token)
             up.interrupt()
             assert up.wait() == 0
             assert up.logs().count("received a stop signal") == 3

@@ -17,8 +17,17 @@ from node.config.writer import to_toml
 from node.local.cluster import loopback_nodes
 from qaexchange import SyncClient
 
-WAIT_S = 150
+WAIT_S = 300  # under Wine on a busy machine, one process takes a minute to start
 COMMAND = (sys.executable, "-P", "-m", "node")
+# On Windows, Ctrl-C goes to a whole console, and only a process of that console can send it.
+PRESS_CTRL_C = """
+import ctypes, signal, sys
+kernel = ctypes.windll.kernel32
+kernel.FreeConsole()
+assert kernel.AttachConsole(int(sys.argv[1])), ctypes.WinError()
+assert kernel.SetConsoleCtrlHandler(None, True), ctypes.WinError()
+assert kernel.GenerateConsoleCtrlEvent(signal.CTRL_C_EVENT, 0), ctypes.WinError()
+"""
 
 
 def wait_until(condition, explain=str):
@@ -96,7 +105,7 @@ class Up:
                 stdin=subprocess.PIPE,
                 stdout=output,
                 stderr=output,
-                creationflags=getattr(subprocess, "CREATE_NEW_PROCESS_GROUP", 0),
+                creationflags=getattr(subprocess, "CREATE_NO_WINDOW", 0),  # a console of its own
             )
         self._parent = psutil.Process(self.process.pid)
         self._seen = {self._parent}
@@ -123,9 +132,14 @@ class Up:
         return [process for process in self._seen if is_alive(process)]
 
     def interrupt(self):
-        """Press Ctrl-C. On Windows, a program can send another one only Ctrl-Break."""
+        """Press Ctrl-C."""
         self.processes()
-        self.process.send_signal(getattr(signal, "CTRL_BREAK_EVENT", signal.SIGINT))
+        if sys.platform == "win32":
+            command = [sys.executable, "-c", PRESS_CTRL_C, str(self.process.pid)]
+            done = subprocess.run(command, input="", capture_output=True, text=True, timeout=WAIT_S)
+            assert done.returncode == 0, done.stderr
+        else:
+            self.process.send_signal(signal.SIGINT)
 
     def kill_all(self):
         for process in self.processes():
