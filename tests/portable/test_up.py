@@ -20,6 +20,7 @@ pytestmark = pytest.mark.timeout(900)
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 PASSWORD = "a good password"
+STOPPING = "received a stop signal"
 
 
 def buy(account):
@@ -87,9 +88,10 @@ def test_three_nodes_keep_their_trades_through_a_failover_and_a_kill(tmp_path):
             assert ada.sql("SELECT SUM(volume) FROM fills").rows == [[3]]
             for name in ("first.tar", "backup.tar"):
                 folder.run("backup", "--to", name, token=admin.token)
+            earlier = up.logs().count(STOPPING)  # a node may have noticed that the first `up` was killed
             up.interrupt()
             assert up.wait() == 0
-            assert up.logs().count("received a stop signal") == 3
+            assert up.logs().count(STOPPING) == earlier + 3
     folder.run("restore", "backup.tar", "--to", "restored")
 
 
