@@ -8,14 +8,17 @@ from __future__ import annotations
 
 import shutil
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import IO, Final
 
 if sys.platform == "win32":
     from storage import windows as os
 else:
-    import fcntl
     import os as os
+
+with suppress(ImportError):  # Windows lacks it
+    import fcntl
 
 CAN_SYNC_DIRECTORIES: Final = sys.platform != "win32"
 

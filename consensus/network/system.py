@@ -11,10 +11,10 @@ import select
 import socket
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, Final
 
-if sys.platform == "linux":
+with suppress(ImportError):  # Windows lacks them
     import fcntl
     import termios
 
