@@ -45,6 +45,11 @@ class Cache(Generic[K, V]):
         with self._lock:
             self._forget(key)
 
+    def clear(self) -> None:
+        with self._lock:
+            for key in list(self._values):
+                self._forget(key)
+
     def evict_unused(self) -> None:
         """Evict the values that were neither read nor stored since the previous call."""
         with self._lock:

@@ -464,6 +464,7 @@ class Lsm:
         with self._lock:
             for view in self._readers.views:
                 self._readers.release(view)
+        self._tables.forget_all()  # Windows cannot remove or rename a directory that has open files
         self._manifest.close()
         self._directory_lock.release()
 

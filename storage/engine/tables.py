@@ -48,6 +48,10 @@ class Tables:
         """
         self._readers.forget(number)
 
+    def forget_all(self) -> None:
+        """Evict every table, which closes the files that nobody is reading."""
+        self._readers.clear()
+
     def evict_unused(self, now: float) -> None:
         """Free the tables and blocks that are no longer read. Call this regularly; `now` is a monotonic time.
 
