@@ -94,9 +94,9 @@ from node.snapshots import views as snapshots_views
 from node.snapshots.in_process import InProcessSnapshotter
 from node.snapshots.scheduler import SnapshotScheduler
 from node.snapshots.writer import Snapshotter
-from node.tasks import bootstrap
+from node.tasks import api_handover, bootstrap
 from node.tasks.advance_clock import ClockAdvancer
-from node.tasks.api_handover import ApiHandover, responds
+from node.tasks.api_handover import ApiHandover
 from node.tasks.config_edits import ConfigEdits
 from node.tasks.daily_settlement import DailySettlement
 from node.tasks.disk_space import DiskMonitor
@@ -343,7 +343,7 @@ class Node:
             table_days=lambda: history_config.retention(self.machine.created_at_level),
         )
         self._member_versions = MemberVersions(self._others, client_tls.trust(config))
-        self._api_handover = ApiHandover(self.replica, partial(responds, client_tls.trust(config)))
+        self._api_handover = ApiHandover(self.replica, partial(api_handover.responds, client_tls.trust(config)))
         self._disk = DiskMonitor(name, config.node_dir(name), config.disk, self.replica, self._member_versions.ask)
         backups, identity = self._backups(), partial(exchange_of, self.machine)
         self._backup_scheduler = BackupScheduler(
