@@ -120,6 +120,6 @@ def test_a_follower_restarts_cleanly_after_a_crash_at_any_step_of_an_install(tmp
         places.append(place)
     # The crashes covered every step from the first byte to the reset of the log.
     assert any(place.endswith(".incoming") and place.startswith("create") for place in places)
-    assert any(place.startswith("rename") and ".incoming" in place for place in places)
+    assert any(place.startswith("replace") and ".incoming" in place for place in places)
     assert any(place.startswith("fdatasync") and place.endswith(".wal") for place in places)
     assert len(places) > 20
