@@ -37,6 +37,7 @@ class Windows:
             "LC_ALL": "C.UTF-8",
         }
         self.environ.pop("XDG_CACHE_HOME", None)
+        self.environ.pop("PYTEST_DEBUG_TEMPROOT", None)
 
     def create(self):
         self.drive.parent.mkdir(exist_ok=True)

@@ -274,7 +274,7 @@ async def test_cancel_all_drops_orders_held_under_overload(node: Node, monkeypat
     await node.apply(Deposit(other, 10_000_000 * YUAN))
 
     def crowded(_count: int = 1, *, relief: bool = False, insists: bool = False) -> Overloaded | None:
-        return None if relief else Overloaded(500, 64, 200, "commands wait for 90 ms here")
+        return None if relief else Overloaded(500, 64, 1_000, "commands wait for 90 ms here")
 
     async with socket(node, alice, events=False) as trader:
         with monkeypatch.context() as flood:
