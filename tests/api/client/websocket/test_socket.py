@@ -276,6 +276,8 @@ async def test_cancel_all_drops_orders_held_under_overload(node: Node, monkeypat
     def crowded(_count: int = 1, *, relief: bool = False, insists: bool = False) -> Overloaded | None:
         return None if relief else Overloaded(500, 64, 1_000, "commands wait for 90 ms here")
 
+    # After the usual 20 ms, the batch would be in flight again, where a cancel_all leaves it alone.
+    monkeypatch.setattr("qaexchange.websocket.send_window.ALONE_S", 1.0)
     async with socket(node, alice, events=False) as trader:
         with monkeypatch.context() as flood:
             flood.setattr(node.replica, "check_admission", crowded)
