@@ -26,7 +26,10 @@ def revise(old: Instrument, terms: Terms) -> Revision:
     """Return an instrument together with a copy that has `terms`, and the price limits that follow from them."""
     reference_ticks = old.pre_settlement_ticks * old.tick_units // terms.tick_units
     new = Instrument(replace(terms, pre_settlement_ticks=reference_ticks), old.venue, old.rules)
-    new.book, new.holders, new.open_interest = old.book, old.holders, old.open_interest  # `day_limits` reads these
+    # `day_limits` reads these.
+    new.book = old.book
+    new.holders = old.holders
+    new.open_interest = old.open_interest
     new.played = old.played
     new.lower_limit_ticks, new.upper_limit_ticks = day_limits(new)
     return Revision(old, new)

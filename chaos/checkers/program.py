@@ -96,7 +96,7 @@ class ProgramVerdict(msgspec.Struct, frozen=True):
 def judge_program(facts: ProgramFacts, directory: Path) -> ProgramVerdict:
     start = facts.phases["started"]
     inquiry, notes = _Inquiry(facts), []
-    is_stopped = any(one.proven for one in inquiry.stopped())
+    is_stopped = any(finding.proven for finding in inquiry.stopped())
     # If a fault stopped the program, then the program is to blame for the faults that it never met.
     if len(facts.meetings) < start.faults_min and not (facts.meetings and is_stopped):
         notes.append(f"{len(facts.meetings)} faults met an order, and a valid run needs {start.faults_min}")

@@ -111,9 +111,9 @@ def _plan(call: Call, command: ModifyProduct) -> Plan:
 
 def _thin_margin(call: Call, planned: Sequence[products.MonthChange]) -> str:
     """Return the first month's warning about a thin margin. Raises Malformed if the exchange forbids those."""
-    for one in planned:
-        if text := admin_commands.check_margin(call.context, one.ordinary, one.month.pre_settlement_ticks):
-            return f"{text} (in {one.month.instrument_id})"
+    for change in planned:
+        if text := admin_commands.check_margin(call.context, change.ordinary, change.month.pre_settlement_ticks):
+            return f"{text} (in {change.month.instrument_id})"
     return ""
 
 
