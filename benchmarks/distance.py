@@ -6,7 +6,7 @@
     release   without delay, the CPU per order and the outage after a kill, beside the last release
 
 Both systems have the shipped timeouts, and their peer links pass through `chaos.tcp_proxy`. The client is beside the
-leader. The contenders take turns, and each figure is the median of the rounds, or of all kills.
+leader. The contenders take turns, and each figure is the median of all turns, or of all kills.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from typing import Final
 
 import trio
 
-from benchmarks.contender import CONNECTIONS, Lone, Many, many_at_a_time, one_at_a_time
+from benchmarks.contender import CONNECTIONS, Lone, Many, Wire, many_at_a_time, one_at_a_time
 from benchmarks.distant_clusters import DistantCluster, an_etcd, ours
 from benchmarks.etcd import cluster as etcd
 from benchmarks.headline import builds
@@ -35,6 +35,7 @@ ROUND_TRIPS_MS: Final = (40, 100, 200)
 LOADED_MS: Final = 100
 IN_FLIGHT: Final = 400
 FAR_MS: Final = 150
+TURNS: Final = 10  # of the cluster with a far follower and the one without, in each round
 KILLED_MS: Final = 200
 SETTLE_S: Final = 4.0  # for the nodes to measure a new round trip
 RETRY_S: Final = 0.01  # between two writes to a node during an outage...
@@ -75,13 +76,19 @@ class Samples:
         cluster.set_round_trip(KILLED_MS / 1000)
         await self._kills(cluster, OUTAGE, FAR_RETRY_S)
 
-    async def with_a_far_follower(self, cluster: DistantCluster) -> None:
-        await self._lone(cluster, NEAR)
+    async def with_a_far_follower(self, near: DistantCluster, cluster: DistantCluster) -> None:
+        """Move one follower of `cluster` away, and compare it with the `near` cluster."""
         leader = await cluster.leader()
         far = next(name for name in cluster.proxies if name != leader)
         cluster.proxies[far].there.change(delay_s=FAR_MS / 1000)
         await trio.sleep(SETTLE_S)
-        await self._lone(cluster, FAR)
+        wires = {
+            NEAR: near.wire(near.client_ports[await near.leader()]),
+            FAR: cluster.wire(cluster.client_ports[leader]),
+        }
+        for name, lone in await apart(_in_turns, wires, self._folder, self._seconds):
+            self.values[name].append(median(lone.requests_s) * 1000)
+            self.refused[name] += lone.refused
 
     async def without_delay(self, cluster: DistantCluster) -> None:
         many = await self._many(cluster, NEAR_CPU, 3)
@@ -111,6 +118,11 @@ class Samples:
             await _until_a_write_commits(survivors, cluster.http_write, retry_s)
             self.values[name].append((trio.current_time() - killed_at) * 1000)
             cluster.start(leader)
+
+
+def _in_turns(wires: dict[str, Wire], folder: Path, seconds: float) -> list[tuple[str, Lone]]:
+    """Send single orders to each cluster in short turns, because a near order's time varies from second to second."""
+    return [(name, one_at_a_time(wire, folder, seconds / TURNS)) for _ in range(TURNS) for name, wire in wires.items()]
 
 
 async def _until_a_write_commits(ports: list[int], request: bytes, retry_s: float) -> None:
@@ -164,7 +176,8 @@ async def measure(parts: list[str], rounds: int, seconds: float, strikes: int, f
     if "etcd" in parts:
         for number in range(rounds):
             async with ours(folder / f"far-{number}") as cluster:
-                await own.with_a_far_follower(cluster)
+                async with ours(folder / f"baseline-{number}") as near:
+                    await own.with_a_far_follower(near, cluster)
                 await own.at_a_distance(cluster)
             async with an_etcd(folder / f"etcd-{number}") as cluster:
                 await theirs.at_a_distance(cluster)
