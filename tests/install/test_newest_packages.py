@@ -42,7 +42,8 @@ async def test_a_plain_install_trades_exports_and_takes_a_backup(
     async with cluster:
         started = await cluster.wait_until_ready(120)
         url = cluster.config.nodes[0].api_url
-        async with TrioClient([url]) as ada, TrioClient([url]) as grace:
+        # The first query compiles the bytecode of its packages, which a new environment lacks.
+        async with TrioClient([url], timeout_s=120) as ada, TrioClient([url], timeout_s=120) as grace:
             await ada.submit(order(await trader(ada, "ada"), "BUY", 69_000, lots=2))
             sold = await grace.submit(order(await trader(grace, "grace"), "SELL", 69_000, lots=2))
             assert sold.filled_volume == 2
