@@ -1,6 +1,6 @@
 """Run benchmarks, each in its own process, and write benchmarks/RESULTS.md.
 
-    python -m benchmarks                       # all that the results page has: 50 minutes, on an idle machine
+    python -m benchmarks                       # all published results: an hour or more, on an idle machine
     python -m benchmarks --only headline       # replace this one's results and keep the others
     python -m benchmarks --quick --only ...    # check that they work
     python -m benchmarks --page                # only rewrite the page from the saved runs
@@ -67,7 +67,7 @@ def main() -> int:
             parser.error(f"published results are those of compiled nodes; unset {native_loader.SWITCH}")
         if subprocess.run([sys.executable, "-m", "node", "compile"], check=False).returncode:
             return 1
-    names = options.only or list(Results().runs)
+    names = options.only or Results().to_publish()
     return 0 if measure(names, options.quick) else 1
 
 

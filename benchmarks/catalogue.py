@@ -80,6 +80,7 @@ FAR: Final = Row("The same at 100 ms", "distance", "cluster: one at a time at 10
 KILL: Final = Row("Outage when the leader is killed, median", "failover", "SIGKILL, p50", "etcd, SIGKILL, p50")
 PAUSE: Final = Row("Outage when it is paused, median", "failover", "SIGSTOP, p50", "etcd, SIGSTOP, p50")
 HUNG_DISK: Final = Row("Outage when its disk hangs, median", "hung_disk", "hung disk, p50", "etcd, hung disk, p50")
+IN_README: Final = (RATE, LONE, FAR, KILL, PAUSE, HUNG_DISK)
 BESIDE_ETCD: Final = (
     RATE,
     Row("Their median latency", "alternatives", "cluster: p50", "etcd: p50"),

@@ -18,12 +18,11 @@ Find = Callable[[str, str], Figure | None]  # (benchmark, name of a figure) -> t
 class Language(NamedTuple):
     introduction: str
     ratio: str
-    labels: Sequence[str]  # one for each of _ROWS
+    labels: Sequence[str]  # one for each row of `catalogue.IN_README`
     not_measured: str
     headline: str
 
 
-_ROWS: Final = (catalogue.RATE, catalogue.LONE, catalogue.FAR, catalogue.KILL, catalogue.PAUSE, catalogue.HUNG_DISK)
 _HEADLINE_FIGURES: Final = {
     "batches": "batches of 100",
     "alone": "batches of 100 on one node alone",
@@ -89,7 +88,7 @@ def sections(find: Find, machine: str) -> dict[str, str]:
 
 def _beside_etcd(find: Find, language: Language) -> Iterator[Sequence[str]]:
     """Yield every row, also without a measurement, so that the table cannot show only our wins."""
-    for label, row in zip(language.labels, _ROWS, strict=True):
+    for label, row in zip(language.labels, catalogue.IN_README, strict=True):
         yield label, *(_cells(find, row) or (language.not_measured, "", ""))
 
 

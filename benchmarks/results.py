@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from benchmarks import chart, readme
-from benchmarks.catalogue import BENCHMARKS, BESIDE_CLAIMS, BESIDE_ETCD, OTHERS, OVERLOAD, Row
+from benchmarks.catalogue import BENCHMARKS, BESIDE_CLAIMS, BESIDE_ETCD, IN_README, OTHERS, OVERLOAD, Row
 from benchmarks.markdown import capital, measured, ratio, section, table
 from benchmarks.report import Figure, number
 from benchmarks.run import Run
@@ -70,10 +70,16 @@ class Results:
         return next((figure for figure in self._figures(benchmark) if re.fullmatch(name, figure.name)), None)
 
     def missing(self, benchmark: str) -> list[str]:
-        """Return the figures that the page wants from a benchmark, and that its saved run lacks."""
-        wanted = [(row.benchmark, row.figure) for row in (*BESIDE_ETCD, *BESIDE_CLAIMS, *OVERLOAD, *OTHERS)]
-        wanted += [(row.benchmark, row.beside) for row in BESIDE_ETCD]
+        """Return the figures that the page or the READMEs want from a benchmark, and that its saved run lacks."""
+        pairs = dict.fromkeys((*BESIDE_ETCD, *IN_README))
+        wanted = [(row.benchmark, row.figure) for row in (*pairs, *BESIDE_CLAIMS, *OVERLOAD, *OTHERS)]
+        wanted += [(row.benchmark, row.beside) for row in pairs]
         return [name for source, name in wanted if source == benchmark and self.figure(source, name) is None]
+
+    def to_publish(self) -> list[str]:
+        """Return the benchmarks of a full run: those that have a saved run, and those that the READMEs show."""
+        shown = {row.benchmark for row in IN_README}
+        return [name for name in BENCHMARKS if name in self.runs or name in shown]
 
     def origins(self) -> list[str]:
         """Return each commit and machine on which a saved run was measured. The published page has only one."""

@@ -153,6 +153,13 @@ def test_quick_and_busy_runs_are_not_published(
     assert len(list(tmp_path.glob(f"*/{PAGE}"))) == 1
 
 
+def test_a_full_run_measures_every_row_of_the_readmes_table(tmp_path: Path) -> None:
+    results = Results(tmp_path)
+    results.save(made("settlement", Report("", [])))
+    assert results.to_publish() == ["alternatives", "failover", "distance", "hung_disk", "settlement"]
+    assert results.missing("distance") == ["cluster: one at a time at 100 ms", "etcd: one at a time at 100 ms"]
+
+
 def test_the_page_is_generated_from_the_saved_runs() -> None:
     assert (HERE / PAGE).read_text("utf-8") == Results().page(), "run `python -m benchmarks --page`"
 
