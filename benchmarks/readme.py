@@ -20,6 +20,7 @@ class Language(NamedTuple):
     ratio: str
     labels: Sequence[str]  # one for each row of `catalogue.IN_README`
     not_measured: str
+    missed: str  # follows a figure that misses its goal
     headline: str
 
 
@@ -41,6 +42,7 @@ _LANGUAGES: Final = {
             "Outage when its disk hangs",
         ),
         not_measured="not measured",
+        missed=" (misses the goal of {goal})",
         headline=(
             "With three nodes and the Python client on one machine, {machine} "
             "([all results](benchmarks/RESULTS.md)):\n\n"
@@ -61,6 +63,7 @@ _LANGUAGES: Final = {
             "主节点磁盘卡住后的中断",
         ),
         not_measured="未测量",
+        missed="（未达到目标 {goal}）",
         headline=(
             "三个节点和 Python 客户端同在一台机器上（{machine}，[全部结果](benchmarks/RESULTS.md)）：\n\n"
             "* 批量下单和撤单每秒持久化 {batches} 笔，持续三分钟；单节点每秒 {alone} 笔。\n"
@@ -89,13 +92,16 @@ def sections(find: Find, machine: str) -> dict[str, str]:
 def _beside_etcd(find: Find, language: Language) -> Iterator[Sequence[str]]:
     """Yield every row, also without a measurement, so that the table cannot show only our wins."""
     for label, row in zip(language.labels, catalogue.IN_README, strict=True):
-        yield label, *(_cells(find, row) or (language.not_measured, "", ""))
+        yield label, *(_cells(find, row, language) or (language.not_measured, "", ""))
 
 
-def _cells(find: Find, row: Row) -> Sequence[str]:
+def _cells(find: Find, row: Row, language: Language) -> Sequence[str]:
     ours = find(row.benchmark, row.figure)
     theirs = find(row.benchmark, row.beside)
     if ours is None or theirs is None:
         return ()
     unit = "" if row is catalogue.RATE else f" {ours.unit}"
-    return number(ours.value) + unit, number(theirs.value) + unit, ratio(ours, theirs)
+    own = number(ours.value) + unit
+    if ours.gate is not None and ours.misses_goal:
+        own += language.missed.format(goal=number(ours.gate))
+    return own, number(theirs.value) + unit, ratio(ours, theirs)

@@ -89,6 +89,15 @@ def test_the_readmes_lead_with_the_ratios_to_etcd_and_name_the_machine(tmp_path:
     assert all("| 1.8 s | 0.36 s | 5.00 |" in text for text in results.summaries().values())
 
 
+def test_the_readmes_mark_a_missed_goal(tmp_path: Path) -> None:
+    results = Results(tmp_path)
+    results.save(headline())
+    slow = Figure("hung disk, p50", 3.5, "s", gate=3.0, less_is_better=True)
+    results.save(made("hung_disk", Report("", [slow, Figure("etcd, hung disk, p50", 0.35, "s")])))
+    assert "| 3.5 s (misses the goal of 3) | 0.35 s |" in results.summaries()["README.md"]
+    assert "| 3.5 s（未达到目标 3） | 0.35 s |" in results.summaries()["README.zh.md"]
+
+
 @pytest.mark.parametrize("seed", range(10))
 def test_the_page_marks_each_missed_goal_once_and_no_other(tmp_path: Path, seed: int) -> None:
     rng = random.Random(seed)
