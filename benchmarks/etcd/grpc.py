@@ -1,6 +1,6 @@
 """etcd puts in their fastest form: gRPC in prebuilt HTTP/2 frames (RFC 9113), multiplexed on one connection.
 
-The JSON gateway, used by `benchmarks.replication.etcd`, handles requests sequentially and costs about as much as etcd
+The JSON gateway, used by `benchmarks.etcd.cluster`, handles requests sequentially and costs about as much as etcd
 itself.
 """
 
