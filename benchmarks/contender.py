@@ -90,7 +90,7 @@ def one_at_a_time(wire: Wire, folder: Path, seconds: float) -> Lone:
     until = clock() + WARM_UP_S + seconds
     counted = until - seconds
     with _echo() as echo, path.open("ab", buffering=0) as file:
-        while clock() < until:
+        while clock() < until or not lone.requests_s:  # one slow request can outlast a short run
             sock, messages, buffer = next(turns)
             message = next(messages)
             began = clock()
