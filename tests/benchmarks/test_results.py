@@ -89,6 +89,15 @@ def test_the_readmes_lead_with_the_ratios_to_etcd_and_name_the_machine(tmp_path:
     assert all("| 1.8 s | 0.36 s | 5.00 |" in text for text in results.summaries().values())
 
 
+def test_the_readmes_mark_a_missed_goal(tmp_path: Path) -> None:
+    results = Results(tmp_path)
+    results.save(headline())
+    slow = Figure("hung disk, p50", 3.5, "s", gate=3.0, less_is_better=True)
+    results.save(made("hung_disk", Report("", [slow, Figure("etcd, hung disk, p50", 0.35, "s")])))
+    assert "| 3.5 s (misses the goal of 3) | 0.35 s |" in results.summaries()["README.md"]
+    assert "| 3.5 s（未达到目标 3） | 0.35 s |" in results.summaries()["README.zh.md"]
+
+
 @pytest.mark.parametrize("seed", range(10))
 def test_the_page_marks_each_missed_goal_once_and_no_other(tmp_path: Path, seed: int) -> None:
     rng = random.Random(seed)
@@ -151,6 +160,13 @@ def test_quick_and_busy_runs_are_not_published(
     assert runner.measure(["settlement"], quick, tmp_path / "published") == (others == 0)
     assert (tmp_path / "published").exists() == published
     assert len(list(tmp_path.glob(f"*/{PAGE}"))) == 1
+
+
+def test_a_full_run_measures_every_row_of_the_readmes_table(tmp_path: Path) -> None:
+    results = Results(tmp_path)
+    results.save(made("settlement", Report("", [])))
+    assert results.to_publish() == ["alternatives", "failover", "distance", "hung_disk", "settlement"]
+    assert results.missing("distance") == ["cluster: one at a time at 100 ms", "etcd: one at a time at 100 ms"]
 
 
 def test_the_page_is_generated_from_the_saved_runs() -> None:
