@@ -72,8 +72,8 @@ FAULTS = (
     "trap: install", "add a member", "remove a member", "lose a disk for good", "another program", "raised rules",
     "stop before unknown rules", "hung disk", "all disks hung",
 )  # fmt: skip
-RARE = (  # together these covered every fault, most of them twice
-    115, 117, 120, 121, 125, 136, 138, 140, 141, 143, 148, 152, 160, 174, 182, 193, 217, 358,
+RARE = (  # together these covered every fault twice
+    112, 151, 161, 243, 253, 266, 282, 298, 346, 363, 380,
 )  # fmt: skip
 COUNTED = ("snapshots", "restores", "installs", "changes")
 INJECTED = (
