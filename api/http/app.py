@@ -77,13 +77,14 @@ class StreamBody(ResponseBody):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
+        what = self._stream.what or "a response"
         if error is None:
             if self._stream.what:
-                log.info("%s was streamed completely", self._stream.what)
+                log.info("%s was streamed completely", what)
         elif isinstance(error, trio.Cancelled):
-            log.warning("%s was aborted: the client disconnected or stopped reading", self._stream.what)
+            log.warning("%s was aborted: the client disconnected or stopped reading", what)
         else:
-            log.error("%s failed before it was complete: %s", self._stream.what, error)
+            log.error("%s failed before it was complete: %s", what, error)
         await self._stream.source.__aexit__(kind, error, trace)
 
 

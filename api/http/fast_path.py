@@ -26,9 +26,10 @@ from api.cancellation import serving_client
 from api.http.dispatch import HttpRequest, HttpResponse, handle_request
 from api.http.head import EMPTY_LINE, END_OF_HEAD
 from api.http.origins import preflight_response
+from api.http.sending import send_in_pieces
 from api.http.tls import ClientStream, receive_at_once, send_at_once
 from api.identity import forwarded
-from api.limits.defaults import HEAD_BYTES_MAX, KEEP_ALIVE_S, LINGER_S, SEND_TIMEOUT_S
+from api.limits.defaults import HEAD_BYTES_MAX, KEEP_ALIVE_S, LINGER_S
 from api.limits.pacing import PACED_MAX
 from api.rest.route import JSON, Access, Route
 from api.services import Services
@@ -316,10 +317,10 @@ class FastPathServer:
         sent = send_at_once(stream, data)
         if sent == len(data):
             return
-        with trio.move_on_after(SEND_TIMEOUT_S, shield=True) as scope:  # send the result even during shutdown
-            await stream.send_all(data[sent:])
-        if scope.cancelled_caught:
-            raise trio.BrokenResourceError(f"the client did not read a response within {SEND_TIMEOUT_S:g} s")
+        try:
+            await send_in_pieces(stream, data[sent:])
+        except trio.TooSlowError:
+            raise trio.BrokenResourceError("the client did not read a response in time") from None
 
     def _now(self) -> bytes:
         """Return the Date header value, cached for one second."""

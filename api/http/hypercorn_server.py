@@ -1,7 +1,7 @@
 """The full HTTP server: Hypercorn and Quart, with workarounds for Hypercorn's behaviour on trio.
 
 * `SafeHTTPConnection` (in `api.http.app`) sends the last byte of a response before its request is cancelled.
-* `Connection.protocol_send` drops a client that does not read within `SEND_TIMEOUT_S`. Hypercorn would wait forever,
+* `Connection.protocol_send` drops a client that stops reading (`api.http.sending`). Hypercorn would wait forever,
   even during shutdown. It also sends each response in one write instead of three.
 * When the client disconnects, the connection ends and frees its slot at once. Hypercorn would keep waiting for the next
   request.
@@ -30,9 +30,10 @@ from api.http.app import create_app
 from api.http.framing import HandOver, Kind, StrictProtocol
 from api.http.head import END_OF_HEAD
 from api.http.opening import HandshakeDetector
+from api.http.sending import send_in_pieces
 from api.http.tls import RECEIVE_BYTES, ClientStream, receive_in_turn
 from api.http.unavailable import BACKLOG
-from api.limits.defaults import HEAD_BYTES_MAX, KEEP_ALIVE_S, LINGER_S, SEND_TIMEOUT_S
+from api.limits.defaults import HEAD_BYTES_MAX, KEEP_ALIVE_S, LINGER_S
 from api.services import Services
 from api.sockets.direct import is_valid_handshake
 from api.sockets.protocol import AnySocketProtocol
@@ -237,9 +238,7 @@ class Connection(TCPServer):
             return
         async with self.send_lock:
             try:
-                with trio.fail_after(SEND_TIMEOUT_S) as scope:
-                    scope.shield = True
-                    await self.stream.send_all(held)
+                await send_in_pieces(self._socket_stream, held)
             except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
                 await trio.aclose_forcefully(self._socket_stream)
                 await self.protocol.handle(Closed())

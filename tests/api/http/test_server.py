@@ -19,7 +19,7 @@ from websockets.exceptions import ConnectionClosed
 from websockets.trio.client import connect
 
 from api import server
-from api.http import app, fast_path, framing, hypercorn_server, opening
+from api.http import app, fast_path, framing, hypercorn_server, opening, sending
 from api.limits import connections as limits_connections
 from tests.api.exchange import Node, client, exchange
 from tests.api.sockets import Trader
@@ -155,8 +155,7 @@ async def test_a_client_that_does_not_read_does_not_delay_shutdown(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """B3: without the workaround, cancelling the server waits for the client."""
-    monkeypatch.setattr(hypercorn_server, "SEND_TIMEOUT_S", 0.3)
-    monkeypatch.setattr(fast_path, "SEND_TIMEOUT_S", 0.3)
+    monkeypatch.setattr(sending, "SEND_TIMEOUT_S", 0.3)
     async with exchange(tmp_path) as cluster:
         node = await cluster.leader()
         raw = socket.socket()
@@ -178,8 +177,7 @@ async def test_a_client_that_does_not_read_does_not_delay_shutdown(
 @pytest.mark.integration
 @both_ways
 async def test_a_stuck_rest_client_is_dropped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(hypercorn_server, "SEND_TIMEOUT_S", 0.2)
-    monkeypatch.setattr(fast_path, "SEND_TIMEOUT_S", 0.2)
+    monkeypatch.setattr(sending, "SEND_TIMEOUT_S", 0.2)
     async with exchange(tmp_path) as cluster:
         node = await cluster.leader()
         raw = socket.socket()
