@@ -148,7 +148,7 @@ _ORDERS: Final = {
 }
 _NODES: Final = {
     "can_commit": "This node is a leader that can commit writes now.",
-    "commit_p50_ms": "The median time to commit a command, in milliseconds.",
+    "commit_p50_ms": "The median time to commit one of the last few thousand commands, in milliseconds.",
     "commit_p99_ms": "The 99th percentile of the time to commit a command, in milliseconds.",
     "durable_index": "The last log entry that is safely on this node's disk.",
     "last_index": "The last log entry that this node has.",

@@ -48,7 +48,7 @@ def cluster_table(overview: Overview) -> Columns:
             rows.append([result.node.name, "not a member", *[NOTHING] * 6])
             continue
         if view is None:
-            role = "no answer" if result.node.name == overview.busy_leader else "down"
+            role = "no answer" if result.node.name in overview.slow_to_answer else "down"
             rows.append([result.node.name, role, *[NOTHING] * 6])
             continue
         rows.append(

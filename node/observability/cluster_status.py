@@ -171,6 +171,13 @@ class Overview:
         return next((name for name in slow if followed == {name}), None)
 
     @property
+    def slow_to_answer(self) -> set[str]:
+        """Return the nodes whose API did not answer in time, although they still take part in Raft."""
+        members = self.leader.members if self.leader else ()
+        alive = {member.name for member in members if member.connected} | {self.busy_leader}
+        return {one.node.name for one in self.results if one.timed_out and one.node.name in alive}
+
+    @property
     def can_commit(self) -> bool:
         leader = self.leader
         return leader is not None and (leader.can_commit or leader.sheds)
@@ -438,7 +445,10 @@ def explain(overview: Overview) -> str:
     if leader is None and (absent := _absent_leader(overview)):
         return absent
     if (busy := overview.busy_leader) and up + 1 >= need:
-        return f"the other nodes follow {busy}, which may be too busy to answer; try again, or `status --timeout 30`"
+        return (
+            f"the other nodes follow {busy}, which may be too busy to answer; try again, or `status --timeout 30`. "
+            "If its API is blocked for this computer, run `qaexchange transfer` on a node"
+        )
     if up < need:
         return f"cannot commit: {up} of {total} nodes answer, {need} needed"
     if leader is None:

@@ -132,6 +132,18 @@ def test_a_leader_that_is_too_busy_to_answer_is_not_called_down():
     assert explain(overview("not running", *followers)).startswith("cannot commit: no leader yet")
 
 
+def test_a_far_follower_that_answers_late_is_not_called_down():
+    def role_of_n3(problem, connected):
+        member = MemberView(name="n3", raft="", api_url="", connected=connected)
+        leader = view("n1", role="leader", members=(member,))
+        lines = shown(cluster_table(overview(leader, "not running", problem)))
+        return next(line.split()[1] for line in lines if line.split()[:1] == ["n3"])
+
+    assert role_of_n3("no answer within 1 s", connected=True) == "no"
+    assert role_of_n3("no answer within 1 s", connected=False) == "down"
+    assert role_of_n3("not running", connected=True) == "down"
+
+
 def test_hashes_are_compared_only_at_the_same_index():
     other = view("n2", state_hash="cd" * 32)
     assert overview(LEADER, other, "x").disagreements == (HashMismatch(10, (("n1", "ab" * 32), ("n2", "cd" * 32))),)
