@@ -195,7 +195,8 @@ class QueryPool:
                 pruned=header.pruned,
                 withheld=header.withheld,
             )
-        text = f"the query took longer than {limits.seconds:g} s and was cancelled; request less data"
+        advice = "request less data, or raise [history] query_seconds"
+        text = f"the query took longer than {limits.seconds:g} s and was cancelled; {advice}"
         raise QueryRefused("too_long", text, ended=True)
 
     @asynccontextmanager

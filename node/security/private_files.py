@@ -15,6 +15,7 @@ from node.runtime import entropy
 from storage import system
 
 FILE_BYTES_MAX: Final = 65_536
+READERS: Final = "which you should keep in your user profile" if sys.platform == "win32" else "which only you can read"
 
 
 def read(path: Path, missing: str, *, private: bool = True) -> bytes:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 from decimal import Decimal
@@ -92,7 +93,9 @@ def test_three_nodes_keep_their_trades_through_a_failover_and_a_kill(tmp_path):
             up.interrupt()
             assert up.wait() == 0
             assert up.logs().count(STOPPING) == earlier + 3
-    folder.run("restore", "backup.tar", "--to", "restored")
+    advice = folder.run("restore", "backup.tar", "--to", "restored class")
+    assert "--classroom" in advice
+    assert re.search(r"--config '.*restored class.cluster.toml'", advice)
 
 
 def test_a_class_trades_on_a_recording_without_the_settings_that_need_linux(tmp_path):

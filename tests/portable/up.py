@@ -58,6 +58,7 @@ class Folder:
         tables["nodes"] = loopback_nodes(nodes, fix=True)
         tables["api"]["password_cost"] = PASSWORD_COST_MIN
         tables["market"]["settle_at"] = ""
+        tables.setdefault("history", {})["query_seconds"] = 120  # includes the start of the query's process
         tables["demo"]["traders"] = 1
         if nodes > 1:
             tables["raft"] |= {"heartbeat_ms": 100, "election_min_ms": 1_000, "election_max_ms": 2_000}

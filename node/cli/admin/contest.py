@@ -19,6 +19,7 @@ from node.cli.spreadsheet import TableError
 from node.cli.subcommands import group, subcommand
 from node.console.screen import say
 from node.runtime import entropy
+from node.security import private_files
 from qaexchange import ClientError, SyncClient
 from qaexchange.bodies.contests import Contest, Entrant, RosterRow
 from storage.times import time_ns
@@ -159,7 +160,7 @@ def roster(
         ]
         data = write_csv([("Student number", "Name", "User name", "Password"), *slips])
         path = write_passwords(table.with_name(f"{table.stem}.passwords.csv"), data, named=False)
-        say(f"The passwords are in {path}, which only you can read.", err=True)
+        say(f"The passwords are in {path}, {private_files.READERS}.", err=True)
     for row in rows:
         try:
             client.add_entrant(

@@ -83,7 +83,7 @@ def import_(
     first = {one.username: entropy.random_password() for one in wanted if one.username not in known}
     if first:
         path = _write(passwords or table.with_name(f"{table.stem}.passwords.csv"), first, named=passwords is not None)
-        say(f"Initial passwords are in {path}, which only you can read.", err=True)
+        say(f"Initial passwords are in {path}, {private_files.READERS}.", err=True)
     done: list[Imported] = []
     for number, one in enumerate(wanted, 1):
         try:
@@ -156,5 +156,7 @@ def write_passwords(path: Path, data: bytes, *, named: bool) -> Path:
             continue
         except OSError as error:
             raise RequestFailed(f"{new}: {error.strerror or error}; nothing was done") from error
+        if new != path:
+            say(f"If {path} or another earlier file lists a user of {new.name}, that password does not work.", err=True)
         return new
     raise RequestFailed(f"{path}: already exists and may hold passwords; nothing was imported. Name another file")

@@ -81,7 +81,7 @@ def make(config: ClusterConfig, *, brief: bool = False) -> None:
 
 
 def _explain_distribution(config: ClusterConfig) -> None:
-    typer.echo(f"Secrets of cluster {config.id!r} are in {config.secrets_dir} (mode 0600); every node needs a copy.")
+    typer.echo(f"Secrets of cluster {config.id!r} are in {config.secrets_dir}; every node needs a copy.")
     if certificates.needed(config):
         _explain_certificates(config)
     directories = ", ".join(node.name for node in config.founders)

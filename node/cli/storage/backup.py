@@ -49,7 +49,7 @@ def run(path: Path | None, *, to: Path, node: str | None, user: str | None) -> N
     except OSError as error:
         raise BackupError(f"{error.filename or directory}: {error.strerror or error}; no backup was made") from error
     typer.echo(f"{directory / name}: {describe(manifest)}")
-    typer.echo("The backup contains all accounts and password hashes (mode 0600), but no keys or certificates.")
+    typer.echo("The backup contains all accounts and password hashes, but no keys or certificates. Keep it private.")
 
 
 def describe(manifest: Manifest) -> str:

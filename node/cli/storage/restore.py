@@ -31,6 +31,7 @@ from node.cli.operations.machines import write_bundles
 from node.config.loader import SECRETS_DIR, ClusterConfig, load_config
 from node.errors import SecretsError
 from node.runtime.clock import SystemClock
+from node.runtime.processes import shell_command
 from node.security.secrets import ADMIN_USERNAME
 
 GAPS_SHOWN: Final = 5
@@ -179,9 +180,9 @@ def _report(made: restore.Restored, source: Source, options: restore.Options) ->
         try:
             write_bundles(made.config)
         except SecretsError as error:
-            typer.echo(
-                f"WARNING: {error}. Fix that, and run `qaexchange node bundle NAME --config {made.config.path}`."
-            )
+            bundle = shell_command({}, ["qaexchange", "node", "bundle", "NAME", "--config", str(made.config.path)])
+            typer.echo(f"WARNING: {error}. Fix that, and run `{bundle}`.")
         return
+    typer.echo("If this exchange ran with `up --classroom`, use that option again, in place of `--no-demo` below.")
     typer.echo("Backups do not contain the demo traders' passwords, so start the cluster with `--no-demo`:")
-    typer.echo(f"qaexchange up --no-demo --config {made.config.path}")
+    typer.echo(shell_command({}, ["qaexchange", "up", "--no-demo", "--config", str(made.config.path)]))

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 import trio
 
+from node.cli.admin.user_import import write_passwords
 from node.exchange.types import Role
 from qaexchange import SyncClient, Unavailable
 from tests.api.conftest import node  # noqa: F401 (a fixture)
@@ -76,6 +77,13 @@ async def test_import_is_idempotent(typed: Type, node: Node, table: Path) -> Non
     assert [row["new"] for row in reported] == [[], [], [], ["user", "account", "money"]]
     assert money(node) == {"张三/main": 1_000_000, "张三/套利": 500, "eve/main": 7}
     assert "张三" not in table.with_name("people.passwords-2.csv").read_text("utf-8-sig")
+
+
+def test_a_second_file_of_passwords_is_said_to_replace_the_first(tmp_path, capsys):
+    first = write_passwords(tmp_path / "class.passwords.csv", b"ada,old", named=False)
+    assert capsys.readouterr().err == ""
+    second = write_passwords(first, b"ada,new", named=False)
+    assert f"lists a user of {second.name}, that password does not work" in capsys.readouterr().err
 
 
 async def test_interrupted_import_resumes(
