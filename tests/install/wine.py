@@ -32,7 +32,8 @@ class Windows:
         self.environ = ENVIRON | {
             "WINEPREFIX": str(folder),
             "WINEDEBUG": "-all",
-            "WINEDLLOVERRIDES": "mscoree,mshtml,winedbg.exe=",
+            # Every stat() would ask the mount manager's process, which doubles the time that Python takes to start.
+            "WINEDLLOVERRIDES": "mscoree,mshtml,mountmgr.sys,winedbg.exe=",
             "WINEPATH": r"C:\python;C:\python\Library\bin",
             "LC_ALL": "C.UTF-8",
         }
