@@ -174,8 +174,9 @@ class Overview:
     def slow_to_answer(self) -> set[str]:
         """Return the nodes whose API did not answer in time, although they still take part in Raft."""
         members = self.leader.members if self.leader else ()
-        alive = {member.name for member in members if member.connected} | {self.busy_leader}
-        return {one.node.name for one in self.results if one.timed_out and one.node.name in alive}
+        connected = {member.name for member in members if member.connected}
+        timed_out = {result.node.name for result in self.results if result.timed_out}
+        return {name for name in timed_out if name in connected or name == self.busy_leader}
 
     @property
     def can_commit(self) -> bool:
