@@ -32,7 +32,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run one command and return its exit status. `arguments` excludes the program name and defaults to argv."""
     words = sys.argv[1:] if arguments is None else list(arguments)
     gc.set_threshold(GC_THRESHOLD)
-    native_loader.use()
+    if not _plants_a_bug(words):
+        native_loader.use()
     # Block httpx's optional CLI module, which would import click, pygments and rich.
     sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]
     make_streams_tolerant()
@@ -55,6 +56,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
             raise
         print(f"qaexchange: {plain(str(expected))}", file=sys.stderr)  # noqa: T201
         return expected.exit_status
+
+
+def _plants_a_bug(words: Sequence[str]) -> bool:
+    """Return True for `chaos sim --mutation` and `--mutations`, whose patches compiled code would not see."""
+    return words[:2] == ["chaos", "sim"] and any(word.startswith("--mutation") for word in words)
 
 
 def _only_replays(words: Sequence[str]) -> bool:

@@ -69,6 +69,14 @@ def test_compiled_code_gives_equal_digests() -> None:
     assert machine_code[1] == interpreted[1]
 
 
+@pytest.mark.skipif(bool(native_loader.why_not()), reason="needs the compiled build; .ci/compiled runs it")
+def test_simulator_finds_a_bug_that_is_planted_in_a_compiled_module() -> None:
+    words = ["chaos", "sim", "--mutation", "skipped-request-record", "--seeds", "0-3"]
+    done = subprocess.run([sys.executable, "-m", "node", *words], capture_output=True, text=True, check=False)
+    assert "FAILED" in done.stdout, done.stdout + done.stderr
+    assert done.returncode == 1
+
+
 def test_a_build_is_tied_to_its_source_text(tmp_path: Path) -> None:
     sources = tmp_path / "exchange"
     sources.mkdir()
