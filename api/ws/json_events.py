@@ -12,6 +12,7 @@ from typing import Any, Final, cast
 from librt.strings import BytesWriter, read_i32_le, read_i64_le
 from msgspec import Raw
 from msgspec.structs import replace
+from mypy_extensions import i64, u8
 
 from api.backend.publishing.saved_orders import (
     FILLED_COST_AT,
@@ -83,11 +84,11 @@ def _new_template(cache: dict[int, Template], key: int, example: Any, names: tup
     return template
 
 
-def _write_digits(out: BytesWriter, number: int, width: int) -> None:
+def _write_digits(out: BytesWriter, number: i64, width: i64) -> None:
     """Write a number that is not negative, padded with zeros to at least `width` digits."""
     if number >= 10 or width > 1:
         _write_digits(out, number // 10, width - 1)
-    out.append(ord("0") + number % 10)
+    out.append(u8(ord("0") + number % 10))
 
 
 # Interpreted, this module is slower than `to_broadcast`.
