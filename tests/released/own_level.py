@@ -12,9 +12,11 @@ from node.exchange.codec import encode_command
 from node.exchange.levels.rules import NEWEST
 from node.exchange.types import ORDER_MATCHES_MAX, InstrumentStatus
 from tests.node.exchange.admin.test_contest_market import PlayedCup
-from tests.node.exchange.contracts import test_added_contracts
+from tests.node.exchange.contracts import test_added_contracts, test_source_limits
 from tests.node.exchange.driver import ALL, BUY, CLOSETODAY, IOC, OPEN, SELL, Driver, copper, index_future
+from tests.node.exchange.funds.test_waiting_hedges import FAR, NEAR, Spread
 from tests.node.exchange.levels.test_broken_invariants import band_outside_the_limits, holiday_during_an_auction
+from tests.node.exchange.markets import test_played_auctions
 from tests.node.exchange.markets.test_pauses import Market
 from tests.node.exchange.stream.mixed import run_seed
 from tests.node.exchange.stream.runner import Entries
@@ -29,7 +31,8 @@ def logs() -> dict[str, Entries]:
     found = {f"own-{seed}": run_seed(seed, COMMANDS).log for seed in SEEDS}
     scripts = (
         narrowed_limits, relisting, derived_price, large_book, narrowed_band, auction_holiday, added_contract,
-        large_listing, generated_settlement, feed_listing, listing_in_a_contest,
+        large_listing, generated_settlement, feed_listing, listing_in_a_contest, thin_auction, source_limits,
+        waiting_hedge,
     )  # fmt: skip
     return found | {f"own-{script.__name__.replace('_', '-')}": script() for script in scripts}
 
@@ -130,6 +133,34 @@ def listing_in_a_contest() -> Entries:
     cup.place(cup.ada, SELL, 1, 6_998, offset=CLOSETODAY)
     order = commands.PlaceOrder(cup.ada, other.instrument_id, BUY, OPEN, 1, 0, other.pre_settlement_ticks)
     return _entries(cup, [copper("SHFE.cu2702"), order])
+
+
+def thin_auction() -> Entries:
+    """Buy more in a live auction than its source traded, beside other users' offers."""
+    market = test_played_auctions.in_auction("live")
+    market.place(market.ada, BUY, 9, 7_700)
+    market.place(market.bob, SELL, 1, 6_906)
+    market.place(market.bob, SELL, 1, 7_600)
+    test_played_auctions.match(market, (6_900, 1, BUY), filler_lots=3)
+    market.quote(6_910)
+    return _entries(market)
+
+
+def source_limits() -> Entries:
+    """Let a live feed narrow the price limit at which an order waits."""
+    market = Market("live")
+    market.place(market.ada, BUY, 2, 7_700)
+    test_source_limits.narrow(market)
+    market.quote(7_000, (7_000, 9, BUY))
+    return _entries(market)
+
+
+def waiting_hedge() -> Entries:
+    """Liquidate a spread whose months reopen one after the other."""
+    spread = Spread()
+    spread.quote(NEAR)
+    spread.quote(FAR)
+    return _entries(spread)
 
 
 def _entries(exchange: Driver, *batches: list[commands.Command]) -> Entries:
