@@ -88,6 +88,7 @@ BESIDE_ETCD: Final = (
     Row("One request at a time, p99", "alternatives", "cluster: one at a time p99", "etcd: one at a time p99"),
     KILL,
     PAUSE,
+    Row("The longest outage after a pause", "failover", "SIGSTOP, max", "etcd, SIGSTOP, max"),
     HUNG_DISK,
 )
 BESIDE_CLAIMS: Final = (

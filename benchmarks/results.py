@@ -236,7 +236,7 @@ _HEADLINE: Final = (
     "The 50 sockets have 400 requests in flight. Each table measures a lone order in a run of its own, and differences "
     "of about a fifth between runs are noise."
 )
-_DETAIL: Final = re.compile("p99|CPU per request|SQL counts|200 users")  # these stay in the saved run
+_DETAIL: Final = re.compile("time: p99|CPU per request|SQL counts|200 users")  # these stay in the saved run
 _RUNS: Final = "Each link has a run's command and date, all its figures, and their goals (`gate`)."
 _ALL: Final = ("", "measured", "compared with")
 _ALONE: Final = ("", "measured")
@@ -250,7 +250,8 @@ _USERS: Final = (
     "Each user has a socket without TLS, sends single orders at random times, and subscribes to the one order book. "
     "etcd gets puts of one key that all its connections watch, also at random times, so their number varies by a few "
     "percent. It owes each watcher every change, while qaexchange "
-    "[merges changes under load](../docs/sizing.md#market-data). The chart lacks a point where most requests failed."
+    "[merges changes under load](../docs/sizing.md#market-data). The chart lacks a point where most requests failed. "
+    "Failures are summed over all loads; the heaviest sends about 4,000 orders in each of three rounds."
 )
 _WHOLE_MARKET: Final = (
     "Every live contract ticks twice a second, all at the same moment, so a tick waits for half of the others. "
@@ -274,8 +275,9 @@ _BARS: Final = (
 _ETCD: Final = (
     "Three durable nodes each, loaded through raw sockets. qaexchange checks risk, matches and clears each order; etcd "
     "stores the same bytes with a gRPC put. Both have the same election timeouts. In an outage, etcd's writers try "
-    "another node after 50 ms. etcd recovers sooner from [a hung disk](../docs/operating.md#when-a-disk-hangs), and "
-    "[the chaos results](../chaos/RESULTS.md) have our outages after other faults."
+    "another node after 50 ms. A power cut closes no connections, so it is like a pause. etcd recovers sooner from a "
+    "pause and from [a hung disk](../docs/operating.md#when-a-disk-hangs). "
+    "[The chaos results](../chaos/RESULTS.md) have our outages after other faults."
 )
 _CLAIMS: Final = (
     "The Rust system that this project follows publishes these targets for a 16-core Ryzen 9 5950X. We could not build "

@@ -33,7 +33,9 @@ class LeaderChange(msgspec.Struct, gc=False, tag_field="type", tag="leader_chang
 
 
 class TradeEvent(Trade, kw_only=True, tag_field="type", tag="trade"):
-    """A notification that one of your orders has traded."""
+    """A notification that one of your orders has traded. It never has `busted`, `close_profit_by_trade` or `source`,
+    which only lists have.
+    """
 
     event_seq: int
     prev_seq: int
