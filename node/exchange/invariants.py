@@ -455,8 +455,9 @@ def check_positions(machine: Machine) -> None:
                         f"{where}: the position has no lots, but its cost is not zero",
                     )
             group = position.product.name
+            is_unused = account.closed and position.empty  # a settlement may skip that account, which cannot trade
             _require(
-                group == instrument.margin_group or account.account_id in unsettled,
+                group == instrument.margin_group or account.account_id in unsettled or is_unused,
                 f"{account.account_id} {instrument_id} is in the margin group {group}, not {instrument.margin_group}",
             )
             sums = products.setdefault(group, [0, 0])

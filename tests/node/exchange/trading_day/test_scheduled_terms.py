@@ -8,9 +8,10 @@ import pytest
 from msgspec.structs import replace
 
 from node.exchange import rejects
-from node.exchange.commands import CorrectSettlement, SetSchedule, modification
+from node.exchange.commands import CloseAccount, CorrectSettlement, PlaceOrder, SetSchedule, modification
 from node.exchange.events import LockedDayNotified, StepAnnounced, TermsScheduled
 from node.exchange.trading_day import settlement
+from node.exchange.types import InstrumentStatus, MarginRule, Offset, PriceType
 from tests.node.exchange.driver import MONDAY_NS, YUAN, Driver, code, copper, of
 
 NAME = "SHFE.cu2701"
@@ -177,3 +178,16 @@ def test_an_invalid_schedule_is_rejected(command: SetSchedule, field: str) -> No
 
 def test_a_schedule_needs_level_8() -> None:
     assert code(Driver(copper(), level=7).do(LOCKS)) == rejects.RULES_NOT_RAISED.code
+
+
+def test_an_account_that_closed_after_an_unfilled_order_breaks_no_invariant() -> None:
+    """Settlements skip that account, so its empty position keeps its margin group until the contract has expired."""
+    market = Market(SetSchedule(NAME, both_sides_day=MONDAY), margin_rule=MarginRule.LARGER_SIDE, expiry_day=20261127)
+    market.change(margin_long_amount=0, open_amount=0)  # so that an account without money can place an order
+    carol = market.account(0)
+    market.order_id(market.do(PlaceOrder(carol, NAME, 1, Offset.OPEN, 1, PriceType.BEST, 0)))  # the book is empty
+    market.do(CloseAccount(carol))
+    for _ in range(5):
+        market.settle()  # the driver checks the invariants
+    assert market.copper.margin_scope and market.copper.status == InstrumentStatus.EXPIRED
+    assert market.machine.accounts[carol].closed
