@@ -18,9 +18,4 @@ class Declared(NamedTuple):
     shows: Shows = Shows.AFTER_UPGRADE
 
 
-_MOVED_EXPIRY = "the last trading days of listed months move to match"
-
-DECLARED: list[Declared] = [
-    Declared("market_data/instruments/data/instruments/*7[01][0-9]/expiry_day", _MOVED_EXPIRY, Shows.AT_ONCE),
-    Declared("market_data/FIX securities/*/541/*", _MOVED_EXPIRY, Shows.AT_ONCE),  # MaturityDate
-]
+DECLARED: list[Declared] = []

@@ -82,13 +82,6 @@ def wait_for_schedules(exchange):
     assert scenes.wait(lambda: exchange.admin.get("/api/market/instrument/CFFEX.IF2612")["data"]["order_fees"])
 
 
-def play_on_checkout(exchange):
-    """The leader moves the last trading days to our holidays shortly after its start."""
-    path = "/api/market/instrument/DCE.m2701"
-    assert scenes.wait(lambda: exchange.admin.get(path)["data"]["expiry_day"] == "2027-01-15")
-    return scenes.play(exchange)
-
-
 def declared_by(stage):
     return [one for one in DECLARED if one.shows <= stage]
 
@@ -125,14 +118,14 @@ def test_the_last_release_rejects_only_what_it_should(old):
 
 
 def test_before_the_upgrade(last, old):
-    found = problems(old, last.responses("before", released.CHECKOUT, play_on_checkout), declared_by(Shows.AT_ONCE))
+    found = problems(old, last.responses("before", released.CHECKOUT), declared_by(Shows.AT_ONCE))
     assert not found, "\n".join(found)
 
 
 def test_after_the_upgrade(last, old):
     def play(exchange):
         assert f"level {NEWEST.level}" in last.command("after", "upgrade", {"QAEXCHANGE_TOKEN": exchange.admin.token})
-        return play_on_checkout(exchange)
+        return scenes.play(exchange)
 
     found = problems(old, last.responses("after", released.CHECKOUT, play), declared_by(Shows.AFTER_UPGRADE))
     assert not found, "\n".join(found)
@@ -140,7 +133,7 @@ def test_after_the_upgrade(last, old):
 
 def test_on_a_new_exchange(last, old):
     last.create("shipped", released.CHECKOUT)
-    new = last.responses("new", released.CHECKOUT, play_on_checkout, exchange="shipped")
+    new = last.responses("new", released.CHECKOUT, exchange="shipped")
     found = problems(old, new, declared_by(Shows.ON_NEW_EXCHANGE))
     assert not found, "\n".join(found)
     # A limit that the market has outgrown in both releases would be no difference.
