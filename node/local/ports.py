@@ -7,6 +7,7 @@ sets SO_REUSEADDR. Only Linux allows that. Elsewhere the port is released, and o
 
 from __future__ import annotations
 
+import atexit
 import socket
 import sys
 from collections import deque
@@ -48,3 +49,10 @@ def free_ports(count: int) -> list[int]:
         if len(_held) > _HELD_MAX:
             _held.popleft().close()
     raise LocalClusterError(f"cannot find {count} free ports between {_PORTS.start} and {_PORTS.stop}")
+
+
+@atexit.register
+def _release_ports() -> None:
+    """Close the reservations, or Python may print a ResourceWarning for each."""
+    for holder in _held:
+        holder.close()

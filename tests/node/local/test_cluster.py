@@ -78,6 +78,12 @@ def test_free_ports_are_different_and_outside_the_ephemeral_range():
     assert all(port < 32_768 for port in ports)
 
 
+def test_reserved_ports_cause_no_warning_at_exit():
+    program = "from node.local.ports import free_ports; free_ports(2)"
+    words = [sys.executable, "-W", "always::ResourceWarning", "-c", program]
+    assert subprocess.run(words, capture_output=True, text=True, check=True).stderr == ""
+
+
 async def test_reserved_port_blocks_other_searches_but_a_server_can_reuse_it():
     (port,) = free_ports(1)
     for _ in range(2):
