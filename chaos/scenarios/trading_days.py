@@ -127,10 +127,24 @@ async def ten_days(stage: ScenarioContext) -> None:
             await desk.fail(Kill, 0, 0)
             return
         history.write(Required(history.now(), REQUIRED))
+        await _wait_for_backup(stage)
         await _trade_ten_days(desk, trader)
         if running := [one.account_id for one in (await admin.liquidations()).items if one.status == "running"]:
             raise Stuck(f"the liquidation of {', '.join(running)} did not end")
     await _restore(stage)
+
+
+async def _wait_for_backup(stage: ScenarioContext) -> None:
+    """Wait for the first scheduled backup. On a fast machine, no node would run long enough between the faults."""
+    async with StatusPoller(stage.rig.config) as poller:
+        with trio.move_on_after(TIMEOUT_S):
+            while True:
+                overview = await poller.look()
+                if any(view.backups and view.backups.newest_ns for view in overview.views):
+                    stage.note("the first scheduled backup is verified")
+                    return
+                await trio.sleep(0.5)
+    raise Stuck(f"no scheduled backup was made within {TIMEOUT_S:g} s")
 
 
 async def _trade_ten_days(desk: _Desk, trader: str) -> None:
