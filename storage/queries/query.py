@@ -392,6 +392,8 @@ def _sql(query: SqlQuery, history: HistoryFrames, scope: Scope, rows: int | None
             frames = [history.top(scans[0], top, lambda frame: pl.SQLContext({used[0]: frame}).execute(matching))]
         else:
             frames = history.frames(scans)
+        if sql.needs_log_order(tree):
+            frames = [frame.sort("log_index", "seq") for frame in frames]
         return pl.SQLContext(dict(zip(used, frames, strict=True))).execute(text)
     except pl.exceptions.PolarsError as error:
         raise BadQuery(f"query_type.Sql.query: {_first_line(error)}") from None

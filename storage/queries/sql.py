@@ -46,6 +46,7 @@ NAMED: Final = frozenset(
 )
 
 
+_BY_POSITION: Final = (exp.RowNumber, exp.Ntile, exp.Lag, exp.Lead, exp.FirstValue, exp.LastValue)
 _COMPARES: Final = (exp.EQ, exp.NEQ, exp.GT, exp.GTE, exp.LT, exp.LTE, exp.In, exp.Between)
 _TEXTS: Final = frozenset(  # text columns; literals compared with them are never read as numbers
     column.name for table in TABLES for column in table.columns if column.kind in (Kind.TEXT, Kind.CODE)
@@ -114,6 +115,21 @@ def validated_tree(text: str, tables: Collection[str], names: NameResolver | Non
         if isinstance(node, _COMPARES):
             _convert_literals(node, names or NameResolver({}), made)
     return tree, sorted(set(used))
+
+
+def needs_log_order(tree: exp.Expr) -> bool:
+    """Return whether the answer depends on the order of the tables' rows, which must then be that of the log."""
+    return any(_depends_on_row_order(node) for node in tree.find_all(exp.First, exp.Last, exp.Window))
+
+
+def _depends_on_row_order(node: exp.Expr) -> bool:
+    order = node.args.get("order")
+    if order is not None and {"log_index", "seq"} <= {key.this.name for key in order.expressions}:
+        return False
+    if not isinstance(node, exp.Window):
+        return True
+    frame = node.args.get("spec")
+    return isinstance(node.this, _BY_POSITION) or (frame is not None and frame.text("kind").upper() == "ROWS")
 
 
 def _fold(name: exp.Identifier, made: Collection[str]) -> None:
