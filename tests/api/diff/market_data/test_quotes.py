@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from datetime import datetime
 from decimal import Decimal
 from typing import Any
 
@@ -91,11 +92,13 @@ async def test_a_quote_has_the_fields_that_strategies_read(node: Node) -> None:
 async def test_a_contract_without_expiry_omits_expire_datetime(node: Node) -> None:
     """TqSdk computes the days to expiry from this field and fails if it is not a number."""
     await node.add_trader("alice")
-    await node.apply(copper("SHFE.cu2702", expiry_day=20270215))
+    year = node.machine.trading_day // 10_000 + 1
+    await node.apply(copper("SHFE.cu2702", expiry_day=year * 10_000 + 215))
+    day_end = datetime.fromisoformat(f"{year}-02-16 00:00+08:00")
     async with Client.trader(node, "alice") as client:
         await client.send("subscribe_quote", ins_list=f"{COPPER},SHFE.cu2702")
         await client.until(lambda: client.at("quotes", "SHFE.cu2702"))
-        assert client.at("quotes", "SHFE.cu2702", "expire_datetime") == 1_802_707_200
+        assert client.at("quotes", "SHFE.cu2702", "expire_datetime") == day_end.timestamp()
         assert "expire_datetime" not in client.at("quotes", COPPER)
 
 
