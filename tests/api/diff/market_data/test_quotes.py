@@ -92,7 +92,7 @@ async def test_a_quote_has_the_fields_that_strategies_read(node: Node) -> None:
 async def test_a_contract_without_expiry_omits_expire_datetime(node: Node) -> None:
     """TqSdk computes the days to expiry from this field and fails if it is not a number."""
     await node.add_trader("alice")
-    year = node.machine.trading_day // 10_000 + 1
+    year = datetime.fromtimestamp(node.clock.wall_ns() / 1e9).year + 1
     await node.apply(copper("SHFE.cu2702", expiry_day=year * 10_000 + 215))
     day_end = datetime.fromisoformat(f"{year}-02-16 00:00+08:00")
     async with Client.trader(node, "alice") as client:
