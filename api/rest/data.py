@@ -318,9 +318,30 @@ async def _file(call: Call, request: bytes, about: str) -> Result:
     if answer.gaps:
         result.headers["X-Gaps"] = msgspec.json.encode(answer.gaps).decode()
     result.headers.update(history_pages.omission_headers([answer]))
-    if answer.notes:
-        result.headers["X-Notes"] = json.dumps(answer.notes)  # escapes non-ASCII characters, which headers cannot carry
+    notes = _file_notes(requested, answer)
+    if notes:
+        result.headers["X-Notes"] = json.dumps(notes)  # escapes non-ASCII characters, which headers cannot carry
     return result
+
+
+def _file_notes(requested: FileQuery, answer: QueryOutput) -> list[str]:
+    """Return, in words, each way in which an exported file differs from what was requested."""
+    notes = list(answer.notes)
+    if answer.truncated:
+        notes.append(f"the file was truncated to {answer.row_count:,} rows; export fewer days at a time to get all")
+    if answer.gaps:
+        notes.append(
+            f"the file may lack rows of log entries {answer.gaps[0][0]} to {answer.gaps[-1][1]}, which this node has "
+            "yet to fetch; try again later"
+        )
+    if isinstance(requested, ExportQuery) and requested.sql:
+        unfiltered = ExportQuery()
+        notes += [
+            f"{name} was ignored, because it applies only to table; with sql, use WHERE"
+            for name in ("start_ns", "end_ns", "account_id", "instrument_id")
+            if getattr(requested, name) != getattr(unfiltered, name)
+        ]
+    return notes
 
 
 @asynccontextmanager

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from api.schemas.trading import BATCH_MAX, Body, Day, Id, SettlementPrice, Text
+from api.schemas.trading import BATCH_MAX, Body, Day, Id, Number, SettlementPrice, Text
 from node.exchange.texts import REASON_MAX
 
 Reason = Annotated[str, Meta(min_length=1, max_length=REASON_MAX)]
@@ -19,7 +19,7 @@ class BustTrade(Body, frozen=True, kw_only=True):
     """
 
     instrument_id: Id
-    trade_id: Id  # The trade, such as `T0000000001`.
+    trade_id: Number  # The trade, such as `T0000000001`, or its number.
     reason: Reason
     request_id: Text = ""
     dry_run: bool = False

@@ -9,7 +9,7 @@ from urllib.parse import quote
 import msgspec
 from msgspec import UNSET
 
-from qaexchange import errors, reconcile
+from qaexchange import errors, export_notes, reconcile
 from qaexchange.bodies.accounts import AccountList, OpenedAccount
 from qaexchange.bodies.logins import OwnFactorEnded, RecoveryCodes
 from qaexchange.codec import decode, encode, fields
@@ -244,9 +244,10 @@ def sql(caller: Caller, text: str) -> Flow[QueryResult]:
 def export_query(
     caller: Caller, request: Mapping[str, Any], *, format: Literal["csv", "parquet", "json"] = "csv"
 ) -> Flow[bytes]:
-    """Run a history query and return its result as the contents of an export file."""
+    """Run a history query and return its result as the contents of an export file. Warns like `export`."""
     path = f"/api/data/export?format={format}"
     done = yield from caller.send(Request("POST", path, "export query", encode(request), raw=True, share=QUESTION))
+    export_notes.warn(done.notes)
     return bytes(done.data)
 
 

@@ -21,7 +21,7 @@ from urllib.parse import quote, urlencode
 
 import msgspec
 
-from qaexchange import errors
+from qaexchange import errors, export_notes
 from qaexchange.codec import decode, encode
 from qaexchange.models import Receipt
 from qaexchange.retry import Done, Flow, Request
@@ -224,6 +224,7 @@ class Endpoint:
     def _result(self, done: Done, asked: str) -> Any:
         kind = self.answer
         if kind is bytes:
+            export_notes.warn(done.notes)
             return bytes(done.data)
         if kind is type(None):
             return None

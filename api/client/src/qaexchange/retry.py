@@ -12,7 +12,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from qaexchange import errors
+from qaexchange import errors, export_notes
 from qaexchange.models import Receipt
 
 T = TypeVar("T")
@@ -104,6 +104,7 @@ class Done(msgspec.Struct, frozen=True):
     receipt: Receipt | None
     after_unknown: bool = False  # True if an earlier attempt got no response
     gaps: str = ""  # the log entries that the node's history lacks (X-Gaps)
+    notes: tuple[str, ...] = ()  # what an exported file lacks
 
 
 class Again(msgspec.Struct, frozen=True):
@@ -139,7 +140,7 @@ def classify_reply(reply: Reply, request: Request) -> Verdict:
     """
     asked, mutating = request.asked, request.mutating
     if request.raw and reply.status == 200:
-        return Done(msgspec.Raw(reply.body), None)
+        return Done(msgspec.Raw(reply.body), None, notes=export_notes.read(reply.headers))
     try:
         envelope = _decode_envelope(reply.body)
     except msgspec.DecodeError as error:

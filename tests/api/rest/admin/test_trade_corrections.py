@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from unittest import mock
 
+import msgspec
 import pytest
 
 from api.ports import QueryRefused
 from api.queries import history_lists
+from api.schemas.trade_corrections import BustTrade as BustBody
 from node.exchange import invariants
 from node.exchange.commands import AdvanceClock, PlaceOrder
 from node.exchange.types import Role
@@ -51,6 +53,10 @@ def bust(trade_id, **more):
 
 async def sql(http, query):
     return (await data(http.post("/api/data/query", json={"query_type": {"Sql": {"query": query}}})))["data"]
+
+
+def test_a_bust_accepts_the_number_that_the_history_shows():
+    assert msgspec.convert(bust(42), BustBody).trade_id == 42
 
 
 @pytest.mark.parametrize(("kind", "setting"), [("too_long", "query_seconds"), ("too_much", "query_megabytes")])

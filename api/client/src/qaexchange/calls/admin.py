@@ -839,7 +839,13 @@ class AdminCalls:
 
     @write("POST", "/admin/corrections/bust", share=QUESTION)
     def bust_trade(
-        self, instrument_id: str, trade_id: str, reason: str, *, dry_run: bool = False, request_id: str | None = None
+        self,
+        instrument_id: str,
+        trade_id: str | int,
+        reason: str,
+        *,
+        dry_run: bool = False,
+        request_id: str | None = None,
     ) -> o.TradeBust:
         """Cancel a trade of the current trading day, reversing the positions, fees and profit of both sides."""
 

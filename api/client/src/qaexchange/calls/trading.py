@@ -458,7 +458,10 @@ class TradingCalls:
         account_id: str | None = None,
         instrument_id: str | None = None,
     ) -> bytes:
-        """Export a history table or the result of an SQL query, and return the exported file's contents."""
+        """Export a history table or the result of an SQL query, and return the exported file's contents.
+
+        Issues a RuntimeWarning if the file was truncated, or lacks rows for another reason.
+        """
 
     # Announcements
 
