@@ -127,6 +127,7 @@ def run(
         ),
     ] = False,
     word: Annotated[list[str] | None, typer.Option(hidden=True, help="A word of the program's command.")] = None,
+    max_reused_keys: Annotated[int | None, _threshold("N", "above this many orders with a reused key")] = None,
 ) -> None:
     """Start a real cluster, trade on it, inject faults and check the clients' responses.
 
@@ -144,6 +145,7 @@ def run(
     thresholds = {
         "duplicates": max_duplicates,
         "lost-orders": max_lost_orders,
+        "reused-keys": max_reused_keys,
         "recovery": max_recovery,
         "reconnects": max_reconnects,
         "live-orders": max_live_orders,

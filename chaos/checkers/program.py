@@ -22,10 +22,12 @@ from chaos.checkers.base import VIOLATIONS_MAX
 from chaos.checkers.own_records import OwnRecords
 from chaos.checkers.program_facts import Logged, Meeting, ProgramFacts
 from chaos.history import Program, Sent
+from node.exchange.rejects import REQUEST_ID_REUSED
 
 TITLES: Final = {
     "duplicates": "probable duplicates",
     "lost-orders": "orders that never arrived and were not retried",
+    "reused-keys": "orders rejected for a reused idempotency key",
     "recovery": "longest time until it traded again, in seconds",
     "reconnects": "most new connections in one second",
     "live-orders": "orders left live at its exit",
@@ -120,8 +122,12 @@ def judge_program(facts: ProgramFacts, directory: Path) -> ProgramVerdict:
         "stopped": list(inquiry.stopped()),
         "fills": list(inquiry.fills(own)) if has_fills else [],
         "positions": list(inquiry.positions(own)),
+        "reused-keys": list(inquiry.reused_keys()),
     }
     values: dict[str, float | None] = {name: len(findings) for name, findings in found.items()}
+    values["reused-keys"] = len(inquiry.with_reused_key)
+    if not inquiry.with_reused_key and "reused-keys" not in start.limits:
+        del values["reused-keys"]  # a run saved by an earlier release keeps its list of checks
     values["recovery"] = max(recoveries.values(), default=None)
     values["reconnects"] = max(facts.connections.values(), default=0)
     values["live-orders"] = len(facts.live)
@@ -159,6 +165,7 @@ class _Inquiry:
         self._facts = facts
         self.accepted = [one for one in facts.logged if one.order_id]
         self.rejected = [one for one in facts.logged if one.rejection]
+        self.with_reused_key = [order for order in self.rejected if order.rejection == REQUEST_ID_REUSED.name]
         # A key's first accepted command, or else its first.
         self._by_key = {one.key: one for one in (*reversed(facts.logged), *reversed(self.accepted)) if one.key}
         self._in_log = {line: one for meeting in facts.meetings for line, one in self._find_in_log(meeting)}
@@ -264,6 +271,16 @@ class _Inquiry:
                     yield self._finding(
                         "lost-orders", first.at_s, f"an order never arrived, and was not retried: {what}"
                     )
+
+    def reused_keys(self) -> Iterator[Finding]:
+        """Report all orders with another order's key as one finding, beside the fault that came before the first."""
+        if self.with_reused_key:
+            first = self.with_reused_key[0]
+            text = (
+                f"the exchange rejected {len(self.with_reused_key):,} of its orders as REQUEST_ID_REUSED, the first "
+                f"with key {first.key}; a new order needs a new key, also after a reconnect, and a retry the same terms"
+            )
+            yield self._finding("reused-keys", first.at_s, text)
 
     def _traded_again_s(self, meeting: Meeting) -> float | None:
         """Return when the exchange next accepted an order, or when the next fault took one, if that was earlier.

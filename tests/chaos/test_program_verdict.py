@@ -136,6 +136,19 @@ def test_a_retry_ends_the_recovery_unless_rejections_follow(tmp_path, rejections
     assert sum(verdict.accepted_by_second.values()) == verdict.orders == 2
 
 
+@pytest.mark.parametrize(("limits", "passed"), [({}, True), ({"reused_keys": 3}, True), ({"reused_keys": 2}, False)])
+def test_reused_keys_are_suspected_even_if_other_orders_succeed(tmp_path, limits, passed) -> None:
+    story = Story(tmp_path, **limits)
+    story.order("a", hit=True)
+    story.rejected("INSUFFICIENT_FUNDS")
+    for lots in (2, 3, 4):
+        story.rejected()
+        story.order(str(lots), lots=lots)
+    assert story.found() == [("reused-keys", False)]
+    assert "rejected 3 of its orders" in story.verdict().findings[0].message
+    assert story.verdict().passed == passed
+
+
 def test_a_program_whose_orders_stay_rejected_is_told_so(tmp_path: Path) -> None:
     story = Story(tmp_path)
     for number in range(1, 6):
@@ -146,7 +159,7 @@ def test_a_program_whose_orders_stay_rejected_is_told_so(tmp_path: Path) -> None
     story.add(Program, "idle")
     verdict = story.verdict()
     assert verdict.rejections_text == "31 (30 REQUEST_ID_REUSED, 1 INSUFFICIENT_FUNDS)"
-    assert [one.message for one in verdict.findings] == [
+    assert [one.message for one in verdict.findings if one.check == "stopped"] == [
         "the exchange rejected all its orders for 32 s, the last with REQUEST_ID_REUSED"
     ]
 

@@ -86,8 +86,8 @@ def test_a_wrong_command_line_is_rejected(line, words, capsys) -> None:
     ("typed", "printed"),
     [
         (
-            "--no-ctp --max-lost-orders 0 -- sh -c 'a b' '' -- -h",
-            "client --seed 1 --no-ctp --max-lost-orders 0 -- sh -c 'a b' '' -- -h",
+            "--no-ctp --max-lost-orders 0 --max-reused-keys 0 -- sh -c 'a b' '' -- -h",
+            "client --seed 1 --no-ctp --max-lost-orders 0 --max-reused-keys 0 -- sh -c 'a b' '' -- -h",
         ),
         ("-- S02", "S02 --seed 1"),
     ],
