@@ -17,6 +17,7 @@ from consensus.ports import ReplicaStatus, Role
 ELECTION_S: Final = 0.3  # how long a socket waits while no leader is known; most elections finish sooner
 REPLACED_S: Final = 1.0  # time for a former leader to finish the requests forwarded to it
 REPLACED_GAP_S: Final = 0.001  # between two cancellations, because thousands at once would delay heartbeats
+WAITING_MAX: Final = 128  # clients that wait for a newer leader; an election wakes them all
 
 
 class Leadership:
@@ -41,6 +42,7 @@ class Leadership:
         self.term = status.term
         self._on_lost: list[Callable[[], None]] = []
         self._elected = trio.Event()  # set and replaced whenever a leader becomes known
+        self._waiting = 0
         replica.add_role_listener(self._changed)
 
     @property
@@ -120,6 +122,18 @@ class Leadership:
         """Wait until a leader is elected, for at most `ELECTION_S`."""
         with trio.move_on_after(ELECTION_S):
             await self._elected.wait()
+
+    async def wait_for_leader(self, after_term: int, wait_s: float) -> None:
+        """Wait for a leader of a term above `after_term`. Return at once if `WAITING_MAX` callers already wait."""
+        if self._waiting >= WAITING_MAX:
+            return
+        self._waiting += 1
+        try:
+            with trio.move_on_after(wait_s):
+                while self.leader is None or self.term <= after_term:
+                    await self._elected.wait()
+        finally:
+            self._waiting -= 1
 
     def require(self) -> None:
         """Raise Unavailable unless this node is the leader.

@@ -37,7 +37,7 @@ from api.queries import history_pages
 from api.rest.route import JSON, Access, Call, Result, Route
 from api.schemas import big_integers
 from api.schemas.encoding import encode
-from api.schemas.trading import Query, ReadQuery, WriteQuery, read_query
+from api.schemas.trading import LeaderQuery, Query, ReadQuery, WriteQuery, read_query
 from api.services import Services
 from consensus.errors import ConsensusError, NotLeader
 
@@ -64,7 +64,8 @@ async def handle_request(services: Services, route: Route, path: dict[str, str],
     if context.tracer is not None and route.access is not Access.NODE:
         trace = context.tracer.begin(f"{route.method} {route.path}", request.traceparent)
     response = await _handle(services, route, path, request, trace)
-    context.vitals.answered(perf_counter() - came_at)
+    if route.query is not LeaderQuery:  # that route waits on purpose
+        context.vitals.answered(perf_counter() - came_at)
     if trace is not None and context.tracer is not None:
         context.tracer.end(trace, response.status, failed=response.status >= HTTPStatus.INTERNAL_SERVER_ERROR)
         response.headers["Traceparent"] = trace.traceparent
@@ -244,7 +245,9 @@ async def _serve(
     headers: dict[str, str] = {}
     if route.access is Access.NODE:
         _check_recent_leader(services, route)
-        if "big_integers" in request.arguments:
+        if route.reads_query:
+            query = read_query(route.query, request.arguments)
+        elif "big_integers" in request.arguments:
             read_query(Query, {"big_integers": request.arguments["big_integers"]})
     else:
         try:
@@ -411,6 +414,9 @@ def _headers(
     leader = services.leadership.leader
     if leader is not None:
         headers["X-Leader"] = leader
+        headers["X-Term"] = str(services.leadership.term)
+    if services.forwarder is not None:
+        headers["X-Forwards"] = "true"
     return headers if request.origin is None else headers | cors_headers(services, request.origin, request.host)
 
 

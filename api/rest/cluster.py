@@ -15,6 +15,7 @@ import trio
 from api.context import ApiContext
 from api.errors import BOOTSTRAPPING, CATALOGUE, OVERLOADED, SERVICE_UNAVAILABLE, Malformed, Unavailable
 from api.identity.permissions import P, any_of
+from api.limits.pacing import pace
 from api.monitoring.health import (
     faults,
     is_leaders_api_closed,
@@ -31,11 +32,12 @@ from api.ports import MemberHistory
 from api.rest import rules
 from api.rest.route import Call, Result, Route, about_node, operate, write
 from api.rest.stream import TAR, Stream
-from api.schemas.trading import ChangeMembers, TransferLeadership
+from api.schemas.trading import ChangeMembers, LeaderQuery, TransferLeadership
 from consensus.errors import ChangeRefused, SnapshotFailed
 from consensus.ports import AddMember, Member, MemberChange, RemoveMember, ReplaceMember, ReplicaStatus
 from node.exchange.codec import encode_command
 from node.exchange.commands import RecordAccess
+from qaexchange.bodies.nodes import Leader
 
 log = logging.getLogger(__name__)
 
@@ -226,6 +228,23 @@ async def metrics(call: Call) -> Result:
     """Get this node's metrics in the Prometheus text format."""
     newest = call.services.metrics.get(partial(exposition, call.services))
     return Result(None, document=newest, headers={"Cache-Control": "no-store"})
+
+
+async def current_leader(call: Call) -> Result:
+    """Get the leader that this node knows. Ask another node this when your own has fallen silent.
+
+    With `wait_ms`, the node answers as soon as it knows a leader of a term above `after_term`, or when that time is up.
+    A node on which many clients wait answers at once.
+    """
+    leadership = call.services.leadership
+    if call.query.wait_ms:
+        await leadership.wait_for_leader(call.query.after_term, call.query.wait_ms / 1000)
+        await pace()  # a new leader's first heartbeats must not wait for all these answers
+    hint = leadership.body()
+    if hint is None:
+        return Result(Leader(leadership.term, leadership.leader, None, []))
+    followers = [url for url in leadership.urls() if url != hint["url"]]
+    return Result(Leader(leadership.term, leadership.leader, hint["url"], followers))
 
 
 async def elections(call: Call) -> Result:
@@ -439,6 +458,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     about_node("/health/caught-up", caught_up),
     about_node("/metrics", metrics, produces=CONTENT_TYPE),
     about_node("/api/cluster", cluster),
+    about_node("/api/cluster/leader", current_leader, query=LeaderQuery),
     about_node("/api/cluster/elections", elections),
     about_node("/api/time", time),
     about_node("/api/errors", errors),

@@ -172,6 +172,11 @@ class Route:
     produces: str = JSON  # content types of a successful response, comma-separated
     relief: bool = False  # the route reduces risk, so the user's other requests must not block it
 
+    @property
+    def reads_query(self) -> bool:
+        """False for the routes about the node that take no parameters of their own."""
+        return self.access is not Access.NODE or self.query is not ReadQuery
+
     def takes_empty_body(self) -> bool:
         """Return True for a POST whose fields are all optional. A PUT without a body is a mistake."""
         return self.method == "POST" and self.read_body is not None and not self.read_body.required_fields()
@@ -205,6 +210,6 @@ def operate(path: str, allow: Allow, handler: Handler, *, produces: str = JSON) 
     return Route("POST", path, allow, Access.NODE, handler, produces=produces)
 
 
-def about_node(path: str, handler: Handler, *, produces: str = JSON) -> Route:
+def about_node(path: str, handler: Handler, *, produces: str = JSON, query: type = ReadQuery) -> Route:
     """Create a public GET route on which each node reports about itself, such as a health check."""
-    return Route("GET", path, Allow(public=True), Access.NODE, handler, produces=produces)
+    return Route("GET", path, Allow(public=True), Access.NODE, handler, query, produces=produces)

@@ -358,6 +358,12 @@ class ReadQuery(Query, frozen=True, kw_only=True):
     level: Level = "leader"
 
 
+class LeaderQuery(Query, frozen=True, kw_only=True):
+    after_term: Annotated[int, msgspec.Meta(ge=0)] = 0  # The term of the leader that you know.
+    # How long the node may wait for a leader of a newer term before it answers.
+    wait_ms: Annotated[int, msgspec.Meta(ge=0, le=1_000)] = 0
+
+
 class WriteQuery(Query, frozen=True, kw_only=True):
     redirect: bool = False  # A follower answers with 307 and the leader's address, instead of with error 421.
 

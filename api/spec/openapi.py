@@ -58,7 +58,7 @@ def rest_document(routes: tuple[Route, ...]) -> bytes:
     """Return the document served at `GET /openapi.json`."""
     kinds: list[Any] = [ErrorBody, Receipt, Query]
     kinds += [route.read_body.kind for route in routes if route.read_body is not None]
-    kinds += [route.query for route in routes if route.access is not Access.NODE]
+    kinds += [route.query for route in routes if route.reads_query]
     components = _components(kinds)
     answered = _response_schemas(components)
     paths: dict[str, dict[str, Any]] = {}
@@ -237,7 +237,7 @@ def _path_parameters(path: str) -> list[dict[str, Any]]:
 
 
 def _query_parameters(route: Route, components: dict[str, Any]) -> list[dict[str, Any]]:
-    if route.access is not Access.NODE:
+    if route.reads_query:
         schema = components[route.query.__name__]
     elif route.produces == JSON:
         schema = components[Query.__name__]

@@ -160,6 +160,7 @@ _NAMED: Final[dict[tuple[str, str], tuple[Any, ...]]] = {
     ("GET", "/health"): (cluster.Verdict,),
     ("GET", "/health/caught-up"): (cluster.Verdict,),
     ("GET", "/api/cluster"): (cluster.ClusterStatus,),
+    ("GET", "/api/cluster/leader"): (nodes.Leader,),
     ("GET", "/api/cluster/elections"): (cluster.Elections,),
     ("POST", "/admin/cluster/snapshot"): (cluster.SnapshotWritten,),
     ("POST", "/admin/cluster/members"): (cluster.MembersChanged,),

@@ -43,7 +43,7 @@ class AuthResponse(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_fiel
     `event_seq` is the newest private event. `cancel_on_disconnect_ms` is 0 if the feature is off. `traces` means that
     this node reads `traceparent` in orders, which releases before 0.5.0 reject. `request_ids` means that it reads
     `request_id` in cancels and modifications, and `packed` that it reads packed orders; releases before 0.10.0
-    reject both.
+    reject both. `term` is the leader's Raft term, and `idle_ping_ms` the silence after which a client should ping.
     """
 
     id: MessageId
@@ -58,6 +58,8 @@ class AuthResponse(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_fiel
     traces: bool = False
     request_ids: bool = False
     packed: bool = False
+    term: int = 0
+    idle_ping_ms: int = 0
 
 
 class Subscribed(msgspec.Struct, frozen=True, gc=False):
@@ -79,9 +81,11 @@ class ErrorMessage(Reply, frozen=True, kw_only=True, gc=False, tag="error"):
 
 
 class Pong(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_field="type", tag="pong"):
-    """The reply to `ping`."""
+    """The reply to `ping`. Only `/ws/public`, which has no `auth_response`, sets `term` and `idle_ping_ms`."""
 
     id: MessageId
+    term: int | msgspec.UnsetType = msgspec.UNSET
+    idle_ping_ms: int | msgspec.UnsetType = msgspec.UNSET
 
 
 class Reset(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_field="type", tag="reset"):

@@ -14,6 +14,7 @@ from api.sockets import closing
 from api.sockets.connection import BaseConnection
 from api.sockets.encoding import Broadcast
 from api.sockets.timers import Timer
+from api.ws import idle_pings
 from api.ws import messages as ms
 from api.ws import requests as rq
 from api.ws.codec import Codec
@@ -61,6 +62,7 @@ class PublicSession:
         finally:
             connection.closing = True
             connection.outbox.close()
+            idle_pings.release(self)
             services.backend.leave(NodeEvents(), self)
 
     def _admit(self) -> None:
@@ -77,7 +79,8 @@ class PublicSession:
 
     def _answer(self, subscriptions: Subscriptions, request: Any) -> None:
         if type(request) is rq.Ping:
-            self._send(ms.Pong(id=request.id))
+            interval_ms = idle_pings.interval_ms(self, self._services.context.settings.heartbeat_seconds)
+            self._send(ms.Pong(id=request.id, term=self._services.leadership.term, idle_ping_ms=interval_ms))
         elif type(request) in (rq.Subscribe, rq.Unsubscribe):
             try:
                 instruments, initial_states = self._subscribe(subscriptions, request)

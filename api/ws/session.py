@@ -44,6 +44,7 @@ from api.sockets.closing import Close
 from api.sockets.connection import BaseConnection
 from api.sockets.encoding import Broadcast, Update
 from api.sockets.timers import Timer
+from api.ws import idle_pings
 from api.ws import messages as ms
 from api.ws import requests as rq
 from api.ws.codec import Codec, Payload
@@ -128,6 +129,7 @@ class Session:
         finally:
             connection.closing = True
             connection.outbox.close()
+            idle_pings.release(self)
             self._leave()
             connection.inline_handler = None  # these form cycles, and a leader does not collect old ones
             if self._caller is not None:
@@ -368,6 +370,8 @@ class Session:
                 traces=self._context.tracer is not None,
                 request_ids=True,
                 packed=True,
+                term=self._services.leadership.term,
+                idle_ping_ms=idle_pings.interval_ms(self, self._context.settings.heartbeat_seconds),
             )
         )
         return not self._connection.closing

@@ -28,7 +28,13 @@ from node.errors import ConfigError, SecretsError
 from node.observability.cluster_status import explain
 from node.security import client_tls, private_files
 from node.security.secrets import ADMIN_USERNAME
-from qaexchange import ClientError, OutcomeUnknown, ServerError, SyncClient, Unauthenticated, Unavailable
+from qaexchange import (
+    ClientError,
+    ServerError,
+    SyncClient,
+    Unauthenticated,
+    Unavailable,
+)
 from qaexchange.models import Login
 from qaexchange.route import normalise_url
 
@@ -195,6 +201,11 @@ def forget(config: ClusterConfig) -> None:
 def _error_message(error: ClientError, config: ClusterConfig | None, user: str | None, has_id_option: bool) -> str:
     """Return the error as one line, with a suggested remedy."""
     message = f"{error.message} ({error.name}, {error.code})" if error.code else error.message
+    if error.may_have_run:
+        advice = "check whether it was, with the matching `list` or `show` command, before you repeat it"
+        if has_id_option and error.sent_id:
+            advice = f"retry with --id {error.sent_id} so that it runs at most once"
+        return f"{message}. The request may have been executed; {advice}"
     if error.name == "PERMISSION_DENIED" and user is None:
         kept = None if os.environ.get(TOKEN) or config is None else load(config)
         return f"{message}. {f'You are {kept.username}. ' if kept else ''}{AS_ADMIN_HINT}"
@@ -212,11 +223,6 @@ def _error_message(error: ClientError, config: ClusterConfig | None, user: str |
         if os.environ.get(TOKEN):
             return f"{message}; ${TOKEN} is not valid for this cluster, or has expired"
         return f"{message}; run `qaexchange login`"
-    if isinstance(error, OutcomeUnknown):
-        advice = "check whether it was before you repeat it"
-        if has_id_option and error.sent_id:
-            advice = f"retry with --id {error.sent_id} so that it runs at most once"
-        return f"{message}. The request may have been executed; {advice}"
     if isinstance(error, Unavailable) and config is not None and chosen_url() is None:
         return f"{message}. {explain(fetch_overview(config))}"
     return f"{message}; request {error.request_id}" if isinstance(error, ServerError) else message

@@ -75,12 +75,18 @@ def table(items: Sequence[Any], columns: Sequence[str]) -> Columns:
     spare = {at: column.count("?") for at, column in enumerate(columns) if "?" in column}
     values = [[] if isinstance(item, ClientError) else [getattr(item, name) for name in names] for item in items]
     rows = [
-        [f"{item.name}: {item.message}"] if isinstance(item, ClientError) else list(map(format_value, names, row))
+        [_failure(item)] if isinstance(item, ClientError) else list(map(format_value, names, row))
         for item, row in zip(items, values, strict=True)
     ]
     right = [at for at, name in enumerate(names) if any(row and _counts(name, row[at]) for row in values)]
     styles = ["red" if isinstance(item, ClientError) else "" for item in items]
     return Columns(list(map(title, names)), rows, right=right, spare=spare, styles=styles)
+
+
+def _failure(error: ClientError) -> str:
+    if error.may_have_run:
+        return f"The outcome is unknown; see `qaexchange order list` ({error.message})"
+    return f"{error.name}: {error.message}"
 
 
 def _counts(name: str, value: Any) -> bool:

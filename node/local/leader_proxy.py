@@ -14,9 +14,9 @@ from typing import Final
 import trio
 
 from api.http.leader_proxy import connect, tunnel
-from node.config.loader import ClusterConfig
+from node.config.loader import ClusterConfig, NodeConfig
 from node.local.classroom import loopback_alias
-from node.observability.cluster_status import StatusPoller
+from node.observability.cluster_status import Overview, PollResult, StatusPoller
 from node.security import client_tls
 
 log = logging.getLogger(__name__)
@@ -46,6 +46,7 @@ class LocalLeaderProxy:
         self._config = config
         self._trust = client_tls.trust(config)
         self._target: str | None = None  # URL of the leader or, without one, of any responsive node
+        self._results: dict[str, PollResult] = {}  # the last poll of each node
         self._found = trio.Event()
         self._connections: dict[trio.CancelScope, str] = {}  # open connections and their target URLs
 
@@ -68,23 +69,38 @@ class LocalLeaderProxy:
         return url == self._target
 
     async def _follow(self) -> None:
+        """Watch each node separately, so that a silent one does not delay the news of its successor."""
+        async with StatusPoller(self._config) as poller, trio.open_nursery() as nursery:
+            for node in self._config.nodes:
+                nursery.start_soon(self._watch, poller, node)
+
+    async def _watch(self, poller: StatusPoller, node: NodeConfig) -> None:
+        while True:
+            result = self._results[node.name] = await poller.ask(node)
+            self._choose_target()
+            next_poll = trio.current_time() + POLL_S
+            view = result.view
+            if view is not None:
+                known_term = view.term if view.leader is not None else max(view.term - 1, 0)
+                if await poller.wait_for_leader(node, known_term, POLL_S):
+                    continue
+            await trio.sleep_until(next_poll)
+
+    def _choose_target(self) -> None:
         """Choose the node to forward to. When a leader is found, close the connections to other nodes."""
-        async with StatusPoller(self._config) as poller:
-            while True:
-                overview = await poller.look()
-                leader = overview.leader
-                if leader is not None:
-                    self._target = overview.result_for(leader.node).node.api_url
-                    for scope, url in tuple(self._connections.items()):
-                        if url != self._target:
-                            scope.cancel()
-                else:
-                    answering = (one for one in overview.results if one.view is not None)
-                    self._target = next((one.node.api_url for one in answering), None)
-                if self._target is not None:
-                    self._found.set()
-                    self._found = trio.Event()
-                await trio.sleep(POLL_S)
+        overview = Overview(tuple(self._results.values()))
+        leader = overview.busy_leader if overview.leader is None else overview.leader.node
+        if leader is not None:
+            self._target = overview.result_for(leader).node.api_url
+            for scope, url in tuple(self._connections.items()):
+                if url != self._target:
+                    scope.cancel()
+        elif len(self._results) == len(self._config.nodes):
+            answering = (result for result in overview.results if result.view is not None)
+            self._target = next((result.node.api_url for result in answering), None)
+        if self._target is not None:
+            self._found.set()
+            self._found = trio.Event()
 
     async def _serve(self, client: trio.SocketStream) -> None:
         if len(self._connections) >= CONNECTIONS_MAX:

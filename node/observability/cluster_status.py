@@ -26,6 +26,7 @@ from node.config.loader import ClusterConfig, NodeConfig
 from node.exchange.levels.rules import FIRST
 from node.security import client_tls
 from qaexchange.bodies.admin.cluster import ScheduledBackups
+from qaexchange.bodies.nodes import Leader
 from storage.release import release_order
 
 RESPONSE_BYTES_MAX: Final = 1_048_576
@@ -117,6 +118,10 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
 
 class _Response(msgspec.Struct, frozen=True):
     data: NodeView
+
+
+class _LeaderResponse(msgspec.Struct, frozen=True):
+    data: Leader
 
 
 _decode: Final = msgspec.json.Decoder(_Response).decode
@@ -325,6 +330,18 @@ class StatusPoller:
         """Return True if `GET /readyz` returns 200, which means that the node can commit."""
         status, _, problem = await self._get(node, "/readyz")
         return not problem and status == 200
+
+    async def wait_for_leader(self, node: NodeConfig, after_term: int, wait_s: float) -> bool:
+        """Return True as soon as a node knows a leader of a newer term. Return False after `wait_s`, or sooner if the
+        node does not wait.
+        """
+        path = f"/api/cluster/leader?after_term={after_term}&wait_ms={round(wait_s * 1000)}"
+        _, body, _ = await self._get(node, path)
+        try:
+            answer = msgspec.json.decode(body, type=_LeaderResponse).data
+        except msgspec.DecodeError:
+            return False
+        return answer.leader is not None and answer.term > after_term
 
     async def _get(self, node: NodeConfig, path: str) -> tuple[int, bytes, str]:
         """Return (status, body, error text) for a GET request, with limits on total time and response size."""

@@ -172,7 +172,7 @@ def roster(
                 group=row.group or None,
             )
         except ClientError:
-            say(f"Line {row.line} failed. Run the same command again to resume.", err=True)
+            say(f"Stopped at line {row.line}. Run the same command again to resume.", err=True)
             raise
     return [msgspec.structs.replace(row, status="entered") for row in rows]
 

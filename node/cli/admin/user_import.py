@@ -89,7 +89,10 @@ def import_(
         try:
             done += _import_user(client, one, known.get(one.username), first.get(one.username, ""), secret)
         except ClientError:
-            say(f"Line {one.line} failed. Run the same command again to resume; nothing is imported twice.", err=True)
+            say(
+                f"Stopped at line {one.line}. Run the same command again to resume; nothing is imported twice.",
+                err=True,
+            )
             raise
         if number % PROGRESS_EVERY == 0 and number < len(wanted):
             say(f"{number} of {len(wanted)} users", err=True)

@@ -389,6 +389,7 @@ async def test_the_client_covers_every_route_and_field(market: Node) -> None:
         assert (await of(admin, "set_playback_speed", 0.5)).speed == Decimal("0.5")
         names = ("resume_playback", "pause_playback", "playback", "stop_playback")
         assert [(await of(admin, name)).state for name in names] == ["playing", "paused", "paused", "ended"]
+        assert (await of(admin, "leader")).leader == node.name
         await of(admin, "play_live")
         await of(admin, "stop_live", [COPPER])
 

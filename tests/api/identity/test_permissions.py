@@ -46,6 +46,7 @@ def test_a_route_must_be_public_or_name_permissions() -> None:
 def test_only_these_routes_are_public() -> None:
     assert {route.path for route in rest.ROUTES if route.allow.public} == {
         "/api/auth/login", "/api/auth/register", "/api/auth/forgot", "/api/auth/reset",
+        "/api/cluster/leader",
         "/api/cluster", "/api/cluster/elections", "/api/errors", "/api/time", "/api/market/playback",
         "/health", "/health/caught-up",
         "/", "/livez", "/metrics", "/readyz", "/openapi.json", "/asyncapi.json", "/docs", "/docs/start.js",

@@ -132,6 +132,7 @@ GET  /health/caught-up
 GET  /metrics
 GET  /api/cluster
 GET  /api/cluster/elections
+GET  /api/cluster/leader
 POST /admin/cluster/transfer
 POST /admin/cluster/members
 POST /admin/cluster/snapshot

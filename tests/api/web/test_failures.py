@@ -92,3 +92,19 @@ def test_a_silent_connection_is_replaced(open_page: OpenPage, market: Market) ->
     page.get_by_label("Price", exact=True).fill("69800")
     page.locator("button.buy").click()
     expect(page.locator(".level.bid", has_text="69800")).to_be_visible()
+
+
+def test_orders_and_quotes_move_from_a_paused_leader(open_page: OpenPage, market: Market) -> None:
+    _, trader, _ = market.trader()
+    page = open_page(f"trade/{COPPER}", trader)
+    expect(page.locator("#link")).to_have_text("connected")
+    page.get_by_label("Price", exact=True).fill("69600")
+    name, _ = market.leader()
+    try:
+        with page.expect_response(re.compile("/api/cluster/leader")):
+            market.cluster.pause(name)
+            page.locator("button.buy").click()
+        expect(page.locator("#result")).to_contain_text("working 0/1")
+        expect(page.locator(".level.bid", has_text="69600")).to_be_visible()
+    finally:
+        market.cluster.resume(name)

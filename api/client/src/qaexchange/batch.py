@@ -108,6 +108,7 @@ def _cancelled(caller: Caller, goal: Cancel, row: _Row, after_unknown: bool) -> 
         except errors.Rejected as error:
             refusal, refusal.sent_id = error, ""  # the new id says nothing about the attempt in the batch
         except errors.ClientError as error:
+            error.after_unknown |= after_unknown or body.outcome == "unknown"
             return error
     refusal.after_unknown = after_unknown or body.outcome == "unknown"
     try:

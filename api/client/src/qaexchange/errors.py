@@ -109,6 +109,15 @@ class ClientError(Exception):
         self.retry_after_s = retry_after_s
         self.after_unknown = False  # True if an earlier attempt of this call got no response
 
+    @property
+    def may_have_run(self) -> bool:
+        """True if the command may have been executed in spite of this error.
+
+        After a lost response, only a rejection of a request with an idempotency key proves that it was not.
+        """
+        is_decision = isinstance(self, Rejected | NotFound) and bool(self.sent_id)
+        return isinstance(self, OutcomeUnknown) or (self.after_unknown and not is_decision)
+
 
 class Rejected(ClientError):
     """The exchange rejected the command with a business error code. Nothing changed."""

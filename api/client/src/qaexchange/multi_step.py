@@ -29,7 +29,7 @@ from qaexchange.models import (
     User,
 )
 from qaexchange.operation import Caller
-from qaexchange.retry import PASSWORD, QUESTION, Flow, Request
+from qaexchange.retry import PASSWORD, QUESTION, Done, Flow, Request
 
 # Authentication
 
@@ -115,7 +115,7 @@ def open_account(
     request = Request("POST", "/api/account/open", asked, encode(body), sent_id=request_id, mutating=True)
     done = yield from caller.send(request)
     opened = decode(done.data, OpenedAccount, asked).account_id
-    done = yield from caller.send(Request("GET", f"/api/account/{quote(opened, safe='')}", asked))
+    done = yield from _look_up(caller, f"/api/account/{quote(opened, safe='')}", asked, request_id)
     return decode(done.data, Account, asked)
 
 
@@ -211,6 +211,19 @@ def _settling(caller: Caller, goal: Cancel | Modify, request: Request) -> Flow[O
     return (yield from settle_by_order(caller, goal, refusal))
 
 
+def _look_up(caller: Caller, path: str, asked: str, sent_id: str = "") -> Flow[Done]:
+    """Read the result of a write. A failure here must not suggest that the write was not executed."""
+    try:
+        return (yield from caller.send(Request("GET", path, asked)))
+    except errors.Unavailable as error:
+        raise errors.OutcomeUnknown(
+            f"could not read the result: {error.message}", asked=asked, sent_id=sent_id
+        ) from None
+    except errors.ClientError as error:
+        error.after_unknown = True
+        raise
+
+
 def settle_by_order(caller: Caller, goal: Cancel | Modify, refusal: errors.ClientError) -> Flow[OrderResult]:
     """Query an order to find out whether an earlier cancel or modification succeeded, after its retry was rejected.
 
@@ -220,7 +233,7 @@ def settle_by_order(caller: Caller, goal: Cancel | Modify, refusal: errors.Clien
     if refusal.sent_id or not (refusal.after_unknown and reconcile.may_have_succeeded(goal, refusal)):
         raise refusal
     path = f"/api/order/{quote(goal.order_id, safe='')}"
-    done = yield from caller.send(Request("GET", path, refusal.asked))
+    done = yield from _look_up(caller, path, refusal.asked)
     result = reconcile.settled(goal, decode(done.data, Order, refusal.asked))
     if result is None:
         raise refusal

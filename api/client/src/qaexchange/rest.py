@@ -22,18 +22,23 @@ import ssl
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
 from types import TracebackType
 from typing import Any, ClassVar, Generic, Literal, Self, TypeVar
 
 import httpx
 import trio
 
-from qaexchange import tracing
+from qaexchange import attempts
+from qaexchange.attempts import CONNECT_TIMEOUT_S as CONNECT_TIMEOUT_S
+from qaexchange.attempts import tls_problem as tls_problem
 from qaexchange.calls import Calls
+from qaexchange.failover import blocking
+from qaexchange.failover.tasks import Inquiries
 from qaexchange.operation import Caller
 from qaexchange.paging import Iterators
 from qaexchange.random_pool import random_id
-from qaexchange.retry import Flow, Lost, Outcome, Pause, Reply, Send
+from qaexchange.retry import Flow, Outcome, Pause, Send
 from qaexchange.route import Route
 from qaexchange.session import Session
 from qaexchange.websocket.reconnect import ReconnectingSocket
@@ -46,7 +51,6 @@ Level = Literal["leader", "stale"]
 
 AUTHORITY = "QAEXCHANGE_CA"  # environment variable: a file of additional CA certificates
 CONNECTIONS_MAX = 64
-CONNECT_TIMEOUT_S = 1.0  # a node that does not accept a connection in this time is skipped
 
 
 def _tls(urls: Sequence[str]) -> ssl.SSLContext:
@@ -72,8 +76,8 @@ class _Client(Calls, Iterators, Generic[Http]):
     """The base class with the state and options shared by `SyncClient` and `TrioClient`."""
 
     _clock: ClassVar[Callable[[], float]]
-    _http_class: type[Http]
-    _transport_class: Any
+    _http_class: ClassVar[Any]
+    _transport_class: ClassVar[Any]
 
     def __init__(
         self,
@@ -91,12 +95,18 @@ class _Client(Calls, Iterators, Generic[Http]):
             self.route, clock=type(self)._clock, new_id=new_id, timeout_s=timeout_s, attempt_timeout_s=attempt_timeout_s
         )
         self.ssl_context = ssl_context or _tls(self.route.urls)
-        limits = httpx.Limits(max_connections=CONNECTIONS_MAX, max_keepalive_connections=CONNECTIONS_MAX)
         self.local_address = local_address
-        transport = self._transport_class(self.ssl_context, limits=limits, trust_env=False, local_address=local_address)
-        self._http: Http = self._http_class(transport=transport, trust_env=False)
+        self._new_http: Callable[[], Any] = partial(self._create_http, self.ssl_context, local_address)
+        self._http: Http = self._new_http()
+        self._inquiries = Inquiries(self.route, self._new_http)  # used only under trio
         self._timeout_s: float | None = None
         self._level: Level = "leader"
+
+    @classmethod
+    def _create_http(cls, context: ssl.SSLContext, local_address: str | None) -> Any:
+        limits = httpx.Limits(max_connections=CONNECTIONS_MAX, max_keepalive_connections=CONNECTIONS_MAX)
+        transport = cls._transport_class(context, limits=limits, trust_env=False, local_address=local_address)
+        return cls._http_class(transport=transport, trust_env=False)
 
     def with_options(self, *, timeout_s: float | None = None, level: Level | None = None) -> Self:
         """Return a client with a different timeout or read consistency that shares this one's login and connections.
@@ -137,46 +147,13 @@ class _Client(Calls, Iterators, Generic[Http]):
         return self.route.current
 
 
-def _request_arguments(step: Send) -> dict[str, Any]:
-    """Return the arguments to pass to httpx for one attempt at a request."""
-    traceparent = tracing.current()
-    return {
-        "method": step.method,
-        "url": step.url,
-        "headers": step.headers | {"traceparent": traceparent} if traceparent else step.headers,
-        "content": step.body,
-        "timeout": httpx.Timeout(step.timeout_s, connect=min(step.timeout_s, CONNECT_TIMEOUT_S)),
-    }
-
-
-def _reply(response: httpx.Response) -> Reply:
-    return Reply(response.status_code, response.headers, response.content)
-
-
-def _lost(error: httpx.TransportError) -> Lost:
-    """Describe a network error, including whether the request may have been sent.
-
-    Only a failure to connect proves that it was not.
-    """
-    never_sent = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout | httpx.PoolTimeout)
-    return Lost(sent=not never_sent, reason=f"{type(error).__name__} {tls_problem(error) or error}".strip())
-
-
-def tls_problem(error: BaseException | None) -> str:
-    """Return the text of the TLS error behind `error`, or "". On trio, httpx omits it from its own message."""
-    while error is not None:
-        if isinstance(error, ssl.SSLError):
-            return str(error)
-        error = error.__cause__ or error.__context__
-    return ""
-
-
 class TrioClient(_Client[httpx.AsyncClient]):
     """An async REST client for trio, which also opens trading sockets. Use it as an async context manager.
 
     * `urls`: one or more nodes of the cluster.
     * `timeout_s`: the time limit for a call, including retries. `with_options` overrides it.
     * `attempt_timeout_s`: the time limit for one attempt, so that a stalled node cannot use up the whole call.
+      An attempt ends sooner if another node reports that its node has been replaced.
     * `new_id`: generates idempotency keys; the default is 128 random bits, or a numbered sequence on a socket.
     * `rng`: the source of retry jitter.
     * `ssl_context`: the TLS context for https URLs, for example with a private CA.
@@ -235,14 +212,9 @@ class TrioClient(_Client[httpx.AsyncClient]):
                 outcome = await self._attempt(step)
 
     async def _attempt(self, step: Send) -> Outcome:
-        # httpx limits each read, not the whole response, so a cancel scope limits the total.
-        with trio.move_on_after(step.timeout_s) as scope:
-            try:
-                return _reply(await self._http.request(**_request_arguments(step)))
-            except httpx.TransportError as error:
-                return _lost(error)
-        assert scope.cancelled_caught
-        return Lost(sent=True, reason=f"no answer within {step.timeout_s:.1f} s")
+        scope = trio.CancelScope()
+        with self._inquiries.watching(step.target, lambda _reason: scope.cancel()):
+            return await attempts.send(self._http, step, scope)
 
 
 class SyncClient(_Client[httpx.Client]):
@@ -254,7 +226,7 @@ class SyncClient(_Client[httpx.Client]):
 
     _clock = time.monotonic
     _http_class = httpx.Client
-    _transport_class = httpx.HTTPTransport
+    _transport_class = blocking.WatchedTransport
 
     def __enter__(self) -> SyncClient:
         return self
@@ -284,7 +256,5 @@ class SyncClient(_Client[httpx.Client]):
                 outcome = self._attempt(step)
 
     def _attempt(self, step: Send) -> Outcome:
-        try:
-            return _reply(self._http.request(**_request_arguments(step)))
-        except httpx.TransportError as error:
-            return _lost(error)
+        with blocking.watching(self.route, step.target, self._new_http):
+            return attempts.send_blocking(self._http, step)

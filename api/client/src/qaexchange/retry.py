@@ -50,6 +50,14 @@ def rejects_request_id(error: errors.ClientError) -> bool:
     return unknown_field or error.code in (errors.RULES_NOT_RAISED, errors.REQUEST_MEMORY_FULL)
 
 
+class Target(msgspec.Struct, frozen=True):
+    """A presumed leader, and the last term that the client has seen."""
+
+    url: str
+    term: int
+    is_term_current: bool  # False if a newer term alone does not prove that this node has been replaced
+
+
 class Send(msgspec.Struct, frozen=True):
     """An instruction to the client to perform one HTTP request within `timeout_s`."""
 
@@ -58,6 +66,7 @@ class Send(msgspec.Struct, frozen=True):
     headers: dict[str, str]
     body: bytes | None
     timeout_s: float
+    target: Target | None = None  # give up early if another node says that this one has been replaced
 
 
 class Pause(msgspec.Struct, frozen=True):

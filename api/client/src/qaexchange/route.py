@@ -18,6 +18,8 @@ HEED_SPREAD: Final = 0.5  # jitter added to a node's requested wait, as a fracti
 SHARE_OF_PAUSE: Final = 0.25  # fraction of the remaining time to wait if the requested wait is longer than that
 # with less time left, a rejected write is not retried: a timeout would make its outcome unknown
 LAST_CHANCE_S: Final = 0.1
+SHORT_SILENCE_S: Final = 0.2  # before asking another node who leads; no election is faster
+ROUND_TRIP_MAX_S: Final = 0.3  # a longer time is probably the node's own
 _BACKOFF_FIRST_S: Final = 0.02
 _PATH: Final = re.compile(r"(/[A-Za-z0-9_~%-][A-Za-z0-9._~%-]*)*")
 
@@ -66,11 +68,31 @@ class Route:
         self._failures = 0  # consecutive failed attempts
         self.current = self._configured[0]
         self.switches = 0  # number of times that `current` has changed
+        self.term = 0  # of the last leader that a node reported; 0 if none has
+        self.forwards = False  # the nodes forward to the leader, so one URL may stand for all of them
+        self.round_trip_s = 0.0  # the fastest response so far; 0 before the first
 
     @property
     def urls(self) -> list[str]:
         """All known node URLs, the configured ones first."""
         return self._configured + self._learned
+
+    @property
+    def short_silence_s(self) -> float:
+        """The time without a response after which the client asks another node who leads."""
+        return SHORT_SILENCE_S + self.round_trip_s
+
+    def responded(self, after_s: float) -> None:
+        self.round_trip_s = min(after_s, self.round_trip_s or ROUND_TRIP_MAX_S)
+
+    def has_witness(self) -> bool:
+        return self.forwards or len(self.urls) > 1
+
+    def witnesses(self, silent: str) -> list[str]:
+        """Return the URLs at which to ask about a silent node, in random order, so that the nodes share the work."""
+        others = [url for url in self.urls if url != silent]
+        self._rng.shuffle(others)
+        return [silent] if self.forwards and not others else others
 
     def good(self) -> None:
         self._failures = 0

@@ -16,7 +16,20 @@ from qaexchange.bodies.logins import OwnFactorEnded, RecoveryCodes
 from qaexchange.bodies.outcomes import NewPassword
 from qaexchange.codec import decode, encode
 from qaexchange.models import Login
-from qaexchange.retry import PASSWORD, Again, Done, Flow, Lost, Pause, Request, Send, classify_reply, rejects_request_id
+from qaexchange.retry import (
+    PASSWORD,
+    Again,
+    Done,
+    Flow,
+    Lost,
+    Pause,
+    Reply,
+    Request,
+    Send,
+    Target,
+    classify_reply,
+    rejects_request_id,
+)
 from qaexchange.route import LAST_CHANCE_S, Route
 
 Renewed = TypeVar("Renewed", RecoveryCodes, OwnFactorEnded)
@@ -50,6 +63,7 @@ class Session:
         self.clock = clock
         self._attempt_timeout_s = attempt_timeout_s
         self._credentials: tuple[str, str] | None = None
+        self._is_old_release = False  # the last node that responded cannot say who leads
 
     @property
     def can_log_in(self) -> bool:
@@ -154,7 +168,9 @@ class Session:
             if (request.authenticated or request.reminds) and self.token is not None:
                 headers["authorization"] = f"Bearer {self.token}"
             timeout_s = min(left, max(self._attempt_timeout_s, request.share * left))
-            outcome = yield Send(request.method, url + request.path, headers, request.body, timeout_s)
+            target = self._target(url, request)
+            sent_at = self.clock()
+            outcome = yield Send(request.method, url + request.path, headers, request.body, timeout_s, target)
             assert outcome is not None
             if isinstance(outcome, Lost):
                 unknown |= outcome.sent and request.mutating
@@ -162,6 +178,7 @@ class Session:
                 self.route.next(url)
                 yield Pause(min(self.route.pause_s(), left))
                 continue
+            self._learn_from(outcome, self.clock() - sent_at)
             verdict = classify_reply(outcome, request)
             if isinstance(verdict, Done):
                 self.route.good()
@@ -170,6 +187,8 @@ class Session:
                 unknown |= verdict.unsure and request.mutating
                 reasons[url] = verdict.reason
                 refusal = verdict.refusal or refusal
+                if verdict.limited is not None:
+                    verdict.limited.after_unknown = unknown
                 yield from self._before_next(url, verdict, deadline)
                 continue
             error = verdict.error
@@ -184,6 +203,8 @@ class Session:
                 try:
                     yield from self.log_in(None, deadline)
                 except errors.ClientError as failure:
+                    if unknown and isinstance(failure, errors.Unavailable):
+                        break
                     failure.after_unknown = unknown
                     raise
                 continue
@@ -199,6 +220,26 @@ class Session:
             message_zh=refusal.message_zh,
             details=refusal.details,
         )
+
+    def _target(self, url: str, request: Request) -> Target | None:
+        """Return the node to ask about if this attempt meets silence, or None if only its timeout applies."""
+        if self._is_old_release or not self.route.has_witness():
+            return None
+        if "level=stale" in request.path:  # a follower may answer it
+            return None
+        if request.path.startswith("/admin/cluster/"):  # it may itself replace the leader
+            return None
+        # Behind a proxy, an election since the last call would look like a failover, and cause a needless retry.
+        is_repeatable = not request.mutating or bool(request.sent_id)
+        return Target(url, self.route.term, is_term_current=is_repeatable and self.route.term > 0)
+
+    def _learn_from(self, reply: Reply, after_s: float) -> None:
+        self.route.responded(after_s)
+        if "x-leader" in reply.headers:
+            term = reply.headers.get("x-term", "")
+            self._is_old_release = not term.isdecimal()
+            self.route.term = 0 if self._is_old_release else int(term)
+            self.route.forwards = "x-forwards" in reply.headers
 
     def _before_next(self, url: str, verdict: Again, deadline: float) -> Flow[None]:
         """Choose the node for the next attempt and wait for the backoff."""

@@ -30,6 +30,7 @@ export type CalendarDefinition = Rest['CalendarDefinition']
 export type MonthChange = Rest['ValueChange'] & { instrument_ids: string[] }
 export type ChangePreview = Rest['ChangePreview'] & { month_changes?: MonthChange[]; warning?: string | null }
 export type Cluster = Rest['ClusterStatus']
+export type Leader = Rest['Leader']
 export type Conditional = Rest['ConditionalOrder']
 export type Contest = Rest['Contest']
 export type Entrant = Rest['Entrant']
@@ -118,5 +119,9 @@ export type Message =
   | Socket['LoginEvent']
   | Notice
 export type Reply =
-  Socket['SubscribeResponse'] | Socket['AuthResponse'] | Socket['LeaderChange'] | Socket['ErrorMessage']
+  | Socket['SubscribeResponse']
+  | Socket['AuthResponse']
+  | Socket['LeaderChange']
+  | Socket['ErrorMessage']
+  | Socket['Pong']
 export type Subscription = Omit<Socket['Subscribe'], 'type' | 'id'>

@@ -1,10 +1,12 @@
 /** Login state, node discovery and REST requests. The token is kept in the storage of the open tabs, and never put in a URL. */
 import { computed, signal } from '@preact/signals'
 import type { About, Cluster, ErrorBody, Session } from './api'
+import { SHORT_SILENCE_MS, type Target, inquire, pause } from './failover'
 import { language, t } from './words'
 
 const TOKEN = 'token'
 const TIMEOUT_MS = 10_000
+const FIRST_ORDER_ATTEMPT_MS = 2_500 // leaves time to find out what became of an order whose response is lost
 const RETRY_MS = 200
 const AGAIN_MS = 1_000 // before a read that has given up starts again
 const AGAIN_MS_MAX = 60_000 // a forgotten tab must not keep a slow query running
@@ -20,6 +22,7 @@ export const visiting = computed(() => !token.value && Boolean(about.value?.publ
 export const nodes = signal<string[]>([BASE]) // URLs to try for requests
 export const members = signal<string[]>([BASE]) // URLs of the cluster members
 export const leader = signal(BASE) // URL that requests are sent to
+export const term = { value: 0 } // of the last leader that a node reported; no signal, because nothing shows it
 export const sessionExpired = signal(false) // the token expired or was revoked, as opposed to a logout
 
 /** An error response of the API. `body` has the message in both languages. */
@@ -35,8 +38,6 @@ const inChinese = ({ name, message, message_zh }: ErrorBody) =>
 
 /** No node is reachable or able to serve the request, or the outcome of a write is unknown. */
 export class NoResponse extends Error {}
-
-const pause = (ms: number) => new Promise((done) => setTimeout(done, ms))
 
 /** Retry a lazy import until it succeeds. The node that served the page may be restarting. */
 export async function retryImport<T>(part: () => Promise<T>): Promise<T> {
@@ -57,32 +58,48 @@ export function newId(): string {
 /**
  * Send a request to the leader, following failovers.
  * Reads and requests with an idempotency key are retried on the next node. Other requests are retried only if the
- * node reports that it did not execute them. Throws ApiError or NoResponse.
+ * node reports that it did not execute them. A write that may have been executed is never reported as failed.
+ * Throws ApiError or NoResponse.
  */
 export async function call<T>(method: string, path: string, body?: object, bearer = token.value): Promise<T> {
-  const repeatable = method === 'GET' || isIdempotent(Object(body))
-  for (const end = Date.now() + TIMEOUT_MS; ; await pause(RETRY_MS)) {
+  const isRead = method === 'GET' || path.includes('dry_run=true')
+  const repeatable = isRead || isIdempotent(Object(body))
+  const isOrder = !isRead && path.startsWith('/api/order/')
+  const unknownOutcome = () => new NoResponse(t(isOrder ? 'unknownOrderOutcome' : 'unknownOutcome'))
+  const end = Date.now() + TIMEOUT_MS
+  let unknown = false // an attempt may have been executed
+  for (let tries = 1; ; tries++) {
+    const target = { url: leader.value, term: term.value, isTermCurrent: repeatable && term.value > 0 }
+    const timeout = isOrder && repeatable && !unknown ? FIRST_ORDER_ATTEMPT_MS : TIMEOUT_MS
+    const response = await attempt(target, timeout, method, path, body, bearer)
+    if (response?.success) return response.data as T
     const expired = Date.now() > end
-    const response = await attempt(method, path, body, bearer)
+    let wait = 0
     if (response === undefined) {
-      if (expired || !repeatable) throw new NoResponse(t(repeatable ? 'unreachableRetry' : 'unknownOutcome'))
-      nextNode()
-    } else if (response.success) {
-      return response.data as T
+      unknown = !isRead
+      nextNode(target.url)
+      if (expired || !repeatable) throw unknown ? unknownOutcome() : new NoResponse(t('unreachableRetry'))
     } else {
       const { name, outcome, retry, details } = response.error
       if ((name === 'NOT_AUTHENTICATED' || name === 'TOKEN_REVOKED') && bearer === token.value) clearToken() // a password change may already have replaced the token
+      unknown ||= !isRead && outcome === 'unknown'
+      wait = Number(details.retry_after_ms ?? 0)
       const canRetry = (retry === 'same_id' && repeatable) || (retry === 'after_ms' && outcome === 'not_executed')
-      const wait = Number(details.retry_after_ms ?? 0)
-      if (expired && canRetry && outcome === 'not_executed') throw new NoResponse(new ApiError(response.error).message)
-      if (expired || !canRetry || wait > TIMEOUT_MS) throw new ApiError(response.error)
+      if (expired || !canRetry || wait > TIMEOUT_MS) {
+        if (unknown && !isDecision(response.error)) throw unknownOutcome()
+        const error = new ApiError(response.error)
+        throw expired && canRetry && outcome === 'not_executed' ? new NoResponse(error.message) : error
+      }
       const hint = (details as { leader?: { url?: string } | null }).leader?.url
       if (hint) leader.value = hint
-      else if (name === 'NOT_LEADER' || name === 'REMOVED') nextNode()
-      if (wait > RETRY_MS) await pause(wait - RETRY_MS)
+      else if (['NOT_LEADER', 'NO_QUORUM', 'REMOVED'].includes(name)) nextNode(target.url)
     }
+    await pause(Math.max(wait, tries <= nodes.value.length ? 0 : RETRY_MS))
   }
 }
+
+/** Return true for a rejection by the trading rules. They would have answered a known key with its first result. */
+const isDecision = ({ code, outcome, retry }: ErrorBody) => code < 7000 && outcome === 'not_executed' && retry === 'no'
 
 /**
  * Repeat a read for as long as the exchange is unreachable or busy, and pass each such error's message to `waiting`.
@@ -120,6 +137,8 @@ type Answer = { success: true; data: unknown } | { success: false; error: ErrorB
 
 /** Send the request once. Return undefined if there is no response. */
 async function attempt(
+  target: Target,
+  timeout_ms: number,
   method: string,
   path: string,
   body: object | undefined,
@@ -127,16 +146,28 @@ async function attempt(
 ): Promise<Answer | undefined> {
   const headers: Record<string, string> = bearer ? { Authorization: `Bearer ${bearer}` } : {}
   if (body) headers['Content-Type'] = 'application/json'
+  const request = new AbortController()
+  const giveUp = () => request.abort()
+  let stopAsking = () => {}
+  const timeout = setTimeout(giveUp, timeout_ms)
+  const silence = setTimeout(() => {
+    if (!path.startsWith('/admin/cluster/')) stopAsking = whenReplaced(target, giveUp) // those may replace the leader
+  }, SHORT_SILENCE_MS)
   try {
-    const response = await fetch(leader.value + path, {
+    const response = await fetch(target.url + path, {
       method,
       headers,
       body: body && JSON.stringify(body),
-      signal: AbortSignal.timeout(TIMEOUT_MS),
+      signal: request.signal,
     })
+    term.value = Number(response.headers.get('X-Term') ?? term.value)
     return (await response.json()) as Answer
   } catch {
     return undefined
+  } finally {
+    clearTimeout(timeout)
+    clearTimeout(silence)
+    stopAsking()
   }
 }
 
@@ -160,9 +191,20 @@ export function save(content: Blob, name: string): void {
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000)
 }
 
-/** Send further requests to the next node in the list. */
-export function nextNode(): void {
+/** Send further requests to the next node in the list, unless they have already moved on from the one that failed. */
+export function nextNode(failed: string): void {
+  if (leader.value !== failed) return
   leader.value = nodes.value[(nodes.value.indexOf(leader.value) + 1) % nodes.value.length]!
+}
+
+/** Ask who leads instead of a silent node. If another does, move there and call `leave`. Return a function that stops. */
+export function whenReplaced(target: Target, leave: () => void): () => void {
+  const witnesses = proxied ? [BASE] : nodes.value.filter((url) => url !== target.url)
+  return inquire(target, witnesses, (url, newTerm) => {
+    leader.value = url
+    term.value = newTerm
+    leave()
+  })
 }
 
 export function setToken(value: string): void {

@@ -1,7 +1,8 @@
 /** WebSocket connection to the leader: authentication, subscriptions, resumption and failover. */
 import { signal } from '@preact/signals'
 import type { Message, Reply, Subscription } from './api'
-import { clearToken, leader, nextNode, token, visiting } from './session'
+import { SHORT_SILENCE_MS, type Target } from './failover'
+import { clearToken, leader, nextNode, term, token, visiting, whenReplaced } from './session'
 
 export const connection = signal<'connecting' | 'live' | 'lost' | 'elsewhere'>('connecting')
 
@@ -11,6 +12,8 @@ let socket: WebSocket | undefined
 let lastEventSeq: number | undefined // last event_seq received
 let tries = 0
 const SILENCE_MS = 10_000 // this long without a message or pong means that the machine slept or the network is down
+const IDLE_PING_MAX_MS = SILENCE_MS / 4
+const CHECK_MS = 100
 
 /** Pass every message to the listener. Return a function that removes it. */
 export function listen(listener: (message: Message) => void): () => void {
@@ -39,7 +42,24 @@ export function subscribe(subscription: Subscription): () => void {
   }
 }
 
+let target: Target // the node of the current socket
 let lastMessageAt = 0
+let idlePingMs = IDLE_PING_MAX_MS
+let awaitedSince: number | undefined // time of the unanswered ping or handshake
+let stopAsking: (() => void) | undefined // set while another node is being asked who leads
+
+function endSilence(): void {
+  stopAsking?.()
+  stopAsking = undefined
+  awaitedSince = undefined
+}
+
+function noteLeader(message: { term?: number; idle_ping_ms?: number }): void {
+  if (!message.term) return
+  term.value = message.term
+  target = { ...target, term: message.term, isTermCurrent: true }
+  idlePingMs = Math.min(message.idle_ping_ms!, IDLE_PING_MAX_MS)
+}
 
 export function connect(): void {
   socket?.close() // after a change of token; two sockets would report every trade twice
@@ -47,9 +67,15 @@ export function connect(): void {
   const current = (socket = new WebSocket(`${leader.value.replace('http', 'ws')}/ws${isPublic ? '/public' : ''}`))
   previous?.close()
   if (connection.peek() === 'live') connection.value = 'connecting'
-  lastMessageAt = Date.now()
+  target = { url: leader.value, term: term.value, isTermCurrent: term.value > 0 }
+  idlePingMs = IDLE_PING_MAX_MS
+  endSilence()
+  lastMessageAt = awaitedSince = Date.now()
   current.onopen = isPublic
-    ? goLive
+    ? () => {
+        goLive()
+        send({ type: 'ping' }) // its pong has the term
+      }
     : () =>
         current.send(
           JSON.stringify({
@@ -60,20 +86,22 @@ export function connect(): void {
         )
   current.onmessage = ({ data }: MessageEvent<string>) => {
     lastMessageAt = Date.now()
+    endSilence()
     for (const message of [JSON.parse(data)].flat() as (Message | Reply)[]) dispatch(message)
   }
   current.onclose = ({ code }) => {
     if (current !== socket) return
+    endSilence()
     connection.value = 'lost'
     if (isPublic && visiting.value && code !== 4401) {
-      nextNode()
+      nextNode(target.url)
       return reconnectLater()
     }
     if (!token.value) return
     if (code === 4401 || code === 4403) return clearToken()
     if (code === 4400) return // the token has a restricted scope; its replacement triggers a new connection
     if (code === 4409) return void (connection.value = 'elsewhere')
-    if (code !== 4421) nextNode()
+    if (code !== 4421) nextNode(target.url)
     reconnectLater()
   }
 }
@@ -91,18 +119,26 @@ function reconnectNow(): void {
   if (!stale || !(token.value || visiting.value)) return
   socket = undefined
   stale.close()
+  endSilence()
   connection.value = 'lost'
-  nextNode()
+  nextNode(target.url)
   reconnectLater()
 }
 
-/** Ping regularly to detect a dead connection, for example after a laptop wakes from sleep. */
+/** Ping a quiet socket to detect a dead leader or connection, for example after a laptop wakes from sleep. */
 export function startHeartbeat(): void {
   setInterval(() => {
     if (connection.value === 'elsewhere') return
-    if (Date.now() - lastMessageAt > (connection.value === 'live' ? SILENCE_MS : SILENCE_MS / 2)) reconnectNow()
-    else send({ type: 'ping' })
-  }, SILENCE_MS / 4)
+    const now = Date.now()
+    const isLive = connection.value === 'live'
+    if (now - lastMessageAt > (isLive ? SILENCE_MS : SILENCE_MS / 2)) reconnectNow()
+    else if (awaitedSince !== undefined) {
+      if (now - awaitedSince >= SHORT_SILENCE_MS) stopAsking ??= whenReplaced(target, reconnectNow)
+    } else if (isLive && now - lastMessageAt >= idlePingMs) {
+      awaitedSince = now
+      send({ type: 'ping' })
+    }
+  }, CHECK_MS)
 }
 
 addEventListener('offline', reconnectNow)
@@ -114,6 +150,7 @@ export function disconnect(): void {
   const current = socket
   socket = lastEventSeq = undefined
   current?.close()
+  endSilence()
   connection.value = 'connecting'
 }
 
@@ -127,10 +164,13 @@ function dispatch(message: Message | Reply): void {
   if (message.type === 'auth_response') {
     if (!message.success) return
     lastEventSeq ??= message.event_seq ?? undefined
+    noteLeader(message)
     goLive()
+  } else if (message.type === 'pong') {
+    noteLeader(message)
   } else if (message.type === 'leader_change') {
     if (message.leader?.url) leader.value = message.leader.url
-  } else if (message.type !== 'subscribe_response' && message.type !== 'error' && (message.type as string) !== 'pong') {
+  } else if (message.type !== 'subscribe_response' && message.type !== 'error') {
     if ('event_seq' in message) lastEventSeq = message.event_seq
     for (const listener of listeners) listener(message as Message)
   }

@@ -76,8 +76,12 @@ export const TEXTS = {
   stalePrices: ['连接中断，行情未更新', 'offline: prices are stale'],
   unreachableRetry: ['无法连接任何节点，请稍后再试。', 'No node is reachable. Try again in a moment.'],
   unknownOutcome: [
-    '未收到响应，结果未知。请先核对再重试。',
-    'No response: the outcome is unknown. Check before you retry.',
+    '未收到响应，结果未知。请先刷新本页核对，再决定是否重试。',
+    'No response: the outcome is unknown. Reload this page and check before you retry.',
+  ],
+  unknownOrderOutcome: [
+    '未收到响应，结果未知。请先在委托列表中核对，再决定是否重试。',
+    'No response: the outcome is unknown. Check your list of orders before you retry.',
   ],
   clockSkewWarning: ['本机时钟与交易所相差', 'This computer’s clock differs from the exchange by'],
 

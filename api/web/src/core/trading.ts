@@ -1,6 +1,6 @@
 /** Order requests. New orders carry an idempotency key, so a retry never duplicates them. */
 import type { Conditional, Order, OrderResult, Position } from './api'
-import { call, newId } from './session'
+import { ApiError, call, newId } from './session'
 import { account, heldPositions, instruments, priceIn, tick, workingOrders } from './state'
 import { orderSide, t, type Word } from './words'
 
@@ -39,15 +39,26 @@ export const submit = (terms: Terms, account_id = account.value?.account_id): Pr
     { account_id, client_order_id: newId(), ...terms },
   )
 
+/** Send a change with an idempotency key, so that it survives a failover. A full quota of keys must not block it. */
+async function callOnce<T>(method: string, path: string, body: object): Promise<T> {
+  try {
+    return await call<T>(method, path, { ...body, request_id: newId() })
+  } catch (error) {
+    if (error instanceof ApiError && ['REQUEST_MEMORY_FULL', 'RULES_NOT_RAISED'].includes(error.body.name))
+      return call<T>(method, path, body)
+    throw error
+  }
+}
+
 const cancel = (order: Order): Promise<OrderResult> =>
-  call('POST', '/api/order/cancel', { account_id: order.account_id, order_id: order.order_id })
+  callOnce('POST', '/api/order/cancel', { account_id: order.account_id, order_id: order.order_id })
 
 const modify = (order: Order, change: { price?: number; volume?: number }): Promise<OrderResult> =>
-  call('PUT', `/api/order/modify/${order.order_id}`, { account_id: order.account_id, ...change })
+  callOnce('PUT', `/api/order/modify/${order.order_id}`, { account_id: order.account_id, ...change })
 
 /** Cancel the selected account's working orders, and describe the result. */
 export async function cancelAll(instrument_id?: string, account_id = account.value?.account_id): Promise<string> {
-  const { count } = await call<{ count: number }>('POST', '/api/order/cancel-all', {
+  const { count } = await callOnce<{ count: number }>('POST', '/api/order/cancel-all', {
     account_id,
     instrument_id,
   })

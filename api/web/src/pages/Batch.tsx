@@ -96,6 +96,7 @@ export default function Batch() {
         }
       }),
     )
+    if (results.some(({ error }) => error?.outcome === 'unknown')) throw new NoResponse(t('unknownOrderOutcome'))
     return `${t('sent')}: ${success_count}; ${t('rejected')}: ${failed_count}`
   }, false)
   return (

@@ -93,3 +93,26 @@ def test_a_node_whose_handshake_timed_out_gets_more_time_until_a_node_serves() -
         assert [monitor.connect_timeout_s(url, 1) for url in ("busy", "other")] == [expected_s, 1]
     monitor.begin("other")
     assert monitor.connect_timeout_s("busy", 1) == 1
+
+
+def test_an_idle_socket_pings_and_asks_but_leaves_only_after_its_silence() -> None:
+    idle = monitor()
+    idle.idle_ping_s = 0.5
+    assert [idle.wants_ping(now, now, 0.0) for now in (0.4, 0.5, 0.6)] == [False, True, False]
+    assert [idle.is_silent(now) for now in (0.55, 0.65)] == [False, True]
+    assert idle.verdict(9.9, 9.9, 0.0, 0.0) is None
+
+
+def test_a_distant_node_is_not_silent_for_its_usual_round_trip() -> None:
+    idle = monitor()
+    idle.idle_ping_s = 0.5
+    assert idle.wants_ping(1.0, 1.0, 0.0)
+    idle.verdict(1.3, 1.3, 1.3, 0.0)
+    assert idle.wants_ping(2.0, 2.0, 1.3)
+    assert [idle.is_silent(now) for now in (2.35, 2.45)] == [False, True]
+
+
+def test_a_confirmed_leader_gets_the_full_reply_timeout() -> None:
+    waiting = monitor()
+    waiting.trusted_until = 60.0
+    assert left_after(waiting) == pytest.approx(2.0, abs=0.06)

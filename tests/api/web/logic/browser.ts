@@ -32,7 +32,7 @@ for (const [name, value] of Object.entries({
   fetch: async (url: string, { method, body }: { method: string; body?: string }) => {
     const [request, sent] = [`${method} ${new URL(url).pathname}`, body && JSON.parse(body)]
     if (method !== 'GET') writes.push([request, sent])
-    return { json: async () => ({ success: true, data: exchange.answer(request, sent, new URL(url).searchParams) }) }
+    return { headers: new Headers(), json: async () => ({ success: true, data: exchange.answer(request, sent, new URL(url).searchParams) }) }
   },
 }))
-  Object.defineProperty(globalThis, name, { value })
+  Object.defineProperty(globalThis, name, { value, writable: true })

@@ -1,4 +1,4 @@
-"""Public node information: its clock and the error catalogue."""
+"""Public node information: its clock, its leader and the error catalogue."""
 
 from __future__ import annotations
 
@@ -10,6 +10,15 @@ class NodeTime(msgspec.Struct):
 
     time_ns: int
     state_time_ns: int
+
+
+class Leader(msgspec.Struct):
+    """The leader that one node knows. With `[api] forward_to_leader`, no addresses are given."""
+
+    term: int  # the Raft term, which grows with every election
+    leader: str | None  # the leader's name; null during an election
+    url: str | None  # the leader's address
+    follower_urls: list[str]  # the addresses of the other members
 
 
 class CatalogueEntry(msgspec.Struct):

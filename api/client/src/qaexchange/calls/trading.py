@@ -13,6 +13,7 @@ from qaexchange import models as m
 from qaexchange.bodies import contests as c
 from qaexchange.bodies.admin import tables
 from qaexchange.bodies.admin.playback import Playback
+from qaexchange.bodies.nodes import Leader
 from qaexchange.errors import (
     KEY_NOT_FOUND,
     LOGIN_NOT_FOUND,
@@ -545,6 +546,10 @@ class TradingCalls:
     @get("/api/cluster")
     def cluster(self) -> dict[str, Any]:
         """Return the node's view of the cluster: members, roles, terms, log indexes, state hashes and quorum."""
+
+    @get("/api/cluster/leader")
+    def leader(self, *, after_term: int | None = None, wait_ms: int | None = None) -> Leader:
+        """Return the leader that the node knows. It waits up to `wait_ms` for one of a term above `after_term`."""
 
     @get("/api/cluster/elections", part="elections")
     def elections(self) -> list[m.Election]:

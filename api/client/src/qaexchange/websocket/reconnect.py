@@ -7,6 +7,7 @@ connection is kept elsewhere: requests in `PendingRequests`, the event position 
 
 from __future__ import annotations
 
+import math
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
@@ -17,6 +18,8 @@ import trio
 
 from qaexchange import errors
 from qaexchange.codec import JSON, PACKED
+from qaexchange.failover.tasks import Inquiries
+from qaexchange.retry import Target
 from qaexchange.session import Session
 from qaexchange.shm import ChannelMessage, SharedMemoryReader
 from qaexchange.websocket import deadline_timer, packing, wire
@@ -25,7 +28,7 @@ from qaexchange.websocket.feed import Feed, FeedKey, keys_of
 from qaexchange.websocket.link import Link, LinkLost, open_link
 from qaexchange.websocket.liveness import LivenessMonitor
 from qaexchange.websocket.pending import CLOSE_NOT_LEADER, PendingRequests
-from qaexchange.websocket.socket_settings import SocketSettings
+from qaexchange.websocket.socket_settings import PONG_TIMEOUT_S, SocketSettings
 from qaexchange.websocket.stream import Gap, PrivateEvents
 
 CLOSE_UNAUTHENTICATED: Final = 4401
@@ -42,6 +45,7 @@ class _Client(Protocol):
 
     session: Session
     local_address: str | None
+    _inquiries: Inquiries
 
     @property
     def relogin(self) -> Callable[[], Awaitable[object]]: ...
@@ -84,6 +88,9 @@ class ReconnectingSocket:
             reply_timeout_s=settings.reply_timeout_s,
             silence_s=settings.silence_s,
         )
+        self._inquiries = client._inquiries
+        self._target: Target | None = None  # the connected node, if the others can say whether it still leads
+        self._is_redirected = False  # a node has just named the one that the socket connects to
         self._failures = 0  # consecutive failed connections
         self._asked: dict[int, Callable[[], None]] = {}  # callbacks that retry a subscription, by message id
         self._lost: LinkLost | None = None  # the reason for abandoning the current connection
@@ -132,6 +139,7 @@ class ReconnectingSocket:
                     if not started and trio.current_time() > give_up_at:
                         reasons = "; ".join(f"{node}: {why}" for node, why in self.pending.trouble.items())
                         raise errors.Unavailable(f"no leader found: {reasons}", asked="open a trading socket")
+                    self._is_redirected = not lost.move_on
                     if lost.move_on:
                         self._route.next(url)
                     self._failures += 1
@@ -153,10 +161,13 @@ class ReconnectingSocket:
         link: Link | None = None
         try:
             timeout_s = self._liveness.connect_timeout_s(url, self.settings.connect_timeout_s)
-            with trio.move_on_after(timeout_s):
+            self._scope = trio.move_on_after(timeout_s)
+            with self._scope, self._inquiries.watching(self._handshake_target(url), self._replaced):
                 link = await open_link(
                     url, "/ws", self._ssl_context, self._form.subprotocol, self._client.local_address
                 )
+            if self._lost is not None:
+                return self._lost
             if link is None:
                 self._liveness.handshake_timed_out(url)
                 return LinkLost(f"the WebSocket handshake did not finish within {timeout_s:g} s")
@@ -168,9 +179,17 @@ class ReconnectingSocket:
             return lost
         finally:
             self.link = self._scope = None
+            if self._target is not None:
+                self._inquiries.withdraw(self._target, self._replaced)
             if link is not None:
                 await link.aclose()
         return self._lost or LinkLost("the connection was lost")
+
+    def _handshake_target(self, url: str) -> Target | None:
+        # After a failover, the new leader is slow because everybody connects. Questions would add to the rush.
+        if self._is_redirected or not self._route.has_witness():
+            return None
+        return Target(url, self._route.term, is_term_current=self._route.term > 0)
 
     async def _until_lost(self, task: Callable[..., object], *arguments: object) -> None:
         """Run a connection's read or write loop. If it raises LinkLost, cancel all tasks of that connection."""
@@ -181,7 +200,7 @@ class ReconnectingSocket:
 
     async def _read(self, link: Link, url: str, connected: Callable[[], None]) -> None:
         with trio.move_on_after(self.settings.auth_timeout_s) as scope:
-            rest = await self._authenticate(link)
+            rest = await self._authenticate(link, url)
         if scope.cancelled_caught:
             raise LinkLost(f"the node did not answer the auth message within {self.settings.auth_timeout_s} s")
         self._connected(link, url)
@@ -205,7 +224,7 @@ class ReconnectingSocket:
         except msgspec.DecodeError as error:
             raise LinkLost(f"the node sent an invalid message: {error}") from None
 
-    async def _authenticate(self, link: Link) -> list[wire.Incoming]:
+    async def _authenticate(self, link: Link, url: str) -> list[wire.Incoming]:
         """Authenticate, and return any messages that arrived together with the response. Raises LinkLost."""
         if self._client.session.token is None:
             raise LinkLost("not logged in", CLOSE_UNAUTHENTICATED)
@@ -232,11 +251,22 @@ class ReconnectingSocket:
                         raise error  # logging in again would not help
                     link.traces, link.request_ids, link.packed = message.traces, message.request_ids, message.packed
                     self.events.start(message.event_seq)
+                    self._note_leader(url, message)
                     return messages[position + 1 :]
                 if isinstance(message, wire.LeaderChange):
                     raise self._follow(message)
                 if isinstance(message, wire.Failure) and message.error is not None:
                     raise LinkLost(message.error.message)  # for example, a leader without a quorum
+
+    def _note_leader(self, url: str, response: wire.AuthResponse) -> None:
+        self._route.term = response.term
+        self._route.forwards = response.term > 0 and response.leader is None
+        if response.term and self._route.has_witness():
+            self._target = Target(url, response.term, is_term_current=True)
+            self._liveness.idle_ping_s = response.idle_ping_ms / 1000
+        else:
+            self._target = None
+            self._liveness.idle_ping_s = math.inf
 
     def _connected(self, link: Link, url: str) -> None:
         """Start using an authenticated connection: resubscribe, then resend unanswered requests."""
@@ -282,6 +312,9 @@ class ReconnectingSocket:
             self._lost = lost
         if self._scope is not None:
             self._scope.cancel()
+
+    def _replaced(self, reason: str) -> None:
+        self._leave(LinkLost(reason, move_on=False))
 
     def _follow(self, message: wire.LeaderChange) -> LinkLost:
         url = message.leader.url if message.leader is not None else None
@@ -414,8 +447,19 @@ class ReconnectingSocket:
         reason = self._liveness.verdict(now, oldest, link.received_at, link.spoke_at)
         if reason is not None:
             self._leave(LinkLost(reason))
-        elif self._liveness.wants_ping(now, oldest, link.received_at):
+            return
+        if self._liveness.wants_ping(now, oldest, link.received_at):
             link.ping()
+        if self._target is not None:
+            self._ask_while_silent(self._target, now)
+
+    def _ask_while_silent(self, target: Target, now: float) -> None:
+        if not self._liveness.is_silent(now):
+            self._inquiries.withdraw(target, self._replaced)
+            return
+        inquiry = self._inquiries.join(target, self._replaced)
+        if self.settings.pong_timeout_s == PONG_TIMEOUT_S:  # a user's own timeout is strict
+            self._liveness.trusted_until = inquiry.trusted_until
 
     def _end(self, error: errors.ClientError) -> None:
         """Shut down, failing pending requests and closing all streams."""

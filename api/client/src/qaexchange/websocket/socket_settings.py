@@ -6,10 +6,14 @@ from dataclasses import dataclass
 
 from qaexchange.websocket.stream import BUFFER_MAX
 
+PONG_TIMEOUT_S = 0.4
+
 
 @dataclass(frozen=True, slots=True)
 class SocketSettings:
     """The options of a `TradingSocket`.
+
+    Whatever its timeouts are, a socket leaves a silent node as soon as another one names a leader of a newer term.
 
     * `events`: receive private events in `socket.events`. Turning them off makes order entry cheaper on both sides.
     * `packed`: use MessagePack instead of JSON. Messages are smaller, and decimals are exact up to 15 digits.
@@ -23,6 +27,7 @@ class SocketSettings:
     * `events_max`: the number of unread private events at which they are replaced by a `Reset`.
     * `ping_after_s`, `pong_timeout_s`: if a response is outstanding and the node is silent for `ping_after_s`, the
       client pings it. Without a pong in `pong_timeout_s` (longer after a false alarm), it tries another node.
+      With the default `pong_timeout_s`, it stays for as long as another node knows of no newer leader.
     * `reply_timeout_s`: the client also reconnects if a response is outstanding and only pongs arrive for this long.
     * `silence_s`: the client reconnects if nothing at all arrives for this long. Nodes ping every 5 s.
     * `connect_timeout_s`, `auth_timeout_s`: the time limits for the handshake and for authentication.
@@ -39,7 +44,7 @@ class SocketSettings:
     in_flight_max: int = 4_096
     events_max: int = BUFFER_MAX
     ping_after_s: float = 0.1
-    pong_timeout_s: float = 0.4
+    pong_timeout_s: float = PONG_TIMEOUT_S
     reply_timeout_s: float = 2.0
     silence_s: float = 10.0
     connect_timeout_s: float = 1.0

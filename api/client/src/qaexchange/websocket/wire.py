@@ -108,6 +108,8 @@ class AuthResponse(Message, tag="auth_response"):
     traces: bool = False  # the node accepts `traceparent` in orders; older nodes reject it
     request_ids: bool = False  # the node reads `request_id` in cancels and modifications; older ones reject it
     packed: bool = False  # the node reads `packed_orders`
+    term: int = 0  # 0 before release 0.15.0, like the next field
+    idle_ping_ms: int = 0
 
 
 class Response(Message):

@@ -1,0 +1,73 @@
+import './browser'
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { ApiError, NoResponse, call, leader, nextNode, nodes, term } from '../../../../api/web/src/core/session'
+
+const [A, B, C] = ['http://a', 'http://b', 'http://c'] as const
+const reply = (body: object) => new Response(JSON.stringify(body))
+const success = (data: unknown) => reply({ success: true, data })
+const refusal = (code: number, name: string, retry = 'no', outcome = 'not_executed') =>
+  reply({ success: false, error: { code, name, message: name, retry, outcome, details: {} } })
+const lost = () => Promise.reject(new Error('reset'))
+const silence = (signal: AbortSignal) => new Promise<Response>((_, fail) => signal.addEventListener('abort', fail))
+const order = () => call('POST', '/api/order/submit', { client_order_id: 'one' })
+const isUnknown = (error: Error) => error instanceof NoResponse && /outcome is unknown/.test(error.message)
+
+/** Answer the attempts in turn, and each question with `named`. Return the list of nodes that get the attempts. */
+function cluster(named: () => object, ...attempts: ((signal: AbortSignal) => Response | Promise<Response>)[]) {
+  const tried: string[] = []
+  nodes.value = [A, B, C]
+  leader.value = A
+  term.value += 10
+  globalThis.fetch = (async (url: string, { signal }: { signal: AbortSignal }) => {
+    if (url.includes('/api/cluster/leader')) return success({ leader: 'n', follower_urls: [], ...named() })
+    tried.push(new URL(url).origin)
+    return attempts.shift()!(signal)
+  }) as typeof fetch
+  return tried
+}
+
+test('an order moves from a silent node straight to the newer leader', async () => {
+  const tried = cluster(() => ({ term: term.value + 1, url: C }), silence, () => success('placed'))
+  assert.equal(await order(), 'placed')
+  assert.deepEqual(tried, [A, C])
+})
+
+test('a busy leader keeps its request', async () => {
+  let respond = (_response: Response) => {}
+  let questions = 0
+  const confirm = () => {
+    if (++questions === 3) respond(success('read'))
+    return { term: term.value, url: A }
+  }
+  const tried = cluster(confirm, (signal) => Promise.race([silence(signal), new Promise<Response>((done) => (respond = done))]))
+  assert.equal(await call('GET', '/api/time'), 'read')
+  assert.deepEqual(tried, [A])
+})
+
+test('an unknown outcome stays unknown until the exchange itself decides', async (context) => {
+  const late = () => {
+    const now = Date.now()
+    context.mock.method(Date, 'now', () => now + 60_000)
+    return refusal(7001, 'NOT_LEADER', 'after_ms')
+  }
+  for (const first of [lost, () => refusal(7003, 'OUTCOME_UNKNOWN', 'same_id', 'unknown')]) {
+    for (const last of [late, () => refusal(9006, 'PERMISSION_DENIED')]) {
+      cluster(Object, first, last)
+      await assert.rejects(order(), isUnknown)
+    }
+    cluster(Object, first, () => refusal(1001, 'INSUFFICIENT_FUNDS'))
+    await assert.rejects(order(), ApiError)
+    const tried = cluster(Object, first)
+    await assert.rejects(call('POST', '/api/auth/keys', {}), isUnknown)
+    assert.equal(tried.length, 1, 'a write without a key is never repeated')
+  }
+  cluster(Object, late)
+  await assert.rejects(order(), /NOT_LEADER/)
+})
+
+test('a late failure of the old leader does not move the page off the new one', () => {
+  leader.value = C
+  nextNode(A)
+  assert.equal(leader.value, C)
+})
