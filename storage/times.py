@@ -10,6 +10,8 @@ from typing import Final
 
 SHANGHAI: Final = timezone(timedelta(hours=8))  # the zone of timestamps without an offset
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+SHANGHAI_NS: Final = 8 * 3_600 * 10**9
+DAY_NS: Final = 86_400 * 10**9
 # The offset's sign may be a space, because an unescaped plus in a query string becomes one.
 _MOMENT: Final = re.compile(
     r"(\d{4})([-/]?)(\d\d)\2(\d\d)[T ](\d\d):(\d\d)(?::(\d\d)(?:\.(\d{1,9}))?)?(?:(Z)|([ +-])(\d\d):?(\d\d))?", re.ASCII
@@ -37,3 +39,16 @@ def time_ns(text: str) -> int | None:
     except ValueError:
         return None
     return (moment - EPOCH) // timedelta(seconds=1) * 10**9 + int((fraction or "").ljust(9, "0"))
+
+
+def day_or_time_ns(text: str) -> int | None:
+    """Like `time_ns`, but also accept what SQL does: a day for its midnight in Shanghai, and an offset in hours.
+
+    >>> day_or_time_ns("2026-11-23"), day_or_time_ns("2026-11-23 00:00:00+08")
+    (1795363200000000000, 1795363200000000000)
+    """
+    for ending in ("", "T00:00", ":00"):
+        moment_ns = time_ns(text + ending)
+        if moment_ns is not None:
+            return moment_ns
+    return None

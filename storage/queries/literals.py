@@ -12,7 +12,7 @@ from typing import Final
 
 from storage.history import TABLES
 from storage.schema import Kind
-from storage.times import time_ns
+from storage.times import day_or_time_ns
 
 NOTES_MAX: Final = 10
 
@@ -20,6 +20,7 @@ _ID: Final = re.compile(r"[A-Z]0*([1-9][0-9]{0,17})")
 _DAY: Final = re.compile(r"([0-9]{4})([-/]?)([0-9]{2})\2([0-9]{2})")
 _PERIOD: Final = re.compile(r"([1-9][0-9]{0,5})([smhd])")
 _SECONDS: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
+DAYS: Final = frozenset(column.name for table in TABLES for column in table.columns if column.kind is Kind.DAY)
 TIMES: Final = frozenset(column.name for table in TABLES for column in table.columns if column.kind is Kind.TIME)
 
 
@@ -50,11 +51,11 @@ def parse_int_literal(column: str, text: str) -> int | None:
     """
     if column.endswith("_id") and (found := _ID.fullmatch(text)):
         return int(found[1])
-    if column == "trading_day" and (found := _DAY.fullmatch(text)):
+    if column in DAYS and (found := _DAY.fullmatch(text)):
         return int(found[1] + found[3] + found[4])
     if column == "period" and (found := _PERIOD.fullmatch(text)):
         return int(found[1]) * _SECONDS[found[2]]
-    return time_ns(text) if column in TIMES else None
+    return day_or_time_ns(text) if column in TIMES else None
 
 
 class NameResolver:
@@ -82,7 +83,9 @@ class NameResolver:
         else:
             return text
         if found is None and known:
-            note = f"{column} {text[:40]!r} {problem}"
-            if note not in self.notes and len(self.notes) < NOTES_MAX:
-                self.notes.append(note)
+            self.add_note(f"{column} {text[:40]!r} {problem}")
         return found or text
+
+    def add_note(self, note: str) -> None:
+        if note not in self.notes and len(self.notes) < NOTES_MAX:
+            self.notes.append(note)

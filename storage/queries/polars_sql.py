@@ -1,32 +1,74 @@
-"""Translates PostgreSQL-style SQL to the dialect of polars, which spells some functions differently.
+"""Translates a validated statement to SQL for which polars gives the answer of PostgreSQL.
 
-For example, polars would read `LOG(2, 8)` as the logarithm of 2 to base 8.
+For example, polars would read `LOG(2, 8)` as the logarithm of 2 to base 8. tests/storage/queries/comparison checks the
+translation against DuckDB.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, ClassVar, Final
 
 from sqlglot import exp
 from sqlglot.dialects.postgres import Postgres
+from sqlglot.generator import Generator
 from sqlglot.generators.postgres import PostgresGenerator
 
-from storage.history import TABLES
-from storage.queries.literals import TIMES
-from storage.schema import Kind
+from storage.queries import polars_aggregates, polars_scalars
+from storage.queries.polars_sorting import pin_sort_keys
+from storage.queries.sql_types import BadSql
 
-_INTEGER_COLUMNS: Final = frozenset(
-    column.name for table in TABLES for column in table.columns if column.kind in (Kind.INT, Kind.TIME, Kind.DAY)
-)
-_ARITHMETIC: Final = (exp.Column, exp.Identifier, exp.Literal, exp.Paren, exp.Neg, exp.Add, exp.Sub, exp.Mul, exp.Mod)
-_WIDE: Final = exp.DataType.build("DECIMAL(38, 0)")
+TRANSLATION_MAX: Final = 200_000  # characters for one expression; some translations repeat their operand
+TOO_DEEP: Final = "the SQL statement is nested too deeply; compute its inner expressions in a WITH subquery"
+
+Translation = Callable[[Generator, Any], str]
+_TRANSLATIONS: Final[dict[type[exp.Expr], Translation]] = {
+    **dict.fromkeys((*polars_aggregates.REWRITTEN, exp.Filter, exp.Window), polars_aggregates.aggregate),
+    **dict.fromkeys((exp.Add, exp.Sub, exp.Mul), polars_scalars.arithmetic),
+    exp.Neg: polars_scalars.negation,
+    exp.Div: polars_scalars.division,
+    exp.Round: polars_scalars.rounding,
+    exp.Trim: polars_scalars.trim,
+    exp.Pow: polars_scalars.power,
+    exp.Log: polars_scalars.logarithm,
+    exp.Is: polars_scalars.truth_test,
+    exp.Bracket: polars_scalars.subscript,
+    exp.Cast: polars_scalars.cast,
+    exp.TryCast: polars_scalars.cast,
+    exp.Extract: polars_scalars.extract,
+    exp.UnixToTime: polars_scalars.to_timestamp,
+    exp.AtTimeZone: polars_scalars.at_time_zone,
+    # Without parentheses, polars would take a following AND for a part of the right operand.
+    exp.NullSafeEQ: lambda writer, node: f"({writer.nullsafeeq_sql(node)})",
+    exp.NullSafeNEQ: lambda writer, node: f"({writer.nullsafeneq_sql(node)})",
+    exp.Median: lambda writer, node: writer.func("MEDIAN", node.this),
+    exp.Quantile: lambda writer, node: writer.func("QUANTILE_DISC", node.this, node.args["quantile"]),
+    exp.EndsWith: lambda writer, node: writer.func("ENDS_WITH", node.this, node.expression),
+}
+_REMEDIES: Final = {  # by a part of the error of polars
+    "`i128` to `i64` failed": "the result needs more than 64 bits; cast an operand to DECIMAL(38, 0)",
+    "`f64` to `i64` failed": "the result is not a 64-bit integer; calculate in DOUBLE PRECISION",
+    "to `u32` failed": "for a negative power, cast the base to DOUBLE PRECISION",
+    "division by zero": "write x / NULLIF(y, 0)",
+    "with window frame": "write ROWS BETWEEN n PRECEDING AND CURRENT ROW, and reverse the order to look ahead",
+    "duplicate output name": "name each column with AS",
+    "datatypes of join keys": "cast both keys to one type",
+    "expression Tuple": "compare the columns one by one, joined by AND",
+    "negative decimals": "write ROUND(x / 10) * 10",
+    "cannot compare string with numeric": "write numbers without quotes, and text in single quotes",
+    "appropriate format to parse": "write a day like '2026-12-21' or a time like '2026-12-21 09:30:00'",
+    "for dtype `duration": "write EXTRACT(EPOCH FROM x) for the seconds of an interval",
+}
 
 
-def _log(self: Any, node: exp.Log) -> str:
-    """Translate the SQL function LOG for polars. PostgreSQL takes the base first and defaults to base 10."""
-    if node.expression is None:
-        return str(self.func("LOG10", node.this))
-    return str(self.func("LOG", node.expression, node.this))
+def _limited(translate: Translation) -> Translation:
+    def limited(writer: Generator, node: exp.Expr) -> str:
+        text = translate(writer, node)
+        if len(text) > TRANSLATION_MAX:
+            raise BadSql(TOO_DEEP)
+        return text
+
+    return limited
 
 
 class PolarsDialect(Postgres):
@@ -35,40 +77,23 @@ class PolarsDialect(Postgres):
     class Generator(PostgresGenerator):  # type: ignore[override]
         TRANSFORMS: ClassVar[Any] = {
             **PostgresGenerator.TRANSFORMS,
-            exp.Log: _log,
-            exp.Median: lambda self, node: self.func("MEDIAN", node.this),
-            exp.Quantile: lambda self, node: self.func("QUANTILE_DISC", node.this, node.args["quantile"]),
-            exp.VariancePop: lambda self, node: self.func("COVAR_POP", node.this, node.this),
-            exp.EndsWith: lambda self, node: self.func("ENDS_WITH", node.this, node.expression),
-            exp.TryCast: lambda self, node: f"TRY_CAST({self.sql(node, 'this')} AS {self.sql(node, 'to')})",
+            **{kind: _limited(translate) for kind, translate in _TRANSLATIONS.items()},
         }
 
 
 def to_polars_sql(tree: exp.Expr) -> str:
-    """Return the SQL text that polars runs for a validated statement."""
-    for node in list(tree.find_all(exp.StddevPop)):
-        _rewrite_stddev_pop(node)
-    for total in list(tree.find_all(exp.Sum)):
-        if _may_overflow(total.this):
-            total.set("this", exp.Cast(this=total.this.copy(), to=_WIDE.copy()))
-    return tree.sql(dialect=PolarsDialect)
+    """Return the SQL text that polars runs for a validated statement, which is left unchanged. Raises BadSql."""
+    tree = tree.copy()
+    pin_sort_keys(tree)
+    try:
+        return tree.sql(dialect=PolarsDialect, copy=False, comments=False)
+    except RecursionError:
+        raise BadSql(TOO_DEEP) from None
 
 
-def _rewrite_stddev_pop(node: exp.StddevPop) -> None:
-    """Rewrite STDDEV_POP, which polars lacks, as the square root of the variance, applied outside FILTER and OVER."""
-    whole: exp.Expr = node.replace(exp.VariancePop(this=node.this.copy()))
-    while isinstance(whole.parent, exp.Filter | exp.Window) and whole.parent.this is whole:
-        whole = whole.parent
-    whole.replace(exp.Sqrt(this=whole.copy()))
-
-
-def _may_overflow(value: exp.Expr) -> bool:
-    """Return whether a SQL SUM of `value` could overflow 64 bits, because it is an integer expression over timestamps.
-    Adding six nanosecond timestamps is enough to overflow.
-    """
-    nodes = list(value.walk())
-    columns = {node.name for node in nodes if isinstance(node, exp.Column)}
-    whole = all(
-        isinstance(node, _ARITHMETIC) and not (isinstance(node, exp.Literal) and not node.is_int) for node in nodes
-    )
-    return whole and columns <= _INTEGER_COLUMNS and not columns.isdisjoint(TIMES)
+def with_remedy(error: str) -> str:
+    """Add what to write instead to an error of polars, if that is known."""
+    for symptom, remedy in _REMEDIES.items():
+        if symptom in error:
+            return f"{error}; {remedy}"
+    return error

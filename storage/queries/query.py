@@ -38,7 +38,7 @@ from storage.queries.dataframes import NAMES, HistoryFrames, TableScan, schema_o
 from storage.queries.jobs import Settled
 from storage.queries.literals import TIMES, NameResolver, parse_int_literal
 from storage.queries.omissions import ALL_DAYS, DayRange, days_of_sql
-from storage.queries.polars_sql import to_polars_sql
+from storage.queries.polars_sql import to_polars_sql, with_remedy
 from storage.queries.segments import ANY, RANGED, SORTABLE, Bounds, Span, Top
 from storage.schema import Access
 
@@ -278,7 +278,8 @@ def _resolve_names(condition: Filter, names: NameResolver) -> Filter:
 
 
 def _first_line(error: Exception) -> str:
-    return str(error).strip().splitlines()[0][:ERROR_CHARACTERS_MAX] if str(error).strip() else type(error).__name__
+    lines = str(error).strip().splitlines()
+    return with_remedy(lines[0][:ERROR_CHARACTERS_MAX]) if lines else type(error).__name__
 
 
 def visible(scope: Scope, name: str) -> tuple[frozenset[str] | None, bool]:
@@ -379,9 +380,9 @@ def _sql(query: SqlQuery, history: HistoryFrames, scope: Scope, rows: int | None
     known = [name for name in NAMES if visible(scope, name)[1]]
     try:
         tree, used = sql.validated_tree(query.query, known, history.names)
+        text = to_polars_sql(tree)
     except sql.BadSql as error:
         raise BadQuery(f"query_type.Sql.query: {error}") from None
-    text = to_polars_sql(tree)
     scans = [table_scan(scope, "FROM", name)._replace(bounds=sql_bounds.bounds_of(tree, name)) for name in used]
     if history.has_pruned_days or any(one.settled is not None for one in scans):  # saves parsing the text again
         days = days_of_sql(text)
@@ -568,6 +569,15 @@ def _ordered(frame: pl.LazyFrame, order_by: Sequence[OrderBy], schema: Mapping[s
     )
 
 
+def _check_years(frame: pl.DataFrame) -> None:
+    """Refuse a result with a date that Python cannot hold."""
+    for name, dtype in frame.schema.items():
+        if isinstance(dtype, pl.Date | pl.Datetime):
+            years = frame[name].drop_nulls().dt.year()
+            if not years.is_between(1, 9_999).all(ignore_nulls=False):
+                raise BadQuery(f"query_type.Sql.query: {name!r} has a date outside the years 1 to 9999")
+
+
 def run(request: QueryRequest, history: HistoryFrames, scope: Scope, rows_max: int) -> tuple[pl.DataFrame, bool]:
     """Run a history query. Return the result, and whether it was truncated to `rows_max` rows. If the request sets
     `keep`, truncation by the request's own limit is reported too.
@@ -581,5 +591,6 @@ def run(request: QueryRequest, history: HistoryFrames, scope: Scope, rows_max: i
     except pl.exceptions.PolarsError as error:
         where = "query_type.Sql.query: " if request.query_type.Sql is not None else ""
         raise BadQuery(f"{where}{_first_line(error)}") from None
+    _check_years(frame)
     counts = request.keep is not None or request.limit is None or request.limit > rows_max
     return frame.tail(limit) if request.keep == "Last" else frame.head(limit), counts and frame.height > limit

@@ -2,7 +2,7 @@
 
 sqlglot parses the statement, every node of the tree is checked against allowlists, and the SQL that runs is regenerated
 from the tree, so nothing unchecked reaches polars. Polars on its own would read any file for `SELECT * FROM
-read_csv('…')`.
+read_csv('…')`. `sql_scopes` then gives the tree its types, and `polars_sql` translates it.
 """
 
 from __future__ import annotations
@@ -12,12 +12,14 @@ from typing import Final
 
 import sqlglot
 from sqlglot import exp
+from sqlglot.dialects.postgres import Postgres
 from sqlglot.errors import SqlglotError
 
 from storage.history import BY_NAME, TABLES, UNIONS
-from storage.queries.literals import NameResolver, parse_int_literal
-from storage.queries.polars_sql import to_polars_sql
-from storage.schema import Kind
+from storage.queries.literals import NameResolver
+from storage.queries.polars_sql import TOO_DEEP, to_polars_sql
+from storage.queries.sql_scopes import BY_POSITION, has_no_ties, resolve
+from storage.queries.sql_types import BadSql as BadSql
 
 DIALECT: Final = "postgres"
 TEXT_MAX: Final = 20_000  # characters
@@ -32,32 +34,38 @@ ALLOWED: Final[tuple[type[exp.Expression], ...]] = (
     exp.Window, exp.WindowSpec, exp.Filter, exp.Var, exp.DataType, exp.DataTypeParam,
     exp.And, exp.Or, exp.Not, exp.EQ, exp.NEQ, exp.GT, exp.GTE, exp.LT, exp.LTE, exp.Is, exp.In, exp.Between,
     exp.Like, exp.ILike, exp.Add, exp.Sub, exp.Mul, exp.Div, exp.IntDiv, exp.Mod, exp.Neg, exp.DPipe, exp.Case, exp.If,
-    exp.Cast, exp.TryCast,
+    exp.Cast, exp.TryCast, exp.Bracket, exp.Exists, exp.AtTimeZone, exp.NullSafeEQ, exp.NullSafeNEQ,
 )  # fmt: skip
 FUNCTIONS: Final[tuple[type[exp.Expression], ...]] = (
     exp.Count, exp.Sum, exp.Avg, exp.Min, exp.Max, exp.First, exp.Last, exp.Median, exp.Stddev, exp.StddevSamp,
     exp.StddevPop, exp.Variance, exp.VariancePop, exp.Quantile, exp.Abs, exp.Round, exp.Floor, exp.Ceil, exp.Sqrt,
     exp.Ln, exp.Log, exp.Exp, exp.Pow, exp.Sign, exp.Coalesce, exp.Nullif, exp.Greatest, exp.Least, exp.Lower,
     exp.Upper, exp.Length, exp.Substring, exp.Trim, exp.StartsWith, exp.EndsWith, exp.Concat, exp.RowNumber, exp.Rank,
-    exp.DenseRank, exp.Lag, exp.Lead, exp.FirstValue, exp.LastValue, exp.Extract, exp.TimestampTrunc,
+    exp.DenseRank, exp.Lag, exp.Lead, exp.FirstValue, exp.LastValue, exp.Extract, exp.TimestampTrunc, exp.Ntile,
+    exp.Corr, exp.UnixToTime, exp.Date,
 )  # fmt: skip
 NAMED: Final = frozenset(
     ("ends_with", "stddev", "variance", "median", "quantile_cont", "quantile_disc", "first", "last", "rank")
 )
 
 
-_BY_POSITION: Final = (exp.RowNumber, exp.Ntile, exp.Lag, exp.Lead, exp.FirstValue, exp.LastValue)
-_COMPARES: Final = (exp.EQ, exp.NEQ, exp.GT, exp.GTE, exp.LT, exp.LTE, exp.In, exp.Between)
-_TEXTS: Final = frozenset(  # text columns; literals compared with them are never read as numbers
-    column.name for table in TABLES for column in table.columns if column.kind in (Kind.TEXT, Kind.CODE)
-)
-
-
+_INSTEAD: Final[dict[type, str]] = {
+    exp.CurrentDate: "write a day, or (SELECT MAX(trading_day) FROM trades)",
+    exp.CurrentTimestamp: "write a time, or (SELECT MAX(timestamp) FROM trades)",
+    exp.Except: "write WHERE NOT EXISTS (…)",
+    exp.Intersect: "write WHERE EXISTS (…)",
+    exp.WithinGroup: "write QUANTILE_CONT(x, 0.5) or QUANTILE_DISC(x, 0.5)",
+    exp.TimeToStr: "write EXTRACT, DATE_TRUNC or a cast to TEXT",
+    exp.Fetch: "write LIMIT",
+    exp.Any: "write IN",
+}
 _KNOWN: Final = frozenset((*BY_NAME, *UNIONS, *(name for table in TABLES for name in table.names)))
 
 
-class BadSql(ValueError):
-    """Raised when a SQL statement is invalid or not allowed. The message names the offending part."""
+class _Input(Postgres):
+    """PostgreSQL's dialect, with subscripts left as they are written."""
+
+    INDEX_OFFSET = 0
 
 
 def validate_sql(text: str, tables: Collection[str], names: NameResolver | None = None) -> tuple[str, list[str]]:
@@ -74,7 +82,7 @@ def validated_tree(text: str, tables: Collection[str], names: NameResolver | Non
     if len(text) > TEXT_MAX:
         raise BadSql(f"the SQL text has {len(text)} characters; at most {TEXT_MAX} are allowed")
     try:
-        statements = sqlglot.parse(text, dialect=DIALECT)
+        statements = sqlglot.parse(text, dialect=_Input)
     except (SqlglotError, RecursionError) as error:
         raise BadSql(f"the query is not valid SQL: {str(error).splitlines()[0]}") from None
     if len(statements) != 1 or statements[0] is None:
@@ -111,9 +119,11 @@ def validated_tree(text: str, tables: Collection[str], names: NameResolver | Non
         raise BadSql(
             f"WITH {shadowed.pop()}: this is the name of a table in the history; give the subquery another name"
         )
-    for node in nodes:
-        if isinstance(node, _COMPARES):
-            _convert_literals(node, names or NameResolver({}), made)
+    _inline_windows(nodes)
+    try:
+        resolve(tree, names or NameResolver({}))
+    except RecursionError:
+        raise BadSql(TOO_DEEP) from None
     return tree, sorted(set(used))
 
 
@@ -123,13 +133,13 @@ def needs_log_order(tree: exp.Expr) -> bool:
 
 
 def _depends_on_row_order(node: exp.Expr) -> bool:
-    order = node.args.get("order")
-    if order is not None and {"log_index", "seq"} <= {key.this.name for key in order.expressions}:
+    order = node.this if isinstance(node.this, exp.Order) else node.args.get("order")
+    if has_no_ties(order):
         return False
     if not isinstance(node, exp.Window):
         return True
     frame = node.args.get("spec")
-    return isinstance(node.this, _BY_POSITION) or (frame is not None and frame.text("kind").upper() == "ROWS")
+    return isinstance(node.this, BY_POSITION) or (frame is not None and frame.text("kind").upper() == "ROWS")
 
 
 def _fold(name: exp.Identifier, made: Collection[str]) -> None:
@@ -139,23 +149,25 @@ def _fold(name: exp.Identifier, made: Collection[str]) -> None:
         name.set("this", small)
 
 
-def _convert_literals(node: exp.Expr, names: NameResolver, made: Collection[str]) -> None:
-    """Convert the string literals in a comparison to the form in which the column stores them, as in `order_id =
-    'O0000000042'`.
-
-    Columns that the statement itself defines are left alone, because their content is unknown.
-    """
-    parts = list(node.iter_expressions())
-    for column in parts:
-        if not isinstance(column, exp.Column):
-            continue
-        for part in parts:
-            if not (isinstance(part, exp.Literal) and part.is_string):
-                continue
-            if column.name == "instrument_id" or (column.name in _TEXTS and column.name not in made):
-                part.replace(exp.Literal.string(names.read(column.name, part.name)))
-            elif column.name not in _TEXTS and (number := parse_int_literal(column.name, part.name)) is not None:
-                part.replace(exp.Literal.number(number))
+def _inline_windows(nodes: list[exp.Expr]) -> None:
+    """Copy the definitions of WINDOW clauses to each `OVER w`, because the translation depends on them."""
+    uses = [node for node in nodes if isinstance(node, exp.Window) and node.alias]
+    copied = 0
+    for use in sorted(uses, key=lambda window: window.arg_key != "windows"):  # a definition may extend another
+        select = use.parent_select
+        defined = {window.name.lower(): window for window in (select and select.args.get("windows")) or ()}
+        if use.alias.lower() not in defined:
+            raise BadSql(f"OVER {use.alias[:40]}: no such window; define it in a WINDOW clause")
+        definition = defined[use.alias.lower()].copy()
+        copied += sum(1 for _ in definition.walk())
+        if copied > 10 * NODES_MAX:
+            raise BadSql(f"the SQL statement is too complex: its windows have more than {10 * NODES_MAX} parts")
+        for clause in ("partition_by", "order", "spec"):
+            use.set(clause, use.args.get(clause) or definition.args.get(clause))
+        use.set("alias", None)
+    for node in nodes:
+        if isinstance(node, exp.Select):
+            node.set("windows", None)
 
 
 def _check_node(node: exp.Expr) -> None:
@@ -163,7 +175,8 @@ def _check_node(node: exp.Expr) -> None:
         if str(node.this).lower() not in NAMED:
             raise BadSql(f"function {str(node.this)[:40]!r} is not allowed")
     elif type(node) not in ALLOWED and type(node) not in FUNCTIONS:
-        raise BadSql(f"{node.key.upper()} is not allowed (at {node.sql(dialect=DIALECT)[:60]!r})")
+        instead = _INSTEAD.get(type(node), "the SQL page of the manual lists what is")
+        raise BadSql(f"{node.key.upper()} is not allowed (at {node.sql(dialect=DIALECT)[:60]!r}); {instead}")
 
 
 def _table(node: exp.Table, tables: Collection[str], own: Collection[str]) -> str | None:

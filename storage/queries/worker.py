@@ -221,6 +221,7 @@ def _as_csv(frame: pl.DataFrame, bytes_max: int) -> tuple[list[bytes], int]:
         for name, dtype in frame.schema.items()
         if isinstance(dtype, pl.List)
     ).with_columns(_escape_formula(name) for name, dtype in frame.schema.items() if dtype == pl.String)
+    flat = flat.with_columns(pl.selectors.duration().dt.to_string("iso"))
     return _written(flat.write_csv, frame, bytes_max)
 
 

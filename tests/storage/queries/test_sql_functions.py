@@ -1,4 +1,4 @@
-"""Every allowed SQL function gives the same result as DuckDB, which uses the same PostgreSQL names."""
+"""SQL functions give the same result as DuckDB, which uses the same PostgreSQL names."""
 
 from __future__ import annotations
 
@@ -8,10 +8,7 @@ from typing import Any
 
 import duckdb
 import pytest
-import sqlglot
-from sqlglot import exp
 
-from storage.queries import sql
 from tests.storage.queries.test_query import ask, trade, view
 
 NOW = 1_800_000_000 * 10**9
@@ -77,16 +74,6 @@ def test_function_results_match_duckdb(reference: duckdb.DuckDBPyConnection, exp
     theirs = [row[0] for row in reference.execute(text).fetchall()]
     assert len(ours) == len(theirs)
     assert all(map(same, ours, theirs)), (ours, theirs)
-
-
-def test_every_allowed_function_is_compared() -> None:
-    used = {
-        type(node)
-        for text in (*EXPRESSIONS, *WINDOWS)
-        for node in sqlglot.parse_one(f"SELECT {text}", dialect=sql.DIALECT).walk()
-    }
-    assert {function.__name__ for function in sql.FUNCTIONS} <= {kind.__name__ for kind in used}
-    assert exp.Anonymous in used
 
 
 def test_sums_of_timestamps_are_exact_in_every_query_type() -> None:

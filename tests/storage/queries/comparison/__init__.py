@@ -1,0 +1,1 @@
+"""Compares the answers to random SQL queries with those of DuckDB."""
