@@ -36,6 +36,7 @@ from consensus.errors import (
     TransferRefused,
 )
 from consensus.fanout import Fanout
+from consensus.giving_way import HAND_OVER_S, GivingWay, log_handover
 from consensus.group_commit import Batch, Done
 from consensus.health import Health
 from consensus.leadership_transfer import TransferDone, Transfers
@@ -47,16 +48,15 @@ from consensus.membership_changes import Change, ChangeDone, MembershipChanges
 from consensus.network.peer_admission import PeerInfo
 from consensus.overload import WINDOW_MIN, AdmissionController
 from consensus.peers import Peer, PeerSet
-from consensus.poor_links import PoorLinks
-from consensus.ports import STALLED_S, LoggedEntry, PeerStatus, ReplicaStatus, Role, StateMachine
+from consensus.ports import LoggedEntry, PeerStatus, ReplicaStatus, Role, StateMachine
 from consensus.raft import Raft
 from consensus.reads import ReadDone, Reads
-from consensus.slow_leader import SlowLeader
 from consensus.snapshotting.disk_jobs import DiskJobs
 from consensus.snapshotting.snapshot_receiver import SnapshotReceiver
 from consensus.snapshotting.snapshot_sender import SnapshotSender
 from consensus.snapshotting.snapshot_turns import SnapshotTurns
 from consensus.snapshotting.snapshots import Snapshots, header_of
+from consensus.successors import Successors
 from consensus.transport import Following, Transport
 from storage.release import RELEASE
 from storage.snapshot_store import Header, Snapshot, SnapshotStore
@@ -85,7 +85,6 @@ _BUSY_COMMANDS = 10  # while a leader applies this many commands, more have prob
 _READ_S = 0.001  # ...and it waits at most this long to read them
 _AHEAD_PACE = 0.1  # speed of log time while it is ahead of the clocks, so that they catch up and timers still fire
 _HELD_S = 0.5  # interval between broadcasts of the index that all members have on disk
-_HAND_OVER_S = 2.0  # time for another node to take over from a leader whose disk or link is slow
 _NOT_DUE = float("inf")
 _REPLAY_ENTRIES = 1000  # a node with more entries to apply does not stand for election...
 _REPLAY_PATIENCE_S = 10.0  # ...for this long after its start; after that a slow leader is better than none
@@ -174,8 +173,9 @@ class Core:
         )
         self.changes.member_faults = self.health.member_faults
         self.changes.lacks = self.transport.lacks
-        self._slow_leader: SlowLeader  # replaced in each term that this node leads
-        self._poor_links: PoorLinks  # likewise
+        self.successors = Successors(config, self.transport, self.health, now)
+        self.transport.own_faults = self.successors.own_faults
+        self.transfers.ranked = lambda: [successor.name for successor in self.successors.rank()]
         self._member_listeners: list[Callable[[], None]] = []
         self._guests_seen_at = 0  # commit index at the last check of non-member peers
         self.batch = Batch(config)
@@ -214,6 +214,7 @@ class Core:
         self.raft = Raft(
             config, journal, self.transport, self.elections, self._apply, now, sound[0].header.index if sound else 0
         )
+        self._giving_way = GivingWay(self, config, journal)
         self.transport.awaits_answers = self._awaits_answers
         self.transport.asked_to_transfer = self._transfer_for_follower
         self.transport.on_copy = self._wake_to_commit
@@ -258,7 +259,7 @@ class Core:
         return applied if current and self.holds_lease(self._now()) else None
 
     def transfer(self, target: str | None, done: TransferDone, timeout_s: float) -> None:
-        """Start a leadership transfer to `target`, or to the most up-to-date member if it is None.
+        """Start a leadership transfer to `target`, or to the best successor if it is None.
 
         Raises NotLeader, NoQuorum or TransferRefused with nothing started. Otherwise calls `done` once, with the new
         leader's name or an error.
@@ -290,10 +291,10 @@ class Core:
         self._wake()
 
     def _transfer_for_follower(self, target: str | None, command: bytes) -> None:
-        done = partial(_log_handover, "a follower passed on an administrator's request")
+        done = partial(log_handover, "a follower passed on an administrator's request")
         try:
-            self.propose([command], _ignore, _HAND_OVER_S)
-            self.transfer(target, done, _HAND_OVER_S)
+            self.propose([command], _ignore, HAND_OVER_S)
+            self.transfer(target, done, HAND_OVER_S)
         except ConsensusError as error:
             done(error)
 
@@ -584,7 +585,7 @@ class Core:
                 self.raft.send_now()  # before earlier entries are applied
                 self.send_early()
             self.sending.lead(now)
-            self._step_down_if_stuck(now)
+            self._giving_way.step_down_if_stuck(now, hears_majority=self._lapse is None)
         elif self._replaying(now) or not self.peer_set.may_campaign() or self._waits_for_disk():
             self.elections.postpone(now)
             if now - self._led_at > self._patience_s:  # the links have had time to connect
@@ -682,15 +683,15 @@ class Core:
             self._leads_term = self.raft.term
             self._logged_time_ns, self._logged_at = self._journal.last_time_ns(), now
             self.admission.lead(now)
-            self._slow_leader = SlowLeader(self.peer_set, self._journal, self._log_no_op)
-            self._poor_links = PoorLinks(self.peer_set, self._min_s)
+            self._giving_way.begin_term()
         if now >= self._heartbeat_at or now >= self._notice_at:
             self._send_to_all()
             self._heartbeat_at = now + self._heartbeat_s
             self._notice_at = _NOT_DUE
         self._watch_majority(now)
         self._watch_round_trip(now)
-        self._watch_own_disk(now)
+        if not self.transfers.running and self._lapse is None:
+            self._giving_way.watch_disk(now)
         if not (self.transfers.running or self.batch.waiting) and self._lapse is None:
             self.health.probe_if_due(self.raft.raftCommitIndex, self._log_no_op)
         may_hold = self.batch.queued <= self.batch.admitted - self._admitted_before_transfer
@@ -703,13 +704,6 @@ class Core:
     def _log_no_op(self) -> int:
         return self.raft.append(entry.NO_OP)
 
-    def _watch_own_disk(self, now: float) -> None:
-        """Hand over if the other voters could commit much sooner without this node's disk."""
-        if self.transfers.running or self._lapse is not None:
-            return
-        if self._slow_leader.should_hand_over(self.health.running_s()):
-            self._hand_over(None, "this node's disk is hung or slow; check the disk", now, drains=False)
-
     def _watch_round_trip(self, now: float) -> None:
         """Follow the round trip to a majority, and hand over if it is too long here and not elsewhere."""
         round_trip_s = self.peer_set.majority_round_trip_s(now, self._patience_s)
@@ -719,38 +713,7 @@ class Core:
         committing_s = self.peer_set.majority_round_trip_s(now, self._patience_s, self.raft.raftCommitIndex)
         self.round_trip_s = committing_s or round_trip_s
         self.admission.record_round_trip(self.round_trip_s, now)
-        nearer = self._poor_links.nearer_leader(round_trip_s, self.health.running_s(), self.health.is_in_sync)
-        if nearer is not None:
-            why = f"this node's round trip to a majority is {round_trip_s * 1000:.0f} ms, above raft.election_min_ms"
-            self._hand_over(nearer.member.name, why, now, drains=True)
-
-    def _hand_over(self, target: str | None, why: str, now: float, *, drains: bool) -> None:
-        done = partial(_log_handover, why)
-        last_index = self._journal.last_index
-        with suppress(TransferRefused):
-            self.transfers.begin(target, done, now, _HAND_OVER_S, self.raft.term, last_index, drains=drains)
-
-    def _step_down_if_stuck(self, now: float) -> None:
-        """Step down if this node cannot commit, and its heartbeats keep the others from trying (`poor_links`)."""
-        commit_index = self.raft.raftCommitIndex
-        if self._poor_links.is_unanswered(self._lapse is None, self.health.running_s()):
-            log.warning(
-                "stepping down: for seconds, no majority has answered within %d ms. Find out what is slow, or set "
-                "raft.election_min_ms on all nodes to at least 1.5 times the round trip between them",
-                self._config.election_max_ms,
-            )
-            self.raft.step_down()
-        elif self.health.uncommitted_s(commit_index) >= STALLED_S + self.round_trip_s:
-            better = self._poor_links.better_connected(commit_index, partial(self._is_usable, now))
-            if better is not None:
-                log.warning("stepping down: nothing commits here, and %s reaches other voters", better.member.name)
-                self.raft.step_down()
-
-    def _is_usable(self, now: float, peer: Peer) -> bool:
-        """Return True if this leader can get its entries to `peer` in time."""
-        if self.sending.occupies(peer) and self.health.is_disk_stalled():
-            return False  # the snapshot that it needs is on this disk
-        return now - peer.progress.answered_at < self._patience_s and peer.round_trip.value < self._min_s
+        self._giving_way.watch_distance(round_trip_s, now)
 
     def _lead_members(self, now: float) -> None:
         if not self._applied_own_term() or self.transfers.holding or self._lapse is not None:
@@ -1082,16 +1045,9 @@ class Core:
             election_min_ms=self._config.election_min_ms,
             majority_round_trip_ms=majority_round_trip_s * 1000 if majority_round_trip_s else None,
             missing_links=missing_links,
-            reached_apis=self._reached_apis(now),
+            reached_apis=self.successors.reached_apis(),
             usual_sync_ms=self.admission.sync.value * 1000,
         )
-
-    def _reached_apis(self, now: float) -> dict[str, dict[str, bool]]:
-        reached = {self._config.node: self.transport.reaches_api} if self.peer_set.own_vote else {}
-        for peer in self.peer_set.voters:
-            if peer.round_trip.report is not None and peer.is_reachable(now, self._patience_s):
-                reached[peer.member.name] = peer.round_trip.report.reaches_api
-        return reached
 
     def _round_trip_ms(self, peer: Peer, now: float) -> float | None:
         if not (peer.round_trip.value and peer.is_reachable(now, self._patience_s)):
@@ -1129,13 +1085,6 @@ class Core:
             self._role = role
             for listener in self._role_listeners:
                 listener(*role)
-
-
-def _log_handover(why: str, outcome: str | ConsensusError) -> None:
-    if isinstance(outcome, str):
-        log.warning("transferred leadership to %s, because %s", outcome, why)
-    else:
-        log.warning("%s. The leadership transfer failed: %s", why, outcome)
 
 
 def _ignore(outcome: object) -> None:

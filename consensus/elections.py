@@ -73,9 +73,12 @@ class Elections:
             earliest = max(now, self._withheld_until + _GUARANTEE_SLACK_S)
             self.deadline = min(self.deadline, earliest + self._rng.random() * _CRASH_JITTER_S)
 
-    def postpone(self, now: float) -> None:
-        """Restart the election timer after this node has voted or changed its Raft role."""
-        self.deadline = now + self._timeout()
+    def postpone(self, now: float, round_trip_s: float = 0.0) -> None:
+        """Restart the election timer after this node has voted or changed its Raft role.
+
+        After a vote, the winner's first heartbeat takes `round_trip_s` to arrive.
+        """
+        self.deadline = now + self._timeout() + min(round_trip_s, self._min_s)
         self._round = None
         self.gate_open = False
 

@@ -233,6 +233,9 @@ class Health:
             return False  # a follower answers nothing until it has synced the leader's term
         return not self._lags(peer)
 
+    def lag_s(self, peer: Peer) -> float:
+        """Return how long the oldest entry that a follower has not synced has waited, beyond its round trip."""
+        return self._logged.waited_s(peer.progress.acked, self.running_s()) - peer.round_trip.value
+
     def _lags(self, peer: Peer) -> bool:
-        waited_s = self._logged.waited_s(peer.progress.acked, self.running_s())
-        return waited_s >= self._limit_s(peer.member.name) + peer.round_trip.value
+        return self.lag_s(peer) >= self._limit_s(peer.member.name)

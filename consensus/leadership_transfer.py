@@ -64,6 +64,8 @@ class Transfers:
         self._running: _Running | None = None
         # Peers with a TIMEOUT_NOW possibly in flight: name -> (peer, term, newest request number at the time).
         self._asked: dict[str, tuple[Peer, int, int]] = {}
+        # the voters, the best successor first (`successors`)
+        self.ranked: Callable[[], list[str]] = lambda: [peer.member.name for peer in transport.peer_set.voters]
         self.holding = False  # while True, no new entry may be appended to the log
 
     def begin(
@@ -109,11 +111,11 @@ class Transfers:
         return peer
 
     def _choose(self, now: float) -> Peer:
-        """Choose the next leader: the connected voter with the most up-to-date log."""
-        connected = [peer for peer in self._transport.peer_set.voters if self._connected(peer, now)]
-        if not connected:
-            raise TransferRefused("no other member is connected to this leader")
-        return max(connected, key=lambda peer: (peer.progress.acked, peer.progress.confirmed))
+        for name in self.ranked():
+            peer = self._transport.peers[name]
+            if self._connected(peer, now):
+                return peer
+        raise TransferRefused("no other member is connected to this leader")
 
     def _connected(self, peer: Peer, now: float) -> bool:
         return peer.outgoing and peer.incoming and peer.heard is not None and now - peer.heard <= self._heard_within_s

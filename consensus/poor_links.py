@@ -16,8 +16,7 @@ from collections.abc import Callable
 from math import inf
 
 from consensus.peers import Peer, PeerSet
-from consensus.ports import ROUND_TRIP_SHARE, STALLED_S
-from consensus.round_trips import to_majority_s
+from consensus.ports import STALLED_S
 
 
 class PoorLinks:
@@ -55,21 +54,11 @@ class PoorLinks:
                 return peer
         return None
 
-    def nearer_leader(self, round_trip_s: float, now: float, is_in_sync: Callable[[Peer], bool]) -> Peer | None:
-        """Return the follower to hand over to, given this leader's round trip to a majority."""
+    def is_distant(self, round_trip_s: float, now: float) -> bool:
+        """Return True if this leader's round trip to a majority has been too long for seconds."""
         is_distant = round_trip_s >= self._election_min_s
         self._distant_since = min(self._distant_since, now) if is_distant else inf
         if now - self._distant_since < STALLED_S:
-            return None
+            return False
         self._distant_since = inf  # if the handover fails, the next one needs new evidence
-        nearest = min(filter(is_in_sync, self._peer_set.voters), key=self._round_trip_as_leader_s, default=None)
-        if nearest is None or self._round_trip_as_leader_s(nearest) > ROUND_TRIP_SHARE * self._election_min_s:
-            return None
-        return nearest
-
-    def _round_trip_as_leader_s(self, peer: Peer) -> float:
-        membership = self._peer_set.membership
-        reported = peer.reported_round_trips_s()
-        to_voters = {name: reported[name] for name in reported if name in membership.voters}
-        seconds = to_majority_s(to_voters, membership.quorum - 1)
-        return inf if seconds is None else seconds
+        return True

@@ -40,6 +40,7 @@ from consensus.ports import (
 from consensus.scheduler import Scheduler
 from consensus.snapshotting import snapshot_turns
 from consensus.snapshotting.disk_jobs import DiskJobs
+from consensus.successors import Fault, KnownFaults, Successor
 from consensus.ticks import next_tick
 from storage.errors import StorageError
 from storage.snapshot_store import SnapshotStore
@@ -94,6 +95,8 @@ class Replica:
         self.screen: Callable[[list[bytes]], list[bytes]] | None = None
         # Called with the commands of each proposal before they are queued. What it proposes is logged ahead of them.
         self.before_proposal: Callable[[Sequence[bytes]], None] | None = None
+        # If set before `run`, the leader learns whether this node's disk is "low" or "full".
+        self.disk_room: Callable[[], str] = lambda: "plenty"
         self._core: Core | None = None
         self._last_peer_set: PeerSet | None = None  # outlives `_core`
         self._snapshot_since = inf
@@ -183,6 +186,7 @@ class Replica:
         core.send_early = self._send_early
         core.screen = self.screen
         core.health.backpressure = self._pressed
+        core.successors.disk_room = self.disk_room
         self._core = core
         self._last_peer_set = core.peer_set
         failed = True
@@ -385,8 +389,17 @@ class Replica:
         """Cut this running node off from the others, and return when that has ended."""
         await self._links.isolate(seconds)
 
+    def successors(self, milder_than: Fault, known: KnownFaults | None = None) -> list[Successor]:
+        """Return the voters that would lead better than a node with this fault, the best first. `known` adds to the
+        faults that they have reported. Only a leader has successors.
+        """
+        if self._core is None or not self.leads():
+            return []
+        self._notice_stall(self._core)
+        return self._core.successors.rank(milder_than, known)
+
     async def transfer(self, target: str | None = None, *, timeout_s: float = 2.0) -> str:
-        """Transfer the leadership to `target`, or to the most up-to-date member. Return the new leader's name.
+        """Transfer the leadership to `target`, or to the best of `successors`. Return the new leader's name.
 
         Submissions wait during the transfer. They continue here if it fails; otherwise they raise NotLeader with the
         new leader's name, with nothing logged. Raises NotLeader, NoQuorum or TransferRefused with nothing started, or

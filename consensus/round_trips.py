@@ -26,12 +26,13 @@ _Moment = Annotated[float, msgspec.Meta(ge=-1e12, le=1e12)]
 
 
 class Report(msgspec.Struct, frozen=True):
-    """What one member tells another about its links. Later releases may add fields."""
+    """What one member tells another about its links and faults. Later releases may add fields."""
 
     sent_at: _Moment  # on the sender's monotonic clock
     echo: _Moment | None  # `sent_at` of the last report from the receiver, plus the time since it arrived
     round_trips_s: dict[str, _Seconds]  # to each member that the sender reaches; 0 if it is not measured yet
     reaches_api: dict[str, bool] = {}  # by voter, for those whose API the sender has tried lately
+    faults: tuple[str, ...] = ()  # why the sender should not lead (`successors.Fault`); since 0.15.0
 
 
 class RoundTrip(WindowedMinimum):

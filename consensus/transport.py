@@ -108,6 +108,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         self.asked_to_transfer: Callable[[str | None, bytes], None] = lambda _target, _command: None
         self.sequence = 0  # counts the append_entries sent, over all peers
         self.reaches_api: dict[str, bool] = {}  # see `Report`
+        self.own_faults: Callable[[], tuple[str, ...]] = tuple  # likewise
         self._journal = journal
         self._elections = elections
         self._now = now
@@ -168,7 +169,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
                 self._refuse(peer, message)
         elif kind in ("request_vote", "response_vote"):
             if kind == "response_vote":
-                self._elections.postpone(self._now())
+                self._elections.postpone(self._now(), peer.round_trip.value)
             elif message["term"] == self._agreed_term:
                 message = message | {"agreed": True}
             frame = wire.encode(message, self._raft.term, 0)
@@ -230,9 +231,10 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
             return
         self._report_at = now + REPORT_S
         round_trips_s = self.peer_set.round_trips_s(now)
+        faults = self.own_faults()
         for peer in self.peer_set.members:
             if peer.protocol >= protocols.EXTENSIBLE:
-                report = Report(now, peer.round_trip.echo(now), round_trips_s, self.reaches_api)
+                report = Report(now, peer.round_trip.echo(now), round_trips_s, self.reaches_api, faults)
                 self._post(peer, self._encode({"type": "report", "report": report}), replaces="report")
 
     def broadcast_note(self, data: bytes) -> None:

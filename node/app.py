@@ -345,6 +345,7 @@ class Node:
         self._member_versions = MemberVersions(self._others, client_tls.trust(config))
         self._api_handover = ApiHandover(self.replica, partial(api_handover.responds, client_tls.trust(config)))
         self._disk = DiskMonitor(name, config.node_dir(name), config.disk, self.replica, self._member_versions.ask)
+        self.replica.disk_room = lambda: self._disk.now.room
         backups, identity = self._backups(), partial(exchange_of, self.machine)
         self._backup_scheduler = BackupScheduler(
             name, config, backups, self.replica, self._member_versions.ask, self.replica.time_ns, identity

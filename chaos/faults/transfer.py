@@ -15,7 +15,7 @@ ANSWER_S = 20.0
 
 @dataclass(slots=True)
 class Transfer:
-    """A planned transfer of leadership from the node `target` to its most up-to-date follower, injected like a
+    """A planned transfer of leadership from the node `target` to its healthiest follower, injected like a
     fault.
     """
 

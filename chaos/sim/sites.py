@@ -128,7 +128,8 @@ class Sites:
         command = b"%d" % self._written
         done = partial(self._done, process.name, command, self.timeline.now)
         try:
-            if (refusal := process.node.core.admission.refusal()) is not None:
+            refusal = process.node.core.health.backpressure() or process.node.core.admission.refusal()
+            if refusal is not None:
                 raise refusal
             process.node.core.propose([command], done, WRITE_TIMEOUT_S)
         except ConsensusError as error:

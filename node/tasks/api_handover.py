@@ -1,7 +1,8 @@
 """Transfers the leadership away from a node whose API nobody can reach.
 
 Raft has its own port, so it sees a healthy leader. Each follower therefore tries the leader's API, and reports the
-result over the Raft links (`consensus.round_trips`). While any of them fails, every voter tries every voter's API.
+result over the Raft links (`consensus.round_trips`). The leader tries the followers' APIs less often, so that no
+handover chooses a closed one. While any attempt fails, every voter tries every voter's API.
 
 The leader hands over when a majority has failed to reach it for `CLOSED_S`, to a voter that a majority reaches. If the
 nodes may not reach each other's API at all, there is no such voter. A leader that is full, or is accepting a rush of
@@ -23,12 +24,14 @@ import trio
 from consensus.errors import ConsensusError
 from consensus.ports import Member, ReplicaStatus
 from consensus.replica import Replica
+from consensus.successors import Fault
 from consensus.ticks import next_tick
 from node.runtime.logs import fields
 
 log = logging.getLogger(__name__)
 
 POLL_S: Final = 3.0  # also the timeout of an attempt
+FOLLOWERS_S: Final = 15.0  # between the leader's attempts
 CLOSED_S: Final = 8.0
 PAUSE_S: Final = 60.0  # between two handovers
 RUSH_CONNECTIONS: Final = 100  # accepted between two polls
@@ -46,6 +49,7 @@ class ApiHandover:
         self._was_full = False  # likewise
         self._closed_since = inf
         self._paused_until = -inf
+        self._try_followers_at = -inf
         self._closed_leader: str | None = None  # at the last poll, if a majority failed to reach it
 
     def count_connection(self, is_full: bool) -> None:
@@ -66,9 +70,12 @@ class ApiHandover:
 
     async def _try_apis(self, status: ReplicaStatus) -> dict[str, bool]:
         leader = status.leader or status.node
-        followers_reports = [report for name, report in status.reached_apis.items() if name != leader]
-        if any(report.get(leader) is False for report in followers_reports):
-            names = {status.node, *(peer.name for peer in status.peers if peer.connected)}
+        connected = {peer.name for peer in status.peers if peer.connected}
+        if _has_failures(status):
+            names = {status.node, *connected}
+        elif status.role == "leader" and trio.current_time() >= self._try_followers_at:
+            self._try_followers_at = trio.current_time() + FOLLOWERS_S
+            names = connected
         else:
             names = {leader} - {status.node}
         longest_ms = max((peer.round_trip_ms or 0.0 for peer in status.peers), default=0.0)
@@ -102,9 +109,10 @@ class ApiHandover:
         self._closed_since = min(self._closed_since, now)
         if now - self._closed_since < CLOSED_S or now < self._paused_until:
             return None
-        able = {member.name for member in status.members if member.voter} - set(status.member_faults)
-        targets = [peer for peer in status.peers if peer.name in able and counts[peer.name, True] >= status.quorum]
-        return min(targets, key=lambda peer: peer.round_trip_ms or 0.0).name if targets else None
+        for name, _ in self._replica.successors(Fault.API_CLOSED):
+            if counts[name, True] >= status.quorum:
+                return name
+        return None
 
     async def _hand_over(self, target: str) -> None:
         self._paused_until = trio.current_time() + PAUSE_S
@@ -115,6 +123,14 @@ class ApiHandover:
             log.warning("%s. The leadership transfer failed", why, extra=fields(why=error))
         else:
             log.warning("transferred leadership because %s", why, extra=fields(leader=leader))
+
+
+def _has_failures(status: ReplicaStatus) -> bool:
+    """Return True if a voter has lately failed to reach the API of another."""
+    for source, report in status.reached_apis.items():
+        if any(target != source and not is_reached for target, is_reached in report.items()):
+            return True
+    return False
 
 
 async def responds(trust: ssl.SSLContext, url: str, *, local_address: str | None = None) -> bool:

@@ -19,9 +19,11 @@ import trio
 from api.ports import DiskLevel, DiskSpace, MemberRules
 from consensus.errors import ConsensusError
 from consensus.ports import ReplicaStatus, Role
+from consensus.successors import Fault, KnownFaults, Successor
 from consensus.ticks import next_tick
 from node.config.schema import DiskConfig
 from node.runtime.logs import fields
+from node.tasks.member_faults import faults_of
 
 log = logging.getLogger(__name__)
 
@@ -35,6 +37,8 @@ class Replica(Protocol):
     """The subset of `consensus.replica.Replica` that the monitor uses."""
 
     def status(self) -> ReplicaStatus: ...
+
+    def successors(self, milder_than: Fault, known: KnownFaults | None = None) -> list[Successor]: ...
 
     async def transfer(self, target: str | None = None, *, timeout_s: float = 2.0) -> str: ...
 
@@ -139,15 +143,14 @@ class DiskMonitor:
         self.now = self.now._replace(refusal=refusal)
 
     async def _transfer_leadership(self) -> bool:
-        """Try to transfer leadership, preferring voters with plenty of space. Return True on success."""
+        """Try to transfer leadership to a voter that can accept orders. Return True on success."""
         self._next_transfer_at = trio.current_time() + TRANSFER_RETRY_S
-        voters = {member.name for member in self._replica.status().members if member.voter}
-        responses = [one for one in await self._ask_others() if one.name in voters and one.room in ("plenty", "low")]
-        for one in sorted(responses, key=lambda one: one.room != "plenty"):
+        known = faults_of(await self._ask_others())
+        for name, _ in self._replica.successors(Fault.DISK_FULL, known):
             try:
-                leader = await self._replica.transfer(one.name)
+                leader = await self._replica.transfer(name)
             except ConsensusError as error:
-                log.warning("disk is full and the leadership transfer failed", extra=fields(target=one.name, why=error))
+                log.warning("disk is full and the leadership transfer failed", extra=fields(target=name, why=error))
                 continue
             log.warning("transferred leadership because the disk is full", extra=fields(leader=leader))
             return True

@@ -19,14 +19,17 @@ from api.ports import MemberRules
 from consensus.errors import ConsensusError
 from consensus.ports import STALLED_S
 from consensus.replica import Replica
+from consensus.successors import Fault
 from consensus.ticks import next_tick
 from node.runtime.logs import fields
+from node.tasks.member_faults import faults_of
 
 log = logging.getLogger(__name__)
 
 POLL_S: Final = 0.5
 PAUSE_MAX_S: Final = 60.0
 LONG_STALL_S: Final = 15.0
+_UNREADY: Final = frozenset((Fault.HISTORY_BEHIND, Fault.DISK_FULL))  # accepted only after a long stall
 
 
 class HistoryHandover:
@@ -66,11 +69,9 @@ class HistoryHandover:
         status = self._replica.status()
         if status.backpressure is None:
             return False
-        in_sync = {member.name for member in status.members if member.voter} - set(status.member_faults)
-        able = [other for other in others if other.name in in_sync and _could_lead(other)]
-        targets = [other for other in able if other.keeps_up]
-        if is_long and not targets:
-            targets = able
+        targets = self._replica.successors(Fault.HISTORY_STALLED, faults_of(others))
+        if not is_long:
+            targets = [target for target in targets if _UNREADY.isdisjoint(target.faults)]
         for target in targets:
             try:
                 leader = await self._replica.transfer(target.name)
@@ -80,7 +81,3 @@ class HistoryHandover:
                 log.warning("transferred leadership because the history is stalled", extra=fields(leader=leader))
                 break
         return bool(targets)
-
-
-def _could_lead(member: MemberRules) -> bool:
-    return not member.problem and not member.is_stalled and member.room != "full"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from itertools import combinations
 from math import inf
 from statistics import median
 
@@ -11,56 +10,12 @@ import pytest
 from api.monitoring.health import member_fault, quorum_in_words
 from chaos.sim import liveness
 from chaos.sim.clock import virtual_time
-from chaos.sim.sites import Sites
 from chaos.sim.world import Settings
 from consensus.errors import NoQuorum, NotLeader, OutcomeUnknown, TransferRefused
 from consensus.network import protocols
 from consensus.ports import Member
 
 pytestmark = pytest.mark.integration
-
-
-class Cluster(Sites):
-    """`first` is the first leader, and `others` are its followers."""
-
-    def __init__(self, root, nodes=3, seed=1, **settings):
-        super().__init__(root, seed, nodes, **settings)
-        self.start()
-        self.run(1.0)
-        self.first = self.leader().node
-        self.term = self.leader().term
-        self.others = [name for name in self.processes if name != self.first]
-
-    def core(self, name):
-        return self.processes[name].node.core
-
-    def spread(self, round_trip_s):
-        for pair in combinations(self.processes, 2):
-            self.set_round_trip(*pair, round_trip_s)
-
-    def move_away(self, name, round_trip_s):
-        for other in self.processes.keys() - {name}:
-            self.set_round_trip(name, other, round_trip_s)
-
-    def measure(self, seconds):
-        self.latencies_s.clear()
-        self.errors.clear()
-        self.run(seconds)
-
-
-@pytest.fixture
-def start(tmp_path):
-    clusters = []
-
-    def start(**options):
-        clusters.append(Cluster(tmp_path / str(len(clusters)), **options))
-        return clusters[-1]
-
-    with virtual_time():
-        yield start
-        for cluster in clusters:
-            cluster.check_not_executed()
-            cluster.close()
 
 
 @pytest.mark.parametrize(("nodes", "seeds"), [(3, range(12)), (5, range(3))])

@@ -311,7 +311,7 @@ def status(
 def transfer(
     node: Annotated[
         str | None,
-        typer.Argument(metavar="[NODE]", help="Node to become leader; default: the most up-to-date follower."),
+        typer.Argument(metavar="[NODE]", help="Node to become leader; default: the healthiest follower."),
     ] = None,
     config: ConfigOption = None,
     user: AsOption = None,

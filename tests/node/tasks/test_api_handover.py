@@ -11,6 +11,7 @@ import pytest
 import trio
 
 from consensus.ports import Member, PeerStatus
+from consensus.successors import Successor
 from node.tasks.api_handover import RUSH_CONNECTIONS, ApiHandover, responds
 
 NAMES = ("n1", "n2", "n3")
@@ -30,7 +31,10 @@ class Cluster:
 
     def _replica(self, name):
         report = partial(self._reports.__setitem__, name)
-        return SimpleNamespace(status=partial(self._status, name), report_apis=report, transfer=self._transfer)
+        able = [Successor(other, ()) for other in NAMES if other != name and other not in self._faults]
+        return SimpleNamespace(
+            status=partial(self._status, name), report_apis=report, transfer=self._transfer, successors=lambda _: able
+        )
 
     def _status(self, name):
         return SimpleNamespace(
@@ -40,12 +44,11 @@ class Cluster:
             quorum=2,
             members=[Member(other, "", 0, other) for other in NAMES],
             peers=[PeerStatus(other, True, 0.0, None) for other in NAMES if other != name],
-            member_faults=self._faults,
             reached_apis=dict(self._reports),
         )
 
     async def _responds(self, source, target):
-        self.attempts.add(target)
+        self.attempts.add((source, target))
         if not self._reaches(source, target):
             await trio.sleep_forever()  # a firewall drops the packets
         return True
@@ -70,7 +73,13 @@ class Cluster:
 async def test_healthy_followers_try_only_the_leader(autojump_clock):
     cluster = Cluster(lambda source, target: True)
     assert await cluster.run(100) == []
-    assert cluster.attempts == {"n1"}
+    assert cluster.attempts == {("n2", "n1"), ("n3", "n1"), ("n1", "n2"), ("n1", "n3")}
+
+
+async def test_a_majority_reports_the_closed_api_of_a_follower(autojump_clock):
+    cluster = Cluster(lambda source, target: target != "n3" or trio.current_time() < 30)
+    assert await cluster.run(60) == []
+    assert cluster._reports["n1"] == cluster._reports["n2"] == {"n1": True, "n2": True, "n3": False}
 
 
 async def test_the_leader_hands_over_to_the_node_that_a_majority_reaches(autojump_clock):

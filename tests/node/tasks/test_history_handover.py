@@ -9,17 +9,20 @@ import trio
 
 from api.ports import MemberRules
 from consensus.errors import TransferFailed
-from consensus.ports import Member
+from consensus.successors import Successor
 from node.tasks.history_handover import HistoryHandover
 
 WELL = MemberRules("n3", keeps_up=True, room="plenty")
 
 
-async def transfers(others, *, seconds=5, backpressure="behind", leads=True, faults=(), voter=True, fails=False):
+async def transfers(others, *, seconds=5, backpressure="behind", leads=True, fails=False):
     """Return the targets of the transfers that the task starts. The node stays the leader, as if handed back."""
     targets = []
-    members = [Member("n1", "", 0, ""), Member("n2", "", 0, ""), Member("n3", "", 0, "", voter=voter)]
-    status = SimpleNamespace(backpressure=backpressure, members=members, member_faults=faults)
+    status = SimpleNamespace(backpressure=backpressure)
+
+    def successors(milder_than, known):
+        ranked = sorted(known, key=known.get)
+        return [Successor(name, known[name]) for name in ranked if max(known[name], default=0) < milder_than]
 
     async def transfer(target):
         targets.append(target)
@@ -30,7 +33,7 @@ async def transfers(others, *, seconds=5, backpressure="behind", leads=True, fau
     async def ask():
         return others
 
-    replica = SimpleNamespace(leads=lambda: leads, status=lambda: status, transfer=transfer)
+    replica = SimpleNamespace(leads=lambda: leads, status=lambda: status, transfer=transfer, successors=successors)
     with trio.move_on_after(seconds):
         await HistoryHandover(replica, lambda: True, ask).run()
     return targets
@@ -46,8 +49,6 @@ async def test_the_leader_hands_over_to_the_node_that_keeps_up(autojump_clock):
         (MemberRules("n3", keeps_up=False), {}),
         (MemberRules("n3", problem="does not answer"), {}),
         (MemberRules("n3", keeps_up=True, room="full"), {}),
-        (WELL, {"faults": {"n3": "unsynced"}}),
-        (WELL, {"voter": False}),
         (WELL, {"backpressure": None}),
         (WELL, {"leads": False}),
     ],
