@@ -48,7 +48,7 @@ from consensus.membership_changes import Change, ChangeDone, MembershipChanges
 from consensus.network.peer_admission import PeerInfo
 from consensus.overload import WINDOW_MIN, AdmissionController
 from consensus.peers import Peer, PeerSet
-from consensus.ports import LoggedEntry, PeerStatus, ReplicaStatus, Role, StateMachine
+from consensus.ports import STALLED_S, LoggedEntry, PeerStatus, ReplicaStatus, Role, StateMachine
 from consensus.raft import Raft
 from consensus.reads import ReadDone, Reads
 from consensus.snapshotting.disk_jobs import DiskJobs
@@ -394,8 +394,20 @@ class Core:
 
     def trim(self) -> None:
         """Delete the oldest Raft log entries, which snapshots have made unnecessary."""
-        limit = self.snapshots.trim_to(self.transport.held, self.sending.kept_from(), self.unshipped_after)
+        limit = self.snapshots.trim_to(self._held_index(), self.sending.kept_from(), self.unshipped_after)
         self.raft.drop_prefix(limit)
+
+    def _held_index(self) -> int:
+        """Return the index after which a member may still need the log.
+
+        The index that the leader broadcasts never falls, so it has passed any follower that was away.
+        """
+        held = self.transport.held
+        oldest = max(1, self._journal.base.index, self._journal.last_index - self._config.log_entries_max)
+        for peer in self.peer_set.members:
+            if oldest <= peer.progress.acked < held and peer.heard_within(self._now(), STALLED_S):
+                held = peer.progress.acked
+        return held
 
     @property
     def installed(self) -> Snapshot | None:

@@ -45,6 +45,7 @@ class Elections:
         self._closed = False  # the leader's connection closed, so it counts as dead at once
         self.deadline = now + self._timeout()
         self._discount_until: float | None = None  # set at the first stall since the leader was last heard
+        self._heartbeat_due = now  # from the candidate that last got this node's vote
         self._round: int | None = None  # the term of the current pre-vote round
         self._asked = now  # when that round started
         self._granted: set[str] = set()
@@ -78,7 +79,8 @@ class Elections:
 
         After a vote, the winner's first heartbeat takes `round_trip_s` to arrive.
         """
-        self.deadline = now + self._timeout() + min(round_trip_s, self._min_s)
+        self._heartbeat_due = max(self._heartbeat_due, now + min(round_trip_s, self._min_s))
+        self.deadline = self._heartbeat_due + self._timeout()
         self._round = None
         self.gate_open = False
 

@@ -29,6 +29,7 @@ from consensus.network.outbox import Outbox
 from consensus.network.peer_admission import PeerInfo, PeerRejection, Standing, classify_peer, is_disk_of
 from consensus.ports import STALLED_S, Member
 from consensus.round_trips import RoundTrip, to_majority_s
+from consensus.send_window import SendWindow
 
 PEERS_MAX: Final = 16  # members and non-member peers; more are rejected
 RETIRED_S: Final = 5.0  # time for a removed leader to hand over before its followers disconnect it
@@ -66,6 +67,7 @@ class Peer:
     clock: PeerClock = field(default_factory=PeerClock)
     progress: Progress = field(default_factory=Progress)
     round_trip: RoundTrip = field(default_factory=RoundTrip)
+    window: SendWindow = field(default_factory=SendWindow)
 
     def heard_within(self, now: float, within_s: float) -> bool:
         return self.incoming and self.heard is not None and now - self.heard <= within_s

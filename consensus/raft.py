@@ -20,8 +20,8 @@ from consensus.config import ReplicaConfig
 from consensus.elections import Elections
 from consensus.errors import Fatal
 from consensus.log import entry
-from consensus.log.journal import Journal
-from consensus.peers import NamedNode
+from consensus.log.journal import Journal, LogEntry
+from consensus.peers import NamedNode, Peer
 from consensus.transport import Transport
 
 PYSYNCOBJ_VERSION = "0.3.17"
@@ -42,7 +42,7 @@ PRIVATE_ATTRIBUTES = (
     "_SyncObj__connectedNodes",  # narrowed while sending to some of the followers
     "_poller",  # replaced
 )
-# The first is overridden, the others are called.
+# The first is replaced, the second is wrapped, and the third is called.
 PRIVATE_METHODS = ("_SyncObj__applyLogEntries", "_SyncObj__sendAppendEntries", "_isLeader")
 
 APPEND_BYTES = 512 * 1024  # an append_entries ends with the entry that crosses this size
@@ -129,6 +129,7 @@ class Raft(SyncObj):  # type: ignore[misc]
         self._now = now
         self._send_wanted = False
         self._apply_backlog = False  # committed, durable entries were left for the next tick
+        self._transport = transport
         self._peer_set = transport.peer_set
         self._SyncObj__otherNodes: set[Node]
         self._SyncObj__readonlyNodes: set[Node]
@@ -230,15 +231,70 @@ class Raft(SyncObj):  # type: ignore[misc]
     def send_now(self, only: set[Node] | None = None) -> None:
         """Send AppendEntries to the given followers, or to all, without running a full PySyncObj tick."""
         assert self.is_leader
-        if only is None:
-            self._SyncObj__sendAppendEntries()
-            return
-        others = self._SyncObj__connectedNodes - only  # the library skips the nodes that it thinks disconnected
-        self._SyncObj__connectedNodes -= others
+        self._SyncObj__sendAppendEntries(only)
+
+    def _SyncObj__sendAppendEntries(self, only: set[Node] | None = None) -> None:  # noqa: N802
+        """Let the library send new entries, and pace the followers that are behind, to which it would send everything
+        at once.
+        """
+        connected = self._SyncObj__connectedNodes
+        now = self._now()
+        hidden = []
+        for peer in self._peer_set.members:
+            if peer.node not in connected:
+                continue
+            if only is not None and peer.node not in only:
+                hidden.append(peer)
+            elif self._is_behind(peer, now):
+                self._send_paced(peer, now)
+                hidden.append(peer)
+        nodes = {peer.node for peer in hidden} & connected
+        connected -= nodes  # the library skips the nodes that it thinks disconnected
         try:
-            self._SyncObj__sendAppendEntries()
+            super()._SyncObj__sendAppendEntries()
         finally:
-            self._SyncObj__connectedNodes |= others
+            connected |= nodes
+
+    def _is_behind(self, peer: Peer, now: float) -> bool:
+        next_index = self._SyncObj__raftNextIndex[peer.node]
+        if next_index > self._journal.last_index:
+            return False
+        return next_index <= self.raftCommitIndex or peer.window.is_overdue(now)
+
+    def _send_paced(self, peer: Peer, now: float) -> None:
+        """Send a follower as many of its missing entries as its window allows (`send_window`)."""
+        window = peer.window
+        while peer.known_to_raft and self._SyncObj__raftNextIndex[peer.node] <= self._journal.last_index:
+            room = min(window.room(now), APPEND_BYTES)
+            entries = self._entries_from(self._SyncObj__raftNextIndex[peer.node], room)
+            if entries and len(entries[-1][0]) > window.limit and not window.is_accepting:
+                entries = []  # do not occupy the link with an entry that may be rejected
+            self._send_entries(peer, entries)
+            if not entries:  # that was a heartbeat, whose answer opens the window
+                return
+
+    def _entries_from(self, index: int, size: int) -> list[LogEntry]:
+        """Return the entries from `index` up to the one that crosses `size` bytes. Some may be compressed."""
+        entries = []
+        position = index - self._journal[0][1]
+        while size > 0 and position < len(self._journal):
+            entries.append(self._journal[position])
+            size -= len(entries[-1][0])
+            position += 1
+        return entries
+
+    def _send_entries(self, peer: Peer, entries: list[LogEntry]) -> None:
+        previous = self._SyncObj__raftNextIndex[peer.node] - 1
+        self._SyncObj__raftNextIndex[peer.node] += len(entries)
+        message = {
+            "type": "append_entries",
+            "term": self.term,
+            "commit_index": self.raftCommitIndex,
+            "entries": entries,
+            "prevLogIdx": previous,
+            "prevLogTerm": self._journal.term_at(previous),
+        }
+        self._transport.send(peer.node, message)
 
     def next_index_kept(self, node: Node) -> AbstractContextManager[None]:
         """Keep a late acknowledgement from lowering a follower's next index in PySyncObj, which would resend all later

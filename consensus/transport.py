@@ -26,6 +26,7 @@ from consensus.network import outbox, protocols, wire
 from consensus.network.wire import Frame, Message
 from consensus.peers import Peer, PeerSet
 from consensus.round_trips import REPORT_S, Report
+from consensus.send_window import SendWindow
 from consensus.sync_barrier import SyncBarrier
 
 if TYPE_CHECKING:
@@ -37,6 +38,8 @@ log = logging.getLogger(__name__)
 
 # Frequent messages, which mostly need no step. Their handlers ask for one when they do.
 _ROUTINE = frozenset(("append_entries", "next_node_idx", "ping", "clock", "held", "snapshotting", "report"))
+_SLOW_FRAME_S = 0.1  # a frame that takes longer to arrive is noticed before it is complete
+_QUEUE_SHARE = 1 / 4  # of the time for an answer, which a request may spend behind other data
 
 
 class Library(Protocol):
@@ -280,7 +283,11 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         """Send a message that belongs to a snapshot transfer. `offer` is the sequence number of the transfer's
         offer.
         """
-        self._post(peer, self._encode(message, offer))
+        frame = self._encode(message, offer)
+        self._post(peer, frame)
+        if message["type"] == "install_chunk":
+            peer.window.sent(self.sequence + 1, len(frame), self._now())
+            self._raft.send_soon()  # the answer to that heartbeat shows that the chunk has arrived
         self._wake()
 
     def _encode(self, message: Message, sequence: int = 0) -> bytes:
@@ -288,13 +295,16 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
 
     def _send_append(self, peer: Peer, message: Message) -> None:
         self.sequence += 1
-        self._sent_times.sent(self.sequence, self._now(), self._journal.last_index)
+        now = self._now()
+        self._sent_times.sent(self.sequence, now, self._journal.last_index)
         if self._sending.occupies(peer):
             message = message | {"entries": []}  # they would be rejected, and would compete with the snapshot
         elif message["entries"] and message["entries"][0][1] <= self._journal.compressed_to:
             message = message | {"entries": [self._journal.at(index) for _, index, _ in message["entries"]]}
         heartbeat = None if message["entries"] else f"heartbeat {message['term']} {message['prevLogIdx']}"
         frame = wire.encode(message, self._raft.term, self.sequence)
+        if heartbeat is None:
+            peer.window.sent(self.sequence, len(frame), now)
         if not self._journal.hard_state_durable:
             # A sole voter elects itself at once. If a crash lost the term, it would lead the same term again with other
             # entries.
@@ -354,6 +364,19 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         if kind not in _ROUTINE:
             self._wake()
 
+    def receive_part(self, peer: Peer) -> None:
+        """Record that a part of a frame has arrived. One large entry can occupy a thin link for seconds.
+
+        A follower repeats its last answer, so that neither end takes the other for dead. It does not put off an
+        election, because the frame may be from a leader that has long stepped down.
+        """
+        now = self._now()
+        if peer.heard is not None and now - peer.heard < _SLOW_FRAME_S:
+            return
+        peer.heard = now
+        if self.following is not None and self.following.leader == peer.member.name:
+            self._acknowledge()
+
     def _inject(self, peer: Peer, message: Message) -> None:
         self._onMessageReceived(peer.node, message)
 
@@ -410,6 +433,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         raft, message, progress = self._raft, frame.message, peer.progress
         if frame.term != raft.term or not raft.is_leader or peer.guest:
             return  # P6: it belongs to an earlier term, or the peer has left the membership
+        peer.window.is_accepting = message["success"]
         if message["success"]:
             progress.acknowledge(message["next_node_idx"] - 1, self._journal.last_index)
             self._record_answer(peer, frame.sequence)
@@ -446,6 +470,9 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         if now - sent < self._remembered_s:
             progress.answered_at = now
             peer.round_trip.add(now - sent, now)
+        if peer.window.answered(sequence, now):
+            self._raft.send_soon()
+            self._wake()
 
     def lacks(self, peer: Peer) -> int:
         """Return the number of entries that a follower lacks, without those that are only on their way to it.
@@ -626,6 +653,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         if outgoing is not None:
             peer.outgoing = outgoing
             peer.outbox.clear()
+            self._reset_window(peer)
             self._sending.link_changed(peer)
             if outgoing:
                 peer.protocol, peer.told = protocol, -1
@@ -640,6 +668,9 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
                 self._elections.closed(peer.member.name, self._now())
         self._update_raft_connection(peer)
         self._wake()
+
+    def _reset_window(self, peer: Peer) -> None:
+        peer.window = SendWindow(peer.round_trip, _QUEUE_SHARE * self._remembered_s)
 
     def _disconnect(self, peer: Peer) -> None:
         """Disconnect a peer that is being removed."""
@@ -666,6 +697,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         """Reset the peers' replication state after PySyncObj has changed its role."""
         for peer in self.peers.values():
             peer.progress = Progress(refusals_after=peer.progress.refusals_after)
+            self._reset_window(peer)
         if self._raft.is_leader:
             self.following = None
         self._sending.stop()

@@ -17,6 +17,7 @@ from chaos.sim.disk import recording
 from consensus import core
 from consensus.peers import NamedNode
 from consensus.snapshotting import snapshot_receiver, snapshot_sender
+from consensus.snapshotting.snapshot_sender import CHUNK_BYTES as REAL_CHUNK_BYTES
 
 CHUNK_BYTES = 2048  # small, so that even the snapshots of short runs need several chunks
 
@@ -41,11 +42,20 @@ def virtual_time() -> Iterator[None]:
     """
     with (
         mock.patch.object(pysyncobj.syncobj, "monotonicTime", pysyncobj.syncobj.monotonicTime),
-        mock.patch.multiple(snapshot_sender, CHUNK_BYTES=CHUNK_BYTES, WINDOW_BYTES=4 * CHUNK_BYTES),
-        mock.patch.multiple(snapshot_receiver, CHUNK_BYTES=CHUNK_BYTES, WINDOW_BYTES=4 * CHUNK_BYTES),
+        snapshot_chunks(CHUNK_BYTES),
         mock.patch.object(core, "_HELD_S", HELD_S),
         mock.patch.object(NamedNode, "__hash__", lambda node: zlib.crc32(node.id.encode())),
         recording(),
+    ):
+        yield
+
+
+@contextmanager
+def snapshot_chunks(size: int = REAL_CHUNK_BYTES) -> Iterator[None]:
+    """Set the largest size of the chunks in which snapshots are sent."""
+    with (
+        mock.patch.multiple(snapshot_sender, CHUNK_BYTES=size, WINDOW_BYTES=4 * size),
+        mock.patch.multiple(snapshot_receiver, CHUNK_BYTES=size, WINDOW_BYTES=4 * size),
     ):
         yield
 

@@ -1,7 +1,8 @@
 """Checks two promises about progress, under random but steady links and disks.
 
-1. If a majority has working disks, and round trips among them of at most two thirds of `election_min_ms`, then commits
-   resume within `RESUME_S`, and go on. The other links and disks may be in any state.
+1. If a majority has working disks, and links among them with `GOOD_BYTES_PER_S` and round trips of at most two thirds
+   of `election_min_ms`, then commits resume within `RESUME_S`, and go on. The other links and disks may be in any
+   state.
 2. If the leader says that the cluster "can lose N more", then commits resume within `RESUME_S` of losing any N voters.
    A slow disk may still count, and then adds the time of `SLOW_SYNCS` syncs.
 
@@ -17,7 +18,7 @@ from itertools import combinations
 from math import inf
 from typing import Final
 
-from chaos.sim import disk, tracing
+from chaos.sim import clock, disk, tracing
 from chaos.sim.checkers import Violation
 from chaos.sim.network import Conditions
 from chaos.sim.sites import Sites
@@ -27,6 +28,9 @@ from chaos.sim.world import Settings, Verdict, scratch_directory, traced_logs
 RESUME_S: Final = 10.0
 STEADY_S: Final = 6.0  # health has this long to notice the conditions
 GOOD_ROUND_TRIP_S: Final = 0.2
+GOOD_BYTES_PER_S: Final = 50_000
+THIN_BYTES_PER_S: Final = (500, 3_000, 10_000)
+WRITE_BYTES: Final = (0, 200, 1_000)  # ten times a second
 WORKING_SYNCS_S: Final = (0.001, 0.001, 0.001, 0.02, 0.3)  # typical sync times
 SLOW_SYNCS_S: Final = (0.7, 2.0, 5.0)
 SLOW_SYNCS: Final = 10  # in a row, to compare the disks, elect a leader and commit
@@ -50,7 +54,7 @@ def simulate(seed: int, settings: Settings, trace: Callable[[str], None] | None 
         )
         run = _Run(sites, rng)
         try:
-            with traced_logs(sites.say):
+            with traced_logs(sites.say), clock.snapshot_chunks():
                 run.check_promises()
         except Violation as error:
             violation = str(error)
@@ -87,6 +91,8 @@ class _Run:
 
     def check_promises(self) -> None:
         sites = self._sites
+        sites.write_bytes = self._rng.choice(WRITE_BYTES)
+        self.conditions.append(f"commands of {sites.write_bytes} bytes")
         sites.start()
         if self._rng.random() < 0.3:  # its reads hide the idle paths, so most runs do without
             Auditor(list(sites.processes.values()), sites.timeline, sites.checks).look()
@@ -125,6 +131,11 @@ class _Run:
             is_needed = first in majority and second in majority
             if is_needed or self._rng.random() >= broken_share:
                 self._delay(first, second, self._rng.choice((0.001, GOOD_ROUND_TRIP_S, self._rng.uniform(0, 0.2))))
+                if self._rng.random() < 0.5:
+                    self._narrow(first, second, self._rng.choice((GOOD_BYTES_PER_S, 5 * GOOD_BYTES_PER_S)))
+            elif self._rng.random() < 0.25:
+                self._delay(first, second, self._rng.uniform(0, GOOD_ROUND_TRIP_S))
+                self._narrow(first, second, self._rng.choice(THIN_BYTES_PER_S))
             elif self._rng.random() < 0.6:
                 self._delay(first, second, self._rng.uniform(GOOD_ROUND_TRIP_S, self._rng.choice((0.4, 0.8, 3.0))))
             else:
@@ -149,6 +160,13 @@ class _Run:
         routes[second, first] = Conditions(round_trip_s - there_s, jitter_s, loss=loss)
         subject = f"{first} to {second} {there_s * 1000:.0f} ms, round trip {round_trip_s * 1000:.0f} ms, loss {loss:g}"
         self._record("delay" if round_trip_s <= GOOD_ROUND_TRIP_S else "long delay", subject)
+
+    def _narrow(self, first: str, second: str, bytes_per_s: int) -> None:
+        routes = self._sites.network.routes
+        routes[first, second].bytes_per_s = bytes_per_s
+        routes[second, first].bytes_per_s = bytes_per_s
+        kind = "limited bandwidth" if bytes_per_s >= GOOD_BYTES_PER_S else "too little bandwidth"
+        self._record(kind, f"{first} and {second}, {bytes_per_s} bytes a second")
 
     def _cut(self, first: str, second: str) -> None:
         directions = self._rng.sample([(first, second), (second, first)], self._rng.randint(1, 2))

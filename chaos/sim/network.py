@@ -13,9 +13,11 @@ from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
+from math import inf
 from typing import TYPE_CHECKING
 
 from chaos.sim.timeline import Timeline
+from consensus.network import wire
 from consensus.network.links import REDIAL_S, STUCK_S
 from consensus.network.peer_admission import PeerInfo, PeerRejection
 
@@ -24,6 +26,7 @@ if TYPE_CHECKING:
 
 IN_FLIGHT_BYTES_MAX = 256 * 1024  # per link, modelling the socket buffers of both ends
 RETRANSMIT_S = 0.2  # Linux's shortest retransmission timeout
+RECORD_BYTES = 16 * 1024  # TLS passes a large frame on in parts of this size
 _RECENT_FRAMES = 48  # kept per link, to be duplicated
 _REPEATED_FRAMES = 6
 
@@ -37,6 +40,7 @@ class Conditions:
     reset: float = 0.0  # probability of a reset per burst of frames
     duplicate: float = 0.0  # probability of duplicated frames per new link; a tenth of it per burst
     loss: float = 0.0  # probability that a packet is lost, which holds up its link until it is retransmitted
+    bytes_per_s: float = inf  # the bandwidth
 
 
 @dataclass(slots=True)
@@ -50,6 +54,7 @@ class Link:
     target_up: bool = False
     queue: deque[tuple[float, bytes]] = field(default_factory=deque)  # frames with their arrival times
     size: int = 0  # bytes in the queue
+    busy_until: float = 0.0  # when the bandwidth has sufficed for all frames so far
     expected: bool = False  # an arrival is scheduled
     watched: bool = False
     recent: deque[bytes] = field(default_factory=lambda: deque(maxlen=_RECENT_FRAMES))
@@ -176,11 +181,10 @@ class Network:
             if peer.outbox.overfull:
                 self._close_source(link)
                 continue
-            now = self._timeline.now
             for frame in node.take_frames(peer):
                 if not link.target_up:
                     continue  # the target is gone, and the source has not noticed yet
-                arrives = now + self._delay(link)
+                arrives = self._transmit(link, len(frame) + wire.LENGTH.size)
                 if link.queue:
                     arrives = max(arrives, link.queue[-1][0])
                 link.queue.append((arrives, frame))
@@ -194,6 +198,21 @@ class Network:
                 self._expect(link)
 
     # One link.
+
+    def _transmit(self, link: Link, size: int) -> float:
+        """Occupy a link with a frame of `size` bytes, and return when its last byte arrives."""
+        bytes_per_s = self.routes.get((link.source, link.target), self.conditions).bytes_per_s
+        begins = max(self._timeline.now, link.busy_until)
+        link.busy_until = begins + size / bytes_per_s
+        delay_s = self._delay(link)
+        if bytes_per_s < inf:
+            for part in range(RECORD_BYTES, size, RECORD_BYTES):
+                self._timeline.at(begins + part / bytes_per_s + delay_s, partial(self._arrive_part, link, link.number))
+        return link.busy_until + delay_s
+
+    def _arrive_part(self, link: Link, number: int) -> None:
+        if link.number == number and link.target_up and link.queue and not self._is_cut(link):
+            self._processes[link.target].part_arrived(link.source)
 
     def _delay(self, link: Link) -> float:
         conditions = self.routes.get((link.source, link.target), self.conditions)
@@ -238,6 +257,7 @@ class Network:
         link.queue.clear()
         link.expected = link.watched = False
         link.size = 0
+        link.busy_until = 0.0
         self._repeat(link, self.conditions.duplicate)
         link.target_up = True
         target.link_changed(link.source, incoming=True)

@@ -365,6 +365,16 @@ class Process:
     def frame_arrived(self, sender: str, frame: bytes) -> None:
         self.post(partial(self._receive, sender, frame))
 
+    def part_arrived(self, sender: str) -> None:
+        self.post(partial(self._receive_part, sender))
+
+    def _receive_part(self, sender: str) -> None:
+        assert self.node is not None
+        transport = self.node.core.transport
+        if sender in transport.peers:
+            transport.receive_part(transport.peers[sender])
+            self._network.collect(self)
+
     def _receive(self, sender: str, frame: bytes) -> None:
         assert self.node is not None
         if sender not in self.node.core.transport.peers:

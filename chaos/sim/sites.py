@@ -8,6 +8,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 from functools import partial
+from math import inf
 from pathlib import Path
 from typing import Any, Final
 
@@ -43,6 +44,7 @@ class Sites:
         self.checks = Checks()
         self.network = Network(self.timeline, random.Random(f"{seed}/network"))
         self.write_every_s = 0.1
+        self.write_bytes = 0  # commands are padded to this size
         self.latencies_s: list[float] = []  # of the acknowledged writes
         self.errors: list[ConsensusError] = []
         self.acknowledged_sent_at = self.timeline.now  # when the newest acknowledged write was sent
@@ -83,9 +85,9 @@ class Sites:
         self._write()
         self.await_commits(20.0, "the new cluster did not commit")
 
-    def set_round_trip(self, first: str, second: str, seconds: float) -> None:
-        self.network.routes[first, second] = Conditions(seconds / 2)
-        self.network.routes[second, first] = Conditions(seconds / 2)
+    def set_round_trip(self, first: str, second: str, seconds: float, bytes_per_s: float = inf) -> None:
+        self.network.routes[first, second] = Conditions(seconds / 2, bytes_per_s=bytes_per_s)
+        self.network.routes[second, first] = Conditions(seconds / 2, bytes_per_s=bytes_per_s)
 
     def run(self, seconds: float) -> None:
         self.timeline.run_until(self.timeline.now + seconds)
@@ -125,7 +127,7 @@ class Sites:
     def _propose(self, process: Process) -> None:
         assert process.node is not None
         self._written += 1
-        command = b"%d" % self._written
+        command = (b"%d" % self._written).ljust(self.write_bytes)
         done = partial(self._done, process.name, command, self.timeline.now)
         try:
             refusal = process.node.core.health.backpressure() or process.node.core.admission.refusal()

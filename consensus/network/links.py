@@ -446,6 +446,8 @@ class Links:
                 self.on_reading(False)
                 raise
             if total:
+                if buffer:
+                    self._transport.receive_part(peer)
                 self._arrived()
             self.on_reading(False)
             if not count or sock.fileno() < 0:  # closed by the peer, or by a membership change here

@@ -2,8 +2,8 @@
 
     offer → receiving at an offset → chunks … → complete → the member restarts from it → catching up → done
 
-The file is sent unchanged, in chunks of `CHUNK_BYTES`, at most `WINDOW_BYTES` ahead of what the member has written. A
-chunk is queued only while the outbox is nearly empty, so Raft messages never wait behind more than one chunk. The offer
+The file is sent unchanged, in chunks of up to `CHUNK_BYTES`, at most `WINDOW_BYTES` ahead of what the member has
+written. On a thin link, `send_window` keeps the chunks small and few, so that heartbeats arrive in time. The offer
 also resumes a transfer: it is repeated after a reconnect or a period without responses, and the response gives the
 offset to continue from.
 
@@ -285,9 +285,12 @@ class SnapshotSender:
             return
         if out.sent - out.held >= WINDOW_BYTES or out.peer.outbox.size >= CHUNK_BYTES or not out.peer.outgoing:
             return
+        size = min(CHUNK_BYTES, out.peer.window.room(self._now()))
+        if not size:
+            return
         out.reading = offer = out.offers
         offset = out.sent
-        self._jobs.add(lambda: reader.read(offset, CHUNK_BYTES), lambda data: self._read(out, offer, offset, data))
+        self._jobs.add(lambda: reader.read(offset, size), lambda data: self._read(out, offer, offset, data))
 
     def _read(self, out: _Outgoing, offer: int, offset: int, data: bytes | StorageError) -> None:
         if self._outgoing.get(out.peer.member.name) is not out or out.offers != offer:

@@ -1,6 +1,7 @@
 """A running cluster on a virtual clock, with the shipped timeouts."""
 
 from itertools import combinations
+from math import inf
 
 from chaos.sim.sites import Sites
 
@@ -23,9 +24,9 @@ class Cluster(Sites):
         for pair in combinations(self.processes, 2):
             self.set_round_trip(*pair, round_trip_s)
 
-    def move_away(self, name, round_trip_s):
+    def move_away(self, name, round_trip_s, bytes_per_s=inf):
         for other in self.processes.keys() - {name}:
-            self.set_round_trip(name, other, round_trip_s)
+            self.set_round_trip(name, other, round_trip_s, bytes_per_s)
 
     def measure(self, seconds):
         self.latencies_s.clear()

@@ -1,0 +1,80 @@
+"""A follower catches up over a link that carries 50 kB/s and twice the log's growth, and causes no election."""
+
+import pytest
+
+from chaos.sim.clock import snapshot_chunks
+
+pytestmark = pytest.mark.integration
+
+RATE = 50_000
+BACKLOG = 300_000
+CATCH_UP_S = BACKLOG / (0.75 * RATE - RATE / 2)  # the log grows at half the rate, and a quarter may go unused
+SHORT_LOG = {"snapshot_entries": 20, "log_entries_kept": 0}
+
+
+@pytest.fixture(autouse=True)
+def real_chunks(start):
+    with snapshot_chunks():
+        yield
+
+
+def return_behind(cluster, entry_bytes, round_trip_s, backlog=BACKLOG, rate=RATE):
+    """Restart a follower that has missed `backlog` bytes, behind a thin link. Return its process."""
+    far = cluster.processes[cluster.others[0]]
+    far.kill()
+    cluster.write_bytes = entry_bytes
+    cluster.write_every_s = 0.02
+    goal = cluster.leader().last_index + backlog // entry_bytes
+    while cluster.leader().last_index < goal:
+        cluster.run(0.02)
+    cluster.write_bytes = 2_500
+    cluster.write_every_s = 0.1
+    cluster.move_away(far.name, round_trip_s, rate)
+    far.start()
+    return far
+
+
+def await_catch_up(cluster, far, within_s):
+    deadline = cluster.elapsed_s + within_s
+    while far.node is None or far.node.core.applied_index < cluster.leader().commit_index - 5:
+        assert cluster.elapsed_s < deadline
+        cluster.run(0.1)
+
+
+@pytest.mark.parametrize("round_trip_s", [0.001, 0.2])
+@pytest.mark.parametrize("by_snapshot", [False, True])
+def test_a_follower_catches_up_while_the_log_grows(start, by_snapshot, round_trip_s):
+    cluster = start(**SHORT_LOG if by_snapshot else {})
+    far = return_behind(cluster, 2_500, round_trip_s, BACKLOG // 2 if by_snapshot else BACKLOG)  # snapshots are in hex
+    cluster.measure(2.0)
+    for _ in range(30):
+        cluster.run(0.1)
+        assert far.node.core.status(None).leader == cluster.first
+    await_catch_up(cluster, far, CATCH_UP_S)
+    assert far.installs == by_snapshot
+    assert cluster.errors == [] and cluster.leader().term == cluster.term
+
+
+@pytest.mark.parametrize(("nodes", "entry_bytes"), [(3, 2_500), (3, 60_000), (5, 2_500)])
+def test_the_leader_stays_while_the_majority_waits_for_a_follower(start, nodes, entry_bytes):
+    cluster = start(nodes=nodes)
+    return_behind(cluster, entry_bytes, 0.05)
+    cluster.run(0.5)
+    for name in cluster.others[1 : 1 + nodes // 2]:
+        cluster.processes[name].kill()
+    cluster.await_commits(1.5 * BACKLOG / RATE, "nothing committed")
+    assert cluster.leader().term == cluster.term
+
+
+def test_the_largest_entries_get_through(start):
+    cluster = start()
+    far = return_behind(cluster, 250_000, 0.05)
+    await_catch_up(cluster, far, CATCH_UP_S)
+    assert cluster.leader().term == cluster.term
+
+
+@pytest.mark.parametrize(("round_trip_s", "within_s"), [(0.001, 0.5), (0.1, 2.5)])
+def test_the_window_opens_on_a_wide_link(start, round_trip_s, within_s):
+    cluster = start()
+    far = return_behind(cluster, 50_000, round_trip_s, backlog=5_000_000, rate=10**8)
+    await_catch_up(cluster, far, within_s)
