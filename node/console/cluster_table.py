@@ -11,7 +11,15 @@ from rich.text import Text
 from consensus.ports import BEHIND_MAX
 from node.config.loader import CERTIFICATE_WARN_DAYS
 from node.console.tables import Columns
-from node.observability.cluster_status import NodeView, Overview, PollResult, compilation_status, explain, releases
+from node.observability.cluster_status import (
+    WHOLE,
+    NodeView,
+    Overview,
+    PollResult,
+    compilation_status,
+    explain,
+    releases,
+)
 from node.observability.distances import round_trips, slowdowns
 
 HASH_DIGITS: Final = 12
@@ -30,7 +38,8 @@ def live_panel(overview: Overview, dead: Mapping[str, str], below: Sequence[str]
 
     `dead` maps the names of stopped nodes to the messages to show for them. The lines in `below` are appended.
     """
-    facts = (round_trips(overview), releases(overview), *compilation_status(overview))
+    whole = WHOLE if overview.is_whole else ""
+    facts = (whole, round_trips(overview), releases(overview), *compilation_status(overview))
     about = [Text(line, style="dim") for line in facts if line]
     return Group(cluster_table(overview), *_problems(overview, dead), _verdict(overview), *about, *map(Text, below))
 

@@ -32,6 +32,7 @@ from storage.release import release_order
 RESPONSE_BYTES_MAX: Final = 1_048_576
 INDEXES_REMEMBERED_MAX: Final = 4_096
 _NO_ANSWER: Final = "no answer within"
+WHOLE: Final = "every voter is in sync"  # the runbooks wait for these words
 
 
 class MemberView(msgspec.Struct, frozen=True, kw_only=True):
@@ -187,6 +188,15 @@ class Overview:
     def can_commit(self) -> bool:
         leader = self.leader
         return leader is not None and (leader.can_commit or leader.sheds)
+
+    @property
+    def is_whole(self) -> bool:
+        """True if the cluster commits, and the leader counts every voter."""
+        leader = self.leader
+        if leader is None or not self.can_commit or self.member_faults:
+            return False
+        counted = leader.reachable if leader.in_sync is None else leader.in_sync
+        return counted == sum(member.voter for member in leader.members)
 
     @property
     def non_members(self) -> set[str]:

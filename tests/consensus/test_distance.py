@@ -275,3 +275,18 @@ def test_links_of_the_first_protocol_carry_no_reports_and_still_commit(start):
         cluster.core(cluster.others[0]).ask_leader_to_transfer(None, b"")
     cluster.processes[cluster.first].kill()
     cluster.await_commits(10.0, "nothing committed")
+
+
+@pytest.mark.parametrize("lost", range(3))
+def test_five_nodes_in_three_sites_survive_the_loss_of_any_site(start, lost):
+    cluster = start(nodes=5)
+    names = [cluster.first, *cluster.others]
+    sites = (names[:2], names[2:4], names[4:])
+    cluster.spread(0.06)
+    for pair in sites[:2]:
+        cluster.set_round_trip(*pair, 0.001)
+    cluster.measure(2.0)
+    assert 0.06 < median(cluster.latencies_s) < 0.08
+    for name in sites[lost]:
+        cluster.processes[name].power_off(None)
+    cluster.await_commits(2.0, "nothing committed")

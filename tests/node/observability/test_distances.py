@@ -5,6 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from node.observability.cluster_status import MemberView, NodeView, Overview, PollResult, explain
 from node.observability.distances import round_trips, slowdowns
@@ -83,3 +84,15 @@ def test_a_leader_that_has_moved_is_not_called_missing():
 
 def test_a_leader_that_its_followers_cannot_reach_either_is_not_called_busy():
     assert "follow n1, but cannot reach its API either" in explain(overview(absent="n1", leaders_api_closed=True))
+
+
+@pytest.mark.parametrize(
+    ("voters", "reachable", "in_sync", "is_whole"),
+    [(3, 3, 3, True), (3, 3, 2, False), (5, 5, 5, True), (5, 4, 4, False), (5, 5, 4, False)],
+)
+def test_a_cluster_is_whole_only_with_every_voter_in_sync(voters, reachable, in_sync, is_whole):
+    leader = overview(reachable=reachable, in_sync=in_sync).results[0]
+    members = [replace(leader.view.members[0], name=f"n{n}", voter=n <= voters) for n in range(1, 7)]
+    view = replace(leader.view, members=tuple(members))
+    assert Overview((PollResult(leader.node, view),)).is_whole is is_whole
+    assert not Overview((PollResult(leader.node, replace(view, can_commit=False)),)).is_whole
