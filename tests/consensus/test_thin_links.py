@@ -3,6 +3,7 @@
 import pytest
 
 from chaos.sim.clock import snapshot_chunks
+from chaos.sim.sites import WRITE_TIMEOUT_S
 
 pytestmark = pytest.mark.integration
 
@@ -62,7 +63,8 @@ def test_the_leader_stays_while_the_majority_waits_for_a_follower(start, nodes, 
     cluster.run(0.5)
     for name in cluster.others[1 : 1 + nodes // 2]:
         cluster.processes[name].kill()
-    cluster.await_commits(1.5 * BACKLOG / RATE, "nothing committed")
+    queued = WRITE_TIMEOUT_S * RATE / 2  # these commands go first
+    cluster.await_commits((BACKLOG + queued) / (0.75 * RATE), "nothing committed")
     assert cluster.leader().term == cluster.term
 
 

@@ -43,6 +43,7 @@ class Recorded:
         self.peers = {peer.member.name: peer for peer in peers}
         self.changes: list[dict[str, bool]] = []
         self.frames: list[bytes] = []
+        self.parts = 0
         self.peer_set = self
 
     def card(self, _other: str) -> None:
@@ -56,6 +57,9 @@ class Recorded:
 
     def receive(self, _peer: Peer, frame: bytes) -> None:
         self.frames.append(frame)
+
+    def receive_part(self, _peer: Peer) -> None:
+        self.parts += 1
 
     def link_changed(self, _peer: Peer, *, protocol: int = protocols.PLAIN, **change: bool) -> None:
         assert protocol == protocols.PLAIN
@@ -221,6 +225,7 @@ async def test_a_partial_frame_is_never_delivered(tmp_path: Path) -> None:
             await trio.testing.wait_all_tasks_blocked()
             caller.close()
         assert transport.frames == [frame[wire.LENGTH.size :]] * (2 if kept == len(frame) else 1)
+    assert transport.parts == len(frame) - 1, "each part counts as contact"
     assert side.refusals.counts == {}, "a link that ends in the middle of a frame was cut: nobody did anything wrong"
 
 
