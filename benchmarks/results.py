@@ -92,6 +92,7 @@ class Results:
             *self._headline(),
             *section("Overload", self._rows(OVERLOAD), _ALONE, _OVERLOAD),
             *self._users(),
+            *section("Reconnecting after a failover", self._all("reconnect"), _ALL, _RECONNECT),
             *self._whole_market(),
             *self._hour(),
             *section("Worker processes", self._workers(), ("", *_WORKER_KINDS), _WORKERS),
@@ -246,6 +247,7 @@ _OVERLOAD: Final = (
     "Fifty sockets send orders that do not trade. Before and after the overload, they wait for responses. During it, "
     "they do not, and the leader is killed halfway through."
 )
+_RECONNECT: Final = "Each user logs in with a token. Times count from the kill of the leader."
 _USERS: Final = (
     "Each user has a socket without TLS, sends single orders at random times, and subscribes to the one order book. "
     "etcd gets puts of one key that all its connections watch, also at random times, so their number varies by a few "

@@ -57,6 +57,22 @@ def _sizes(most: int) -> tuple[int, ...]:
     return FEW, most // 10, most * 3 // 10, most
 
 
+def _causes(loads: dict[tuple[int, int, bool], list[Phase]]) -> str:
+    """Say at which loads orders failed or sockets were lost, and how."""
+    notes = []
+    for (users, rate, _), phases in loads.items():
+        counts = {
+            "shed as overload": sum(phase.shed for phase in phases),
+            "otherwise rejected": sum(phase.failed - phase.shed - phase.unanswered for phase in phases),
+            "unanswered": sum(phase.unanswered for phase in phases),
+            "sockets lost": sum(phase.closed for phase in phases),
+        }
+        causes = ", ".join(f"{count:,} {cause}" for cause, count in counts.items() if count)
+        if causes:
+            notes.append(f"{users:,} users at {rate:,} orders per second: {causes}")
+    return "; ".join(notes)
+
+
 async def latency(client: Path, build: Build, most: int, rounds: int, seconds: float) -> list[Figure]:
     some = most // 10
     before = {FEW: (HIGH, False), some: (LOW, False), most: (HIGH, True)}  # the loads besides those of the plot
@@ -81,9 +97,10 @@ async def latency(client: Path, build: Build, most: int, rounds: int, seconds: f
             Figure(f"{name}: fewest updates", median(one.updates_per_s for one in phases), "1/s", *updates),
         ]
     every = [one for phases in found.values() for one in phases]
+    failures = sum(one.failed + one.closed for one in every)
     return [
         *figures,
-        Figure("failed orders and lost sockets", sum(one.failed + one.closed for one in every), "", 0, 0, True),
+        Figure("failed orders and lost sockets", failures, "", 0, 0, True, _causes(found)),
         Figure("elections", elections, "", 0, 0, True),
         Figure("the client's highest load", max(one.client_cores for one in every), "cores"),
         *(plot.point("qaexchange", users, _median_ms(found[users, LOW, True])) for users in _sizes(most)),

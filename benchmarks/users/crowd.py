@@ -27,6 +27,8 @@ class Phase(msgspec.Struct):
     p99_ms: float | None
     sent: int
     failed: int
+    shed: int  # those of the failed that got OVERLOADED
+    unanswered: int  # those of the failed that got no response
     closed: int
     updates_per_s: float  # of the subscriber that got the fewest
     client_cores: float

@@ -32,7 +32,7 @@ typedef struct {
 } User;
 
 static User *users;
-static int count, is_etcd, poller, opening, closed, succeeded, failed;
+static int count, is_etcd, poller, opening, closed, succeeded, failed, shed;
 static double *latencies, start = INFINITY, end;
 
 static double now(void) {
@@ -69,6 +69,15 @@ static int has(const byte *body, int size, const char *text) {
     return memmem(body, size < 64 ? size : 64, text, strlen(text)) != NULL;
 }
 
+/* Count the orders that admission control sheds, and print the first other rejection of a phase. */
+static void ws_answered(User *user, const byte *body, int size) {
+    int failed_before = failed;
+    answered(user, user->answered++, has(body, size, "\"success\":true"));
+    if (failed == failed_before) return;
+    if (memmem(body, size, "OVERLOADED", strlen("OVERLOADED"))) shed++;
+    else if (failed == shed + 1) warnx("rejected: %.*s", size, body);
+}
+
 /* Handle the first frame of the input. Return its size, or 0 if it is incomplete. */
 static int ws_read(User *user, byte *input, int available) {
     if (!user->is_open) {
@@ -82,7 +91,7 @@ static int ws_read(User *user, byte *input, int available) {
     byte *body = input + head;
     if ((input[0] & 15) == WS_PING) ws_send(user, WS_PONG, body, size);
     else if (has(body, size, "orderbook")) updated(user);
-    else if (has(body, size, "order_response")) answered(user, user->answered++, has(body, size, "\"success\":true"));
+    else if (has(body, size, "order_response")) ws_answered(user, body, size);
     else if (has(body, size, "\"success\":true")) opening--;
     else if (has(body, size, "\"success\":false")) errx(1, "refused: %.*s", size, body);
     return head + size;
@@ -208,7 +217,7 @@ static void print_percentile(int percent, int sent) {
 }
 
 static void run_phase(double rate, double seconds) {
-    int sent = succeeded = failed = 0;
+    int sent = succeeded = failed = shed = 0;
     unsigned fewest = -1;
     double cpu = clock(), began = now();
     latencies = realloc(latencies, sizeof(double) * (2 * rate * seconds + 1000));
@@ -231,6 +240,7 @@ static void run_phase(double rate, double seconds) {
     printf("{");
     print_percentile(50, sent);
     print_percentile(99, sent);
+    printf("\"shed\": %d, \"unanswered\": %d, ", shed, sent - succeeded - failed);
     printf("\"sent\": %d, \"failed\": %d, \"closed\": %d, \"updates_per_s\": %.2f, \"client_cores\": %.2f}\n",
         sent, sent - succeeded, closed, fewest / seconds, (clock() - cpu) / CLOCKS_PER_SEC / (now() - began));
 }
