@@ -109,3 +109,4 @@ class ApiContext:
     count_connection: Callable[[bool], None] = field(default=lambda _is_full: None)
     # Returns the terms that `cluster.toml` gives the new months of EXCHANGE.product, or None if it lists none.
     configured_terms: Callable[[str], Terms | None] = field(default=lambda _product_id: None)
+    password_threads: int = 1  # passwords that may be hashed at once

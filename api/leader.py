@@ -67,7 +67,7 @@ class Leadership:
 
     def url(self, node: str) -> str | None:
         """Return the API URL of a cluster member."""
-        for member in self._replica.status().members:
+        for member in self._replica.members():
             if member.name == node:
                 return member.api_url
         return None

@@ -16,6 +16,7 @@ from consensus.ports import (
     Changed,
     Durations,
     LoggedEntry,
+    Member,
     MemberChange,
     ReadBasis,
     Receipt,
@@ -67,6 +68,8 @@ class ReplicaPort(Protocol):
     async def change_members(self, change: MemberChange, *, timeout_s: float = 5.0) -> Changed: ...
 
     def status(self) -> ReplicaStatus: ...
+
+    def members(self) -> tuple[Member, ...]: ...
 
     def timings(self) -> Timings | None: ...
 

@@ -43,7 +43,7 @@ from api.limits.defaults import (
     UPLOADS_MAX,
 )
 from api.limits.listener import PacedListener
-from api.limits.pacing import pace
+from api.limits.pacing import pace, pace_new
 from api.limits.rate import Rates
 from api.monitoring.elections import Elections, silence_s
 from api.queries.all_accounts import AccountScanner
@@ -118,7 +118,7 @@ def services_for(context: ApiContext) -> Services:
         tokens,
         factor_roles,
         Names(context.machine),
-        Passwords(context.settings.password_cost, context.random_bytes),
+        Passwords(context.settings.password_cost, context.random_bytes, threads=context.password_threads),
         UnknownUsers(context.random_bytes),
         AttemptLimiter(),
         leadership,
@@ -304,7 +304,10 @@ class ApiServer:
         return await self._detector.read(stream, left) if left else b""
 
     async def _serve_socket(self, stream: ClientStream, address: str, path: str, head: bytes) -> None:
-        await pace()
+        if isinstance(stream, trio.SocketStream):
+            await pace_new()
+        else:
+            await pace()  # it began with its TLS handshake
         if head.find(END_OF_HEAD, 0, HEAD_BYTES_MAX) < 0 and len(head) > HEAD_BYTES_MAX:
             await send_error(stream, head_too_large())
         elif not await self._serve_in_worker(stream, address, path, head):

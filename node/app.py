@@ -45,7 +45,7 @@ from api.supervisor import Supervisor
 from consensus.errors import ConsensusError, Fatal
 from consensus.ports import Member, Role
 from consensus.replica import ReplicaConfig
-from node import api_worker, mail
+from node import api_worker, cores, mail
 from node.backup import log_shipping
 from node.backup.identity import exchange_of
 from node.backup.scheduler import BackupScheduler
@@ -410,6 +410,7 @@ class Node:
             disk=lambda: self._disk.now,
             scheduled_backups=lambda: self._backup_scheduler.now,
             workers=api_worker.count(config, name),
+            password_threads=cores.password_threads(config, name, api_worker.count(config, name)),
             worker_command=api_worker.command(config, name),
             ctp_port=partial(ctp_port.announced, config.data_dir),
             begun=self._is_bootstrapped,

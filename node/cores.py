@@ -1,7 +1,4 @@
-"""Detection of the CPU cores available to a node and to its helper processes.
-
-Nodes do not use this module. It stays because releases 0.9.0 and 0.10.0 published its names.
-"""
+"""Detection of the CPU cores available to a node and to its helper processes."""
 
 from __future__ import annotations
 
@@ -15,6 +12,7 @@ if TYPE_CHECKING:
     from node.config.loader import ClusterConfig
 
 RESERVED_CORES: Final = 2  # reserved for the matching thread and the threads that sync the log and write history
+PASSWORD_THREADS_MAX: Final = 8
 CPU_QUOTA: Final = Path("/sys/fs/cgroup/cpu.max")  # https://docs.kernel.org/admin-guide/cgroup-v2.html
 MEMBERSHIP: Final = Path("/proc/self/cgroup")
 
@@ -28,6 +26,17 @@ def spare(config: ClusterConfig, name: str, cores: int | None = None) -> int:
     here = sum(node.api.host == host for node in config.nodes)
     cores = available() if cores is None else cores
     return max(0, cores // here - RESERVED_CORES)
+
+
+def password_threads(config: ClusterConfig, name: str, workers: int) -> int:
+    """Return how many passwords a node with that many API workers may hash at once.
+
+    Only the leader checks passwords, so it may use the spare cores of all nodes on its machine.
+    """
+    host = config.node(name).api.host
+    followers = sum(node.api.host == host for node in config.nodes) - 1
+    unused = available() - RESERVED_CORES - followers - workers
+    return max(1, min(PASSWORD_THREADS_MAX, unused))
 
 
 def available(quota_file: Path = CPU_QUOTA, membership: Path = MEMBERSHIP) -> int:

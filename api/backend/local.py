@@ -274,8 +274,8 @@ class LocalBackend:
         await self._context.prepare_quotes(*operation.instrument_ids)
 
     async def _admit(self, operation: backend_queries.Admit) -> None:
-        await self._context.replica.read_now()
-        await pace()
+        if await self._context.replica.read_now() == "barrier":  # which releases all that waited for it at once
+            await pace()
         if not self._is_good(operation.caller):
             raise Unauthenticated(code=TOKEN_REVOKED)
 

@@ -31,7 +31,7 @@ from api.fix.session import Session
 from api.http.tls import ClientStream, receive_in_turn
 from api.identity.permissions import P, any_of
 from api.limits import files
-from api.limits.pacing import pace
+from api.limits.pacing import pace_new
 from api.services import Services
 from api.sockets.connection import CLOSE_GRACE_S, RECEIVE_BYTES
 from api.sockets.outbox import OUTBOX_BYTES_MAX, Outbox
@@ -155,7 +155,7 @@ class Connection:
         except (EOFError, UnreadableStream, trio.TooSlowError, trio.BrokenResourceError, trio.ClosedResourceError):
             return
         await self._services.leadership.known()
-        await pace()
+        await pace_new()
         if not bodies or not self._services.leadership.leads or (message := parse(bodies[0]))["35"] != "A":
             return
         if self._services.rates.address_requests.of(self._address).take():

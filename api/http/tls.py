@@ -10,6 +10,7 @@ import socket
 import ssl
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
+from itertools import chain, repeat
 from typing import Final
 
 import trio
@@ -17,7 +18,7 @@ import trio
 from api.errors import Malformed
 from api.http.unavailable import send_error
 from api.limits.defaults import HANDSHAKE_TIMEOUT_S, HANDSHAKES_MAX
-from api.limits.pacing import pace, readable
+from api.limits.pacing import pace, pace_new, readable
 from consensus.network import system
 from consensus.network.handshake import WOULD_BLOCK, HandshakeSlots
 from consensus.network.system import read_socket, write_socket
@@ -144,7 +145,8 @@ class Handshakes:
             with self.place():
                 first = await stream.socket.recv(1, socket.MSG_PEEK)
                 if first == _HANDSHAKE:
-                    return await TlsStream.over(stream, self.context, pace=pace)
+                    steps = chain([pace_new], repeat(pace))
+                    return await TlsStream.over(stream, self.context, pace=lambda: next(steps)())
                 if first:
                     await send_error(stream, Malformed(_PLAIN))
         except (OSError, trio.ClosedResourceError, trio.TooSlowError):

@@ -116,17 +116,18 @@ def _keys(requester: Requester) -> tuple[str, str]:
 
 
 class HashQueue:
-    """The queue for password hashing. It runs one job at a time, by priority class, and round-robin within a class."""
+    """The queue for password hashing. It runs `threads` jobs at a time, by priority class and then round-robin."""
 
-    def __init__(self) -> None:
-        self._taken = False
+    def __init__(self, threads: int = 1) -> None:
+        self._free = threads
         self._rounds = [_RoundRobin() for _ in Priority]
 
     @asynccontextmanager
     async def turn(self, requester: Requester) -> AsyncIterator[None]:
         own = self._rounds[requester.priority]
         granted = own.join(requester)
-        if not self._taken:
+        if self._free:
+            self._free -= 1
             self._hand_over()
         try:
             await granted.wait()
@@ -138,7 +139,7 @@ class HashQueue:
                 own.leave(granted)
 
     def _hand_over(self) -> None:
-        self._taken = True
+        """Give a thread to the next job, or free it."""
         for number, one in enumerate(self._rounds):
             others_wait = any(later.waiting for later in self._rounds[number + 1 :])
             if one.waiting and not (others_wait and one.in_a_row >= CONSECUTIVE_MAX):
@@ -146,4 +147,4 @@ class HashQueue:
                 one.call()
                 return
             one.in_a_row = 0
-        self._taken = False
+        self._free += 1

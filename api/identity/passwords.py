@@ -1,4 +1,4 @@
-"""Password hashing with bcrypt, one hash at a time in a worker thread.
+"""Password hashing with bcrypt, in worker threads.
 
 A hash takes 0.4 s of a core at cost 12, and a node may have only two cores. The queue is bounded and fair to users and
 addresses (`api.identity.hash_queue`), and jobs of disconnected clients are dropped (`api.cancellation`).
@@ -36,15 +36,21 @@ KNOWN_MAX: Final = 10_000
 
 class Passwords:
     def __init__(
-        self, cost: int, random_bytes: Callable[[int], bytes], now_s: Callable[[], float] = time.monotonic
+        self,
+        cost: int,
+        random_bytes: Callable[[int], bytes],
+        now_s: Callable[[], float] = time.monotonic,
+        *,
+        threads: int = 1,
     ) -> None:
         self._cost = cost
         self._dummy_hash = (
             f"$2b${cost:02}$" + "." * 53
         )  # a well-formed hash that matches no password, for unknown users
-        self._hashing = HashQueue()
+        self._hashing = HashQueue(threads)
+        self._threads = threads
         self._waiting: dict[trio.CancelScope, Requester] = {}  # jobs waiting for a lock or a hash, oldest first
-        self._served: trio.CancelScope | None = None  # the job being hashed
+        self._served: set[trio.CancelScope] = set()  # the jobs being hashed
         self._turns: WeakValueDictionary[str, trio.Lock] = (
             WeakValueDictionary()
         )  # one lock per failure counter, while it is in use
@@ -105,7 +111,7 @@ class Passwords:
     async def _run(self, requester: Requester, work: Callable[..., Any], *args: bytes) -> Any:
         async def in_turn() -> Any:
             async with self._hashing.turn(requester):
-                self._served = slot
+                self._served.add(slot)
                 with trio.CancelScope(shield=True):  # a thread cannot be cancelled, so keep its result
                     return await trio.to_thread.run_sync(work, *args)
 
@@ -129,13 +135,14 @@ class Passwords:
                 raise self._overloaded()
         finally:
             self._waiting.pop(slot, None)
+            self._served.discard(slot)
 
     def _make_room(self) -> None:
         unauthenticated = [slot for slot, one in self._waiting.items() if one.priority is Priority.UNAUTHENTICATED]
         if len(unauthenticated) <= UNAUTHENTICATED_MAX and self.waiting <= WAITING_MAX:
             return
         too_many = unauthenticated if len(unauthenticated) > UNAUTHENTICATED_MAX else self._waiting
-        slots = [slot for slot in too_many if slot is not self._served]
+        slots = [slot for slot in too_many if slot not in self._served]
         lost = slots[choose_eviction([self._waiting[slot] for slot in slots])]
         del self._waiting[lost]
         lost.cancel()
@@ -145,7 +152,7 @@ class Passwords:
             OVERLOADED,
             f"the node is busy: {self.waiting} logins and registrations are waiting",
             retry="after_ms",
-            retry_after_ms=self.waiting * HASH_MS,
+            retry_after_ms=self.waiting * HASH_MS // self._threads,
         )
 
     def _knows(self, password_hash: str, data: bytes) -> bool:

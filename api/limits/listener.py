@@ -17,13 +17,16 @@ from typing import Final
 import trio
 
 from api.limits import files
-from api.limits.pacing import PACED_MAX, pace
+from api.limits.pacing import PACED_MAX, has_backlog, pace
 from consensus.network.system import is_abandoned
 
 log = logging.getLogger(__name__)
 
 WAITING_MAX: Final = 16_384  # beyond this, the oldest connection is closed
 TAKEN_MAX: Final = 512  # from the kernel in one pass
+# A node that takes this long for one step of its opening connections begins fewer, or all would time out together.
+SLOW_TURN_S: Final = 0.5
+SLOW_TURN_MAX: Final = 4
 _EXHAUSTED: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 _EXHAUSTED_PAUSE_S: Final = 0.1
 _REMINDER_S: Final = 60.0
@@ -47,11 +50,13 @@ class PacedListener(trio.abc.Listener[trio.SocketStream]):
             self._left_in_turn -= 1
             self._drop_abandoned(-1)
             return _noted(_stream(waiting.pop()))
+        asked_at = trio.current_time()
         await pace()
+        is_slow = trio.current_time() - asked_at > SLOW_TURN_S
         self._drop_abandoned(0)
         oldest = _stream(waiting.popleft()) if waiting else await self._accept_when_possible()
         self._take_from_kernel()
-        self._left_in_turn = PACED_MAX - 1
+        self._left_in_turn = (SLOW_TURN_MAX if is_slow or has_backlog() else PACED_MAX) - 1
         return _noted(oldest)
 
     async def _accept_when_possible(self) -> trio.SocketStream:

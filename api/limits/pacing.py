@@ -27,6 +27,7 @@ DIRECT_MAX: Final = 128  # sockets that `readable` leaves to trio, which is fast
 @dataclass(slots=True)
 class _Loop:
     gate: trio.Semaphore = field(default_factory=lambda: trio.Semaphore(PACED_MAX))
+    entrance: trio.Semaphore = field(default_factory=lambda: trio.Semaphore(PACED_MAX))
     open_until: float = -inf
     direct: int = 0
     deferred: deque[Callable[[], None]] = field(default_factory=deque)
@@ -51,6 +52,21 @@ async def pace() -> None:
             await trio.lowlevel.checkpoint()
             if loop.open_until == until:  # this task is the first in a new pass
                 loop.open_until = trio.current_time() + PACED_S
+
+
+async def pace_new() -> None:
+    """Wait until the calling task may do the first costly step of opening its connection.
+
+    Only a few such tasks queue with those that have begun. Otherwise all connections of a rush would take each step
+    together, and none would be ready much before the last.
+    """
+    async with _current().entrance:
+        await pace()
+
+
+def has_backlog() -> bool:
+    """Return True if accepted connections wait to begin."""
+    return _current().entrance.statistics().tasks_waiting > PACED_MAX
 
 
 def defer(close: Callable[[], None]) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from api.workers.backpressure import Backpressure
 from api.workers.protocol import NodeStatus
-from consensus.ports import ReplicaStatus, Role
+from consensus.ports import Member, ReplicaStatus, Role
 
 RoleListener = Callable[[Role, str | None, int], None]
 
@@ -39,6 +39,9 @@ class Replica:
 
     def status(self) -> ReplicaStatus:
         return self._status
+
+    def members(self) -> tuple[Member, ...]:
+        return self._status.members
 
     def add_role_listener(self, listener: RoleListener) -> None:
         self._listeners.append(listener)

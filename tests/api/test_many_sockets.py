@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import gc
+import json
 import os
 import resource
 import socket
@@ -25,6 +26,7 @@ from api.limits.pacing import DIRECT_MAX, PACED_MAX, PACED_S, pace
 from api.server import services_for
 from api.sockets.direct import DirectConnection
 from api.sockets.timers import Timer
+from benchmarks.wire_load import masked
 from node import open_files
 from node.config import default
 from node.config.loader import load_config
@@ -291,3 +293,30 @@ async def test_a_former_leader_ends_its_fix_sessions_a_few_at_a_time_and_takes_n
         assert [await peer.read() for peer in peers] == [None] * len(peers)
         assert max(ended.values()) <= PACED_MAX
         assert not node.machine.orders
+
+
+async def test_the_first_users_of_a_rush_log_in_before_most_have_begun(node):
+    count = 400
+    head = (
+        b"GET /ws HTTP/1.1\r\nHost: n1\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+        b"Sec-WebSocket-Key: MDEyMzQ1Njc4OWFiY2RlZg==\r\nSec-WebSocket-Version: 13\r\n\r\n"
+    )
+    alice, _ = await node.add_trader("alice")
+    auth = masked(json.dumps({"type": "auth", "token": node.token(alice)}).encode())
+    steps = []
+
+    async def log_in(stream):
+        await stream.send_all(head)
+        assert b" 101 " in await stream.receive_some()
+        steps.append("opened")
+        await stream.send_all(auth)
+        assert b"auth_response" in await stream.receive_some()
+        steps.append("answered")
+
+    async with AsyncExitStack() as stack:
+        streams = [await trio.open_tcp_stream("127.0.0.1", node.port) for _ in range(count)]
+        async with trio.open_nursery() as nursery:
+            for stream in streams:
+                stack.push_async_callback(stream.aclose)
+                nursery.start_soon(log_in, stream)
+    assert steps.index("answered") < 0.75 * count

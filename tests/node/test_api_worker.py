@@ -81,3 +81,12 @@ def test_systemd_or_cgroup_v1_quota_limits_the_cores(tmp_path, monkeypatch, memb
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
     assert cores.available(tmp_path / "cpu.max", tmp_path / "membership") == count
+
+
+@pytest.mark.parametrize(
+    ("hosts", "available", "workers", "threads"),
+    [(THREE_MACHINES, 2, 0, 1), (THREE_MACHINES, 8, 2, 4), (ONE_MACHINE, 8, 0, 4), (THREE_MACHINES, 64, 0, 8)],
+)
+def test_passwords_are_hashed_on_spare_cores(monkeypatch, hosts, available, workers, threads):
+    monkeypatch.setattr(cores, "available", lambda: available)
+    assert cores.password_threads(configured(hosts, ""), "n0", workers) == threads

@@ -4,6 +4,8 @@
 
 from __future__ import annotations
 
+import random
+import threading
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
@@ -223,3 +225,38 @@ async def test_a_cancelled_job_passes_on_its_turn() -> None:
                 await trio.testing.wait_all_tasks_blocked()
             leaving.cancel()
     assert served == ["stays"]
+
+
+@pytest.mark.parametrize("threads", [1, 3])
+async def test_cancelled_jobs_neither_lose_nor_add_a_thread(autojump_clock, threads):
+    queue = HashQueue(threads)
+    rng = random.Random(threads)
+    running = set()
+
+    async def job(name, counts):
+        with trio.move_on_after(rng.randint(0, 12)):
+            async with queue.turn(Requester(rng.choice(list(Priority)), name, "here")):
+                running.add(name)
+                counts.append(len(running))
+                try:
+                    await trio.sleep(1)
+                finally:
+                    running.remove(name)
+
+    for _ in range(5):
+        counts = []
+        async with trio.open_nursery() as nursery:
+            for number in range(40):
+                nursery.start_soon(job, str(number), counts)
+        assert max(counts) == threads
+
+
+async def test_passwords_are_checked_in_several_threads_at_once(monkeypatch):
+    together = threading.Barrier(3, timeout=30)
+    places = []
+    monkeypatch.setattr(passwords.bcrypt, "checkpw", lambda *_: places.append(together.wait()))
+    checker = passwords.Passwords(4, bytes, threads=3)
+    async with trio.open_nursery() as nursery:
+        for name in "abc":
+            nursery.start_soon(checker.matches, PASSWORD, None, Requester(Priority.KNOWN, name, "here"))
+    assert sorted(places) == [0, 1, 2]

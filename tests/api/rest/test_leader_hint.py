@@ -14,7 +14,9 @@ class DeposedReplica:
     """A replica that was deposed but has not notified its listeners yet."""
 
     role, leader, term = "leader", "n1", 3
-    members = tuple(Member(name, "127.0.0.1", 1, f"http://{name}") for name in ("n1", "n2", "n3"))
+
+    def members(self):
+        return tuple(Member(name, "127.0.0.1", 1, f"http://{name}") for name in ("n1", "n2", "n3"))
 
     def status(self) -> Any:
         return self
