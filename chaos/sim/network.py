@@ -54,10 +54,10 @@ class Link:
     target_up: bool = False
     queue: deque[tuple[float, bytes]] = field(default_factory=deque)  # frames with their arrival times
     size: int = 0  # bytes in the queue
-    busy_until: float = 0.0  # when the bandwidth has sufficed for all frames so far
     expected: bool = False  # an arrival is scheduled
     watched: bool = False
     recent: deque[bytes] = field(default_factory=lambda: deque(maxlen=_RECENT_FRAMES))
+    busy_until: float = 0.0  # when the bandwidth has sufficed for all frames so far
 
 
 class Network:
