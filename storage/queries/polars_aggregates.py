@@ -13,6 +13,8 @@ from storage.queries.literals import TIMES
 from storage.queries.sql_types import COUNT_MAX, INT64_MAX, Base, refusal, type_of
 from storage.schema import Kind
 
+SHORT_FRAME_ROWS: Final = 30
+
 _INTEGER_COLUMNS: Final = frozenset(
     column.name for table in TABLES for column in table.columns if column.kind in (Kind.INT, Kind.TIME, Kind.DAY)
 )
@@ -151,11 +153,24 @@ def _spread(call: Call, function: exp.Expr, value: str) -> str:
     return f"SQRT({variance})" if isinstance(function, _DEVIATIONS) else variance
 
 
-def _moving_variance(call: Call, number: str, is_sample: bool) -> str:
-    """Write a variance in terms of sums. They are around the median, so that their difference keeps its digits."""
+def _squared_deviations(call: Call, number: str) -> str:
+    """Write the sum of the squared distances from the mean of a window's frame.
+
+    As a difference of two sums it loses digits, unless the values are near zero. So they are taken around their median.
+    That needs a nested window, so over groups a short frame is added up row by row instead.
+    """
+    if call.over_groups and call.preceding and int(call.preceding) <= SHORT_FRAME_ROWS and not call.where:
+        mean = call.of("AVG", number)
+        rows = [call._replace(frame="").of("LAG", f"{number}, {back}") for back in range(int(call.preceding) + 1)]
+        return " + ".join(f"COALESCE(POWER({row} - {mean}, 2), 0)" for row in rows)
     centered = number if call.over_groups else f"({number} - MEDIAN({number}) OVER ({call.partition}))"
+    squares = call.of("SUM", f"POWER({centered}, 2)")
+    return f"{squares} - POWER({call.of('SUM', centered)}, 2) / {call.of('COUNT', number)}"
+
+
+def _moving_variance(call: Call, number: str, is_sample: bool) -> str:
     count = call.of("COUNT", number)
-    squares = f"{call.of('SUM', f'POWER({centered}, 2)')} - POWER({call.of('SUM', centered)}, 2) / {count}"
+    squares = _squared_deviations(call, number)
     varies = f"{call.of('MAX', number)} > {call.of('MIN', number)}"
     divisor = f"NULLIF(GREATEST({count} - {int(is_sample)}, 0), 0)"
     return f"(CASE WHEN {varies} THEN GREATEST({squares}, 0) ELSE 0 END / {divisor})"
