@@ -73,9 +73,24 @@ class GivingWay:
             core.raft.step_down()
         elif core.health.uncommitted_s(commit_index) >= STALLED_S + core.round_trip_s:
             better = self._poor_links.better_connected(commit_index, partial(self._is_usable, now))
-            if better is not None:
+            if better is not None and not self._majority_catches_up(now):
                 log.warning("stepping down: nothing commits here, and %s reaches other voters", better.member.name)
                 core.raft.step_down()
+
+    def _majority_catches_up(self, now: float) -> bool:
+        """Return True if commits wait only for followers whose backlog is flowing. An election would interrupt that."""
+        core = self._core
+        commit_index = core.raft.raftCommitIndex
+        if self._journal.durable_index <= commit_index:
+            return False
+        synced = core.peer_set.own_vote
+        catching_up = 0
+        for peer in core.peer_set.voters:
+            if peer.progress.acked > commit_index:
+                synced += 1
+            elif peer.progress.acked < commit_index and now - peer.window.flowed_at < STALLED_S:
+                catching_up += 1
+        return catching_up > 0 and synced + catching_up >= core.peer_set.membership.quorum
 
     def _is_usable(self, now: float, peer: Peer) -> bool:
         """Return True if this leader can get its entries to `peer` in time."""

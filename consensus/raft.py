@@ -259,7 +259,8 @@ class Raft(SyncObj):  # type: ignore[misc]
         next_index = self._SyncObj__raftNextIndex[peer.node]
         if next_index > self._journal.last_index:
             return False
-        return next_index <= self.raftCommitIndex or peer.window.is_overdue(now)
+        is_behind = next_index <= self.raftCommitIndex or peer.window.is_overdue(now)
+        return is_behind and not self._transport.sends_snapshot_to(peer)
 
     def _send_paced(self, peer: Peer, now: float) -> None:
         """Send a follower as many of its missing entries as its window allows (`send_window`)."""

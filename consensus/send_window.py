@@ -11,6 +11,7 @@ in BBR. The window affects only timing.
 from __future__ import annotations
 
 from collections import deque
+from math import inf
 from typing import Final, NamedTuple
 
 from consensus.overload import WindowedMinimum
@@ -37,6 +38,7 @@ class SendWindow:
         self._full_since: float | None = None  # since it was last empty
         self.in_flight = 0
         self.limit = BYTES_MIN
+        self.flowed_at = -inf  # when the link last carried `BYTES_MIN` or more without much delay
         self.is_accepting = False  # the follower's last answer was no rejection
         self.holds_back = False  # more data waits for an answer
 
@@ -66,6 +68,8 @@ class SendWindow:
             return False
         if newest.in_flight >= BYTES_MIN:  # the delay of less says nothing about the bandwidth
             self._resize(newest.in_flight, now - newest.sent_at)
+            if now - newest.sent_at <= 2 * self._allowed_s():
+                self.flowed_at = now
         if not self._frames:
             self._full_since = None
         held_back = self.holds_back

@@ -290,6 +290,10 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
             self._raft.send_soon()  # the answer to that heartbeat shows that the chunk has arrived
         self._wake()
 
+    def sends_snapshot_to(self, peer: Peer) -> bool:
+        """Return True while `peer` gets a snapshot, and therefore no entries."""
+        return self._sending.occupies(peer)
+
     def _encode(self, message: Message, sequence: int = 0) -> bytes:
         return wire.encode(message, self._raft.term, sequence)
 
@@ -670,7 +674,9 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         self._wake()
 
     def _reset_window(self, peer: Peer) -> None:
+        flowed_at = peer.window.flowed_at  # a follower reconnects after it has received a snapshot
         peer.window = SendWindow(peer.round_trip, _QUEUE_SHARE * self._remembered_s)
+        peer.window.flowed_at = flowed_at
 
     def _disconnect(self, peer: Peer) -> None:
         """Disconnect a peer that is being removed."""

@@ -2,7 +2,7 @@
 
 1. If a majority has working disks, and links among them with `GOOD_BYTES_PER_S` and round trips of at most two thirds
    of `election_min_ms`, then commits resume within `RESUME_S`, and go on. The other links and disks may be in any
-   state.
+   state. A member of that majority that was away adds the time to copy what it lacks over a limited link.
 2. If the leader says that the cluster "can lose N more", then commits resume within `RESUME_S` of losing any N voters.
    A slow disk may still count, and then adds the time of `SLOW_SYNCS` syncs.
 
@@ -86,6 +86,7 @@ class _Run:
         self._sites = sites
         self._rng = rng
         self._names = list(sites.processes)
+        self._absent: str | None = None
         self.conditions: list[str] = []
         self.faults: Counter[str] = Counter()
 
@@ -105,7 +106,7 @@ class _Run:
         steady_at = sites.timeline.now + STEADY_S
         if majority:
             otherwise = f"{', '.join(sorted(majority))} have working disks and links, but nothing committed"
-            sites.await_commits(RESUME_S, otherwise)
+            sites.await_commits(RESUME_S + self._copying_s(majority), otherwise)
             while sites.timeline.now < steady_at:
                 sites.await_commits(RESUME_S, otherwise)
         sites.timeline.run_until(steady_at)
@@ -121,9 +122,20 @@ class _Run:
         """Stop a node for so long that it may need a snapshot under the new conditions."""
         process = self._sites.processes[self._rng.choice(self._names)]
         self._record("long absence", process.name)
+        self._absent = process.name
         process.kill()
         self._sites.run(6.0)
         process.start()
+
+    def _copying_s(self, majority: list[str]) -> float:
+        """Return how long the state takes to reach the node that was away, if the majority needs it."""
+        if self._absent is None or self._absent not in majority:
+            return 0.0
+        sites = self._sites
+        state_bytes = 2 * sites.checks.acknowledgements * sites.write_bytes  # a snapshot has the commands in hex
+        routes = [sites.network.routes[name, self._absent] for name in majority if name != self._absent]
+        spare_bytes_per_s = min(route.bytes_per_s for route in routes) / 2  # the log may grow by the other half
+        return state_bytes / spare_bytes_per_s
 
     def _change_conditions(self, majority: list[str]) -> None:
         broken_share = self._rng.choice((0.0, 0.3, 0.8))  # of the links and disks that the majority does not need

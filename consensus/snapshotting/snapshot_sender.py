@@ -58,11 +58,12 @@ class _Outgoing:
     moved: float  # time of the last progress
     offered: float = 0.0
     stage: Stage = "offered"
-    sent: int = 0  # offset of the next chunk to read
+    sent: int = 0  # offset of the next chunk to send
     held: int = 0  # bytes that the member has written
     reader: Reader | None = None
     reading: int | None = None  # offer number of the chunk that is being read
     offers: int = 0
+    unsent: bytes = b""  # read from `sent` on, and waiting for the link
 
     @property
     def index(self) -> int:
@@ -272,6 +273,7 @@ class SnapshotSender:
             )
         if out.stage != "streaming":
             out.stage, out.sent = "streaming", held
+            out.unsent = b""
             # the member may have restarted the file, so its old progress must not widen the window
             out.held = min(out.held, held)
         if held > out.held:
@@ -279,30 +281,40 @@ class SnapshotSender:
         self._read_next(out)
 
     def _read_next(self, out: _Outgoing) -> None:
-        """Read the next snapshot chunk, unless too much is unacknowledged or the peer's send queue is busy."""
+        """Send what was read, and read more, unless too much is unacknowledged or the peer's send queue is busy."""
+        if out.stage == "streaming" and out.peer.outgoing:
+            self._send_unsent(out)
+        if out.unsent:
+            return
         reader = out.reader
         if reader is None or out.stage != "streaming" or out.reading == out.offers or out.sent >= out.snapshot.size:
             return
         if out.sent - out.held >= WINDOW_BYTES or out.peer.outbox.size >= CHUNK_BYTES or not out.peer.outgoing:
             return
-        size = min(CHUNK_BYTES, out.peer.window.room(self._now()))
-        if not size:
-            return
         out.reading = offer = out.offers
         offset = out.sent
-        self._jobs.add(lambda: reader.read(offset, size), lambda data: self._read(out, offer, offset, data))
+        self._jobs.add(lambda: reader.read(offset, CHUNK_BYTES), lambda data: self._read(out, offer, data))
 
-    def _read(self, out: _Outgoing, offer: int, offset: int, data: bytes | StorageError) -> None:
+    def _read(self, out: _Outgoing, offer: int, data: bytes | StorageError) -> None:
         if self._outgoing.get(out.peer.member.name) is not out or out.offers != offer:
             return  # cancelled or offered again; the response to the new offer gives the offset
         out.reading = None
         if isinstance(data, StorageError) or not data:
             self._unreadable(out, str(data) if data else "the file is truncated")
             return
-        number = transfer_id(out.snapshot.digest)
-        self._post(out.peer, {"type": "install_chunk", "number": number, "offset": offset, "data": data}, offer)
-        out.sent += len(data)
+        out.unsent = data
         self._read_next(out)
+
+    def _send_unsent(self, out: _Outgoing) -> None:
+        number = transfer_id(out.snapshot.digest)
+        while out.unsent:
+            data = out.unsent[: out.peer.window.room(self._now())]
+            if not data:
+                return
+            chunk = {"type": "install_chunk", "number": number, "offset": out.sent, "data": data}
+            self._post(out.peer, chunk, out.offers)
+            out.sent += len(data)
+            out.unsent = out.unsent[len(data) :]
 
     def _unreadable(self, out: _Outgoing, why: str) -> None:
         log.error("the snapshot of entry %d cannot be read: %s", out.index, why)

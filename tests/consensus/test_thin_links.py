@@ -1,5 +1,7 @@
 """A follower catches up over a link that carries 50 kB/s and twice the log's growth, and causes no election."""
 
+from math import inf
+
 import pytest
 
 from chaos.sim.clock import snapshot_chunks
@@ -9,7 +11,9 @@ pytestmark = pytest.mark.integration
 
 RATE = 50_000
 BACKLOG = 300_000
-CATCH_UP_S = BACKLOG / (0.75 * RATE - RATE / 2)  # the log grows at half the rate, and a quarter may go unused
+IDLE_S = 2.0  # while the follower connects, and restarts from a snapshot
+# The log grows at half the rate, and a quarter of the rate may go unused.
+CATCH_UP_S = (BACKLOG + IDLE_S * RATE) / (0.75 * RATE - RATE / 2)
 SHORT_LOG = {"snapshot_entries": 20, "log_entries_kept": 0}
 
 
@@ -80,3 +84,22 @@ def test_the_window_opens_on_a_wide_link(start, round_trip_s, within_s):
     cluster = start()
     far = return_behind(cluster, 50_000, round_trip_s, backlog=5_000_000, rate=10**8)
     await_catch_up(cluster, far, within_s)
+
+
+def test_a_snapshot_from_a_slow_disk_is_read_in_large_chunks(start):
+    cluster = start(**SHORT_LOG)
+    far = return_behind(cluster, 2_500, 0.001, rate=10**8)
+    cluster.processes[cluster.first].sync_s = 0.05
+    await_catch_up(cluster, far, 2.0)
+    assert far.installs == 1
+
+
+def test_a_leader_with_poor_links_to_a_minority_lets_its_majority_catch_up(start):
+    cluster = start(nodes=5)
+    return_behind(cluster, 2_500, 0.05)
+    cluster.write_bytes = 0
+    for name in cluster.others[2:]:
+        cluster.set_round_trip(cluster.first, name, 0.4)
+        cluster.processes[name].hung_until = inf
+    cluster.await_commits(BACKLOG / (0.75 * RATE) + 1, "nothing committed")
+    assert cluster.leader().term == cluster.term
