@@ -271,8 +271,14 @@ class Raft(SyncObj):  # type: ignore[misc]
             if entries and len(entries[-1][0]) > window.limit and not window.is_accepting:
                 entries = []  # do not occupy the link with an entry that may be rejected
             self._send_entries(peer, entries)
-            if not entries:  # that was a heartbeat, whose answer opens the window
+            if not entries:
                 return
+            if entries[-1][1] < self._journal.last_index:
+                self.send_heartbeat(peer)
+
+    def send_heartbeat(self, peer: Peer) -> None:
+        """Send one follower a heartbeat. It answers without waiting for its disk, which opens its window."""
+        self._send_entries(peer, [])
 
     def _entries_from(self, index: int, size: int) -> list[LogEntry]:
         """Return the entries from `index` up to the one that crosses `size` bytes. Some may be compressed."""

@@ -58,6 +58,8 @@ class Library(Protocol):
 
     def send_soon(self) -> None: ...
 
+    def send_heartbeat(self, peer: Peer) -> None: ...
+
     def skip_ahead(self, node: Node) -> None: ...
 
     def record_response(self, node: Node) -> None: ...
@@ -287,7 +289,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         self._post(peer, frame)
         if message["type"] == "install_chunk":
             peer.window.sent(self.sequence + 1, len(frame), self._now())
-            self._raft.send_soon()  # the answer to that heartbeat shows that the chunk has arrived
+            self._raft.send_heartbeat(peer)  # its answer shows that the chunk has arrived
         self._wake()
 
     def sends_snapshot_to(self, peer: Peer) -> bool:

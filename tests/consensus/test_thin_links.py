@@ -11,9 +11,8 @@ pytestmark = pytest.mark.integration
 
 RATE = 50_000
 BACKLOG = 300_000
-IDLE_S = 2.0  # while the follower connects, and restarts from a snapshot
 # The log grows at half the rate, and a quarter of the rate may go unused.
-CATCH_UP_S = (BACKLOG + IDLE_S * RATE) / (0.75 * RATE - RATE / 2)
+CATCH_UP_S = BACKLOG / (0.75 * RATE - RATE / 2)
 SHORT_LOG = {"snapshot_entries": 20, "log_entries_kept": 0}
 
 
@@ -70,6 +69,15 @@ def test_the_leader_stays_while_the_majority_waits_for_a_follower(start, nodes, 
     queued = WRITE_TIMEOUT_S * RATE / 2  # these commands go first
     cluster.await_commits((BACKLOG + queued) / (0.75 * RATE), "nothing committed")
     assert cluster.leader().term == cluster.term
+
+
+def test_a_slow_disk_on_the_follower_leaves_the_link_busy(start):
+    cluster = start()
+    far = return_behind(cluster, 2_500, 0.2)
+    far.sync_s = 0.15
+    goal = cluster.leader().last_index
+    cluster.run(BACKLOG / (0.75 * RATE) + 2)
+    assert far.node.journal.last_index >= goal
 
 
 def test_the_largest_entries_get_through(start):
