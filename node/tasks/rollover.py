@@ -146,8 +146,13 @@ def _was_moved(known: Instrument, contract: ContractsConfig, month: Month, close
     if known.status in ENDED or known.terms.expiry_day == state_day(month.last_day):
         return False
     known_then = frozenset(day for day in closed if day.year != month.last_day.year)
-    # otherwise an administrator set the day
-    return known.terms.expiry_day == state_day(contract.last_day(month, known_then))
+    day, first_day = known.terms.expiry_day, state_day(contract.last_day(month, known_then))
+    if day == first_day:
+        return True
+    earliest, latest = sorted((first_day, state_day(month.last_day)))
+    if not earliest < day < latest:  # no part of the holidays gives that day, so an administrator set it
+        return False
+    return date_of(day) in closed or not getattr(known.terms, "by", "")
 
 
 def _expiry_change(known: Instrument, month: Month) -> ModifyInstrument:

@@ -152,6 +152,16 @@ def test_new_holidays_move_the_last_trading_day_once(made):
     assert (meal.terms.expiry_day, meal.version) == (20270115, 2)
 
 
+@pytest.mark.parametrize("second", [20270105, 20270115])
+def test_a_second_holiday_moves_the_last_trading_day_again(made, second):
+    exchange = made(MEAL)
+    calendar = shipped().calendars["DCE.23"]
+    for holidays in ([], [20270101], [20270101, second]):
+        exchange.enter(SetCalendar("DCE.23", "DCE", calendar.day, calendar.night, holidays))
+        exchange.roll()
+    assert exchange.machine.instruments["DCE.m2701"].terms.expiry_day == 20270118
+
+
 def test_manually_set_last_trading_day_is_not_moved(made):
     exchange = made(MEAL)
     exchange.roll()
