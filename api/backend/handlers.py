@@ -15,13 +15,16 @@ from api.identity.principal import Principal, order_number
 from api.queries import evicted_orders, pagination
 from api.queries import state as queries_state
 from api.render import objects as render
-from node.exchange.commands import Command
+from node.exchange.codes import BUY, LIMIT, OPEN
+from node.exchange.commands import CancelOrder, Command, PlaceOrder
 from node.exchange.funds.ledger import Account
 from node.exchange.machine import Machine
 
 ALLOWED: Final[dict[type, Allow]] = {
     rq.SubmitOrder: any_of(P.TRADE),
     rq.CancelOrder: any_of(P.CANCEL_ORDER),
+    rq.CancelByClientId: any_of(P.CANCEL_ORDER),
+    rq.RetireClientId: any_of(P.CANCEL_ORDER),
     rq.ModifyOrder: any_of(P.MODIFY_ORDER),
     rq.CancelAll: any_of(P.CANCEL_ORDER),
     rq.QueryAccount: any_of(P.VIEW_OWN_ACCOUNT, P.VIEW_ALL_ACCOUNTS),
@@ -44,6 +47,17 @@ def _cancel(machine: Machine, principal: Principal, request: rq.CancelOrder) -> 
     return trading_commands.cancel_order(principal, account_id, request.order_id, request.request_id)
 
 
+def _cancel_by_client_id(machine: Machine, principal: Principal, request: rq.CancelByClientId) -> Command:
+    account = principal.own_account(trading_commands.account_id_of(principal, request))
+    return CancelOrder(account.account_id, 0, client_order_id=str(request.order_id))
+
+
+def _retire_client_id(machine: Machine, principal: Principal, request: rq.RetireClientId) -> Command:
+    """Return an order without an instrument. The exchange rejects it, and keeps that result under its id."""
+    account = principal.own_account(trading_commands.account_id_of(principal, request))
+    return PlaceOrder(account.account_id, "", BUY, OPEN, 0, LIMIT, 0, client_order_id=str(request.order_id))
+
+
 def _modify(machine: Machine, principal: Principal, request: rq.ModifyOrder) -> Command:
     return trading_commands.modify_order(
         principal, request.account_id, request.order_id, request.price, request.volume, request.request_id
@@ -60,6 +74,8 @@ def _cancel_all(machine: Machine, principal: Principal, request: rq.CancelAll) -
 TO_COMMAND: Final[dict[type, Callable[[Machine, Principal, Any], Command]]] = {
     rq.SubmitOrder: _place,
     rq.CancelOrder: _cancel,
+    rq.CancelByClientId: _cancel_by_client_id,
+    rq.RetireClientId: _retire_client_id,
     rq.ModifyOrder: _modify,
     rq.CancelAll: _cancel_all,
 }

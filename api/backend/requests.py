@@ -42,6 +42,14 @@ class CancelOrder(Request, frozen=True, kw_only=True, tag="cancel_order"):
     traceparent: TraceParent = ""
 
 
+class CancelByClientId(CancelOrder, frozen=True, kw_only=True, tag="cancel_order"):
+    """Cancels the order whose client order id is `order_id`, even one that is not committed yet. Only DIFF sends it."""
+
+
+class RetireClientId(CancelOrder, frozen=True, kw_only=True, tag="cancel_order"):
+    """Uses up the client order id in `order_id`, so that a later order with it is rejected. Only DIFF sends it."""
+
+
 class ModifyOrder(Request, frozen=True, kw_only=True, tag="modify_order"):
     """Same as `PUT /api/order/modify/{order_id}`. `volume` is the new total, including the filled part."""
 

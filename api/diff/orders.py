@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 import math
+import re
 from collections.abc import Callable, Sequence
 from decimal import Decimal
 from functools import partial
@@ -37,6 +38,8 @@ log = logging.getLogger(__name__)
 IN_FLIGHT_MAX: Final = 4_096  # uncommitted commands per client
 LOTS_MAX: Final = 2**53  # the largest exact JSON integer; the exchange's own limits are lower
 TOLERANCE: Final = Decimal("1e-6")  # floating-point error allowed in a price, as a fraction of a tick
+EXCHANGE_ORDER_ID: Final = re.compile(r"O\d{10}")
+NEVER_RECEIVED: Final = "交易所未收到此委托"
 PRICE_TYPES: Final = {"ANY": "MARKET"}
 # Order fields that the exchange does not support, with the value that asks for nothing.
 UNSUPPORTED: Final = {"hedge_flag": "SPECULATION", "contingent_condition": "IMMEDIATELY"}
@@ -68,7 +71,7 @@ class Orders:
         self._key = key
         self._tell = tell
         self._notify_error = complain
-        self._placing: dict[str, bool] = {}  # uncommitted orders by id; True means cancel once accepted
+        self._placing: set[str] = set()  # the ids of uncommitted orders
         self._in_flight = 0
 
     # Orders
@@ -85,16 +88,14 @@ class Orders:
         if refusal is not None:
             self._report_rejection(pack, refusal)
         else:
-            self._placing.setdefault(pack.order_id, False)
+            self._placing.add(pack.order_id)
 
     def _placed(self, pack: rq.InsertOrder, error: ErrorBody | None) -> None:
-        cancel = self._placing.pop(pack.order_id, False)
+        self._placing.discard(pack.order_id)
         if error is not None and error.outcome == "not_executed":
             self._report_rejection(pack, error)
         elif error is not None:
             self._notify_error(error, "下单")
-        elif cancel:
-            self.cancel(rq.CancelOrder(order_id=pack.order_id))
 
     def _report_rejection(self, pack: rq.InsertOrder, error: ErrorBody) -> None:
         """Tell the client that its order was rejected. The order is also reported as finished, unless its id belongs to
@@ -109,33 +110,79 @@ class Orders:
 
     def cancel(self, pack: rq.CancelOrder) -> None:
         """Cancel a DIFF client's order. An ApiError is reported to the client instead of being raised."""
-        if pack.order_id in self._placing:
-            self._placing[pack.order_id] = True
-            return
+        order_id = pack.order_id
         try:
             self._require(P.CANCEL_ORDER, pack.user_id)
             self._services.rates.cancels.take(self._caller.user_id)
-            found = self._look_up(pack.order_id)
-            if not found.order_id:
-                self._report_unknown_order(pack.order_id, found)
-                return
-            if not found.alive:
-                raise Refused(rejects.ORDER_NOT_FOUND, zh=f"order_id {pack.order_id!r} 的委托已结束")
-            order = requests.CancelOrder(account_id=self._account_id, order_id=found.order_id)
-            self._cancelled(self._submit(order, self._cancelled))
         except ApiError as error:
-            self._notify_error(error.body, "撤单失败")
+            self._cancelled(error.body)
+            return
+        found = self._look_up(order_id)
+        if order_id in self._placing:
+            self._send(requests.CancelByClientId, order_id, partial(self._own_cancelled, order_id))
+        elif found.order_id or found.used:
+            self._cancel_known(order_id, found)
+        elif 0 < len(order_id) <= TEXT_MAX and not EXCHANGE_ORDER_ID.fullmatch(order_id):
+            self._send(requests.CancelByClientId, order_id, partial(self._unseen_cancelled, order_id))
+        else:
+            self._report_cancelled(order_id, NEVER_RECEIVED)
+
+    def _cancel_known(self, order_id: str, found: OrderLookup) -> None:
+        if found.alive:
+            self._send(requests.CancelOrder, found.order_id, self._cancelled)
+        elif found.order_id:
+            self._cancelled(Refused(rejects.ORDER_NOT_FOUND, zh=f"order_id {order_id!r} 的委托已结束").body)
+        else:
+            self._report_cancelled(order_id, found.detail)
+
+    def _own_cancelled(self, order_id: str, error: ErrorBody | None) -> None:
+        """Handle the result of a cancel that followed an uncommitted order of this connection."""
+        found = self._look_up(order_id)
+        if found.order_id or not found.used:  # otherwise the order's rejection has answered both
+            self._unseen_cancelled(order_id, error)
+
+    def _unseen_cancelled(self, order_id: str, error: ErrorBody | None) -> None:
+        """Handle the result of a cancel whose order was not committed when the cancel arrived.
+
+        An order that is still absent was typically sent just as a connection dropped. It may yet arrive, so its id is
+        used up before it is reported as cancelled.
+        """
+        is_absent = error is not None and error.code in (
+            rejects.ORDER_NOT_FOUND.code,
+            rejects.ORDER_NOT_CANCELLABLE.code,
+        )
+        found = self._look_up(order_id)
+        if not is_absent or found.alive or order_id in self._placing:  # that order is newer than the cancel
+            self._cancelled(error)
+        elif found.used:
+            self._cancel_known(order_id, found)
+        else:
+            self._send(requests.RetireClientId, order_id, partial(self._retired, order_id))
+
+    def _retired(self, order_id: str, error: ErrorBody | None) -> None:
+        found = self._look_up(order_id)
+        if not found.used:
+            self._cancelled(error)
+        elif found.order_id:  # the order has just arrived on another connection
+            self._cancel_known(order_id, found)
+        else:
+            self._report_cancelled(order_id, NEVER_RECEIVED)
+
+    def _send(
+        self, kind: type[requests.CancelOrder], order_id: str | int, done: Callable[[ErrorBody | None], None]
+    ) -> None:
+        """Submit a cancel. `done` gets its result, unless it is rejected at once."""
+        try:
+            self._cancelled(self._submit(kind(account_id=self._account_id, order_id=order_id), done))
+        except ApiError as error:
+            self._cancelled(error.body)
 
     def _look_up(self, order_id: str) -> OrderLookup:
         return self._backend.ask(LookUpOrder(self._account_id, order_id))
 
-    def _report_unknown_order(self, order_id: str, found: OrderLookup) -> None:
-        """Report an order as finished when the client believes that it is live but the exchange never accepted it.
-
-        This typically happens to an order that was sent just as the connection dropped.
-        """
-        message = found.detail if found.used else "交易所未收到此委托"
-        self._tell(order_id, {"status": "FINISHED", "exchange_order_id": "", "last_msg": f"已撤单: {message}"})
+    def _report_cancelled(self, order_id: str, reason: str) -> None:
+        """Report an order as finished that the client believes to be live, and that the exchange will never accept."""
+        self._tell(order_id, {"status": "FINISHED", "exchange_order_id": "", "last_msg": f"已撤单: {reason}"})
 
     def _cancelled(self, error: ErrorBody | None) -> None:
         if error is not None:
