@@ -37,6 +37,7 @@ from consensus.errors import ChangeRefused, SnapshotFailed
 from consensus.ports import AddMember, Member, MemberChange, RemoveMember, ReplaceMember, ReplicaStatus
 from node.exchange.codec import encode_command
 from node.exchange.commands import RecordAccess
+from node.exchange.markets.live_prices import has_real_prices
 from qaexchange.bodies.nodes import Leader
 
 log = logging.getLogger(__name__)
@@ -192,6 +193,7 @@ async def cluster(call: Call) -> Result:
             "config_warnings": context.config_warnings(),
             "settlement_warning": context.settlement_warning() or None,
             "pause_warning": context.pause_warning() or None,
+            "has_real_prices": has_real_prices(context.machine),
             "risk_warning": call.services.warnings.text() or None,
             "refused_links": status.refused_links,
             "installs": [

@@ -112,7 +112,7 @@ def _book(instrument: Instrument) -> dict[str, Any]:
 
 def _side(instrument: Instrument, name: str, side: Side) -> dict[str, Any]:
     return {
-        f"{name}_price": render.price(instrument, side.levels[side.keys[-1]].price_ticks) if side.keys else None,
+        f"{name}_price": render.price(instrument, instrument.book.best_ticks(side.direction)) if side.keys else None,
         f"{name}_levels": len(side.levels),
         f"{name}_orders": side.count,
         f"{name}_volume": side.volume,

@@ -9,15 +9,19 @@ The orders of a recorded or generated market have no events. They may never trad
 their place within a price level is not checked. In a contest, that market's trades pass users' orders, and its quotes
 fill them at the quoted price (RULES.md, contest-markets). An entrant's order stays out of the book, and fills as
 `private_fills` says. At rules level 8, it is in the book and passes other users'.
+
+A price bound may move a trade's price to its edge. `played_fills` checks the bound itself.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
 from chaos.checkers.base import Checker
+from chaos.checkers.played_fills import Range, bound_of, limits_of, prices_of
 from chaos.checkers.private_fills import Copies, quotes_of
 from chaos.checkers.trade_prices import TradePrices
 from chaos.evidence import Begin, Step
@@ -135,9 +139,11 @@ class Book(Checker):
         self._private: set[str] = set()  # the instruments with private fills before the current entry
         self._sharing: set[str] = set()  # the accounts of rounds that keep the rules of level 8, at the same moment
         self._copies: dict[tuple[str, int], Copies] = {}
+        self._bounds: dict[str, list[Range]] = {}  # the price bounds that may have held during the current entry
 
     def begin(self, begin: Begin) -> None:
         self._prices.read_missing(begin.machine)
+        self._bounds = _bounds(begin.machine)
         self._contested = _contested(begin.machine)
         self._entrants = {name for name, account in begin.machine.accounts.items() if account.entrant is not None}
         for name, instrument in begin.machine.instruments.items():
@@ -159,6 +165,9 @@ class Book(Checker):
         self._switching = self._contested ^ contested
         self._prices.forget_marks(self._switching)
         self._contested |= contested
+        bounds = _bounds(step.machine)
+        for name, after in bounds.items():
+            self._bounds[name] = self._bounds.get(name, []) + after
         played: dict[str, None] = {}
         for command, events in zip(step.commands, step.results, strict=True):
             snapshots = iter(command.snapshots if isinstance(command, PlayMoment) else [command])
@@ -176,6 +185,7 @@ class Book(Checker):
                         self._follow_limits(one)
                 if isinstance(event, SnapshotPlayed) and isinstance(snapshot := next(snapshots), PlaySnapshot):
                     played[event.instrument_id] = None
+                    self._follow_bound(snapshot, step.machine)
                     for direction in _SIDES:
                         self._copy(event.instrument_id, direction).follow(snapshot)
                 self._take(event, command, step)
@@ -183,27 +193,44 @@ class Book(Checker):
             self._rest()
             self._auction = False
         self._contested = contested
+        self._bounds = bounds
         self._prices.read_missing(step.machine)
         self._private, self._sharing = _private(step.machine), _sharing(step.machine)
         for instrument_id in touched:
             instrument = step.machine.instruments[instrument_id]
             self._check_private_books(instrument, instrument_id in played, step)
-            for direction, side in self._book(instrument_id).items():
+            depths = {way: _bounded_depth(side, instrument) for way, side in self._book(instrument_id).items()}
+            for direction, depth in depths.items():
                 shown = _depth_of_users(instrument, direction)
-                if side.depth != shown:
+                if depth != shown:
                     self._wrong(
-                        f"{instrument_id}: the exchange shows the depth {shown}, but its resting orders sum "
-                        f"to {side.depth}",
+                        f"{instrument_id}: the exchange shows the depth {shown}, but its resting orders sum to {depth}",
                         step,
                     )
             bids, asks = (
-                [*side.levels, *(price for price, _, _ in instrument.book.depth(direction, 1))]
-                for direction, side in self._book(instrument_id).items()
+                [*depth, *(price for price, _, _ in instrument.book.depth(direction, 1))]
+                for direction, depth in depths.items()
             )
             if instrument.phase == Phase.CONTINUOUS and bids and asks and max(bids) >= min(asks):
                 self._wrong(
                     f"the order book of {instrument_id} is crossed: best bid {max(bids)}, best ask {min(asks)}", step
                 )
+
+    def _follow_bound(self, snapshot: PlaySnapshot, machine: Machine) -> None:
+        name, prices = snapshot.instrument_id, prices_of(snapshot)
+        if prices and machine.rules.bounds_prices:
+            self._bounds.setdefault(name, []).append(bound_of(prices, limits_of(machine.instruments[name])))
+
+    def _is_beyond_bound(self, order: _Order) -> bool:
+        bounds = self._bounds.get(order.instrument_id, ())
+        return any(order.price > top if order.direction > 0 else order.price < bottom for bottom, top in bounds)
+
+    def _is_uncrossing(self, event: TradeExecuted) -> bool:
+        """Return True for a trade between the best resting orders, which a price bound has kept apart until now."""
+        bid, ask = (side.first() for side in self._book(event.instrument_id).values())
+        if bid is None or ask is None or (bid.number, ask.number) != (event.buy_order_id, event.sell_order_id):
+            return False
+        return ask.price <= event.price_ticks <= bid.price and any(map(self._is_beyond_bound, (bid, ask)))
 
     def _check_private_books(self, instrument: Instrument, was_played: bool, step: Step) -> None:
         """Check that the exchange holds the entrants' orders, and that a snapshot has filled those that it reaches."""
@@ -311,7 +338,10 @@ class Book(Checker):
         name, way = order.instrument_id, order.direction
         opposite = None if order.private else self._book(name)[-way].first()
         edge = self._prices.band_edge(step.machine.instruments[name], way, contested=name in self._contested)
-        return way * min((way * price for price in (edge, opposite.price if opposite else 0) if price), default=0)
+        best = opposite.price if opposite else 0
+        if opposite is not None and self._is_beyond_bound(opposite):  # it shows at one of the entry's bounds
+            best = step.machine.orders[order.number].price_ticks
+        return way * min((way * price for price in (edge, best) if price), default=0)
 
     def _modify(self, event: OrderModified, step: Step) -> None:
         self._rest()
@@ -347,7 +377,7 @@ class Book(Checker):
         private = [order for number, _ in sides.values() if (order := self._orders.get(number)) and order.private]
         if private:
             self._check_private_fill(event, private[0], step.machine.instruments[event.instrument_id])
-        elif not self._auction:
+        elif not (self._auction or self._is_uncrossing(event)):
             self._check_priority(event, sides[-event.taker_direction][0], sides[event.taker_direction][0], command)
         for direction, (number, left) in sides.items():
             if number == _MARKET:
@@ -452,7 +482,7 @@ class Book(Checker):
             quotes = _quotes(command, event.instrument_id, way)
             allowed += [range(price, price + 1) for price in quotes if way * (price - maker.price) >= 0]
         is_by_market = (event.buy_order_id if event.taker_direction > 0 else event.sell_order_id) == _MARKET
-        if is_by_market and self._prices.may_reopen(event.instrument_id):
+        if is_by_market and (self._prices.may_reopen(event.instrument_id) or self._is_beyond_bound(maker)):
             name, way = event.instrument_id, event.taker_direction
             own = [
                 *(trade[0] for one in _snapshots(command, name) for trade in one.trades),
@@ -477,7 +507,14 @@ class Book(Checker):
             limits = [price for one in _snapshots(command, name) for price, _, _ in one.trades]
             limits += _quotes(command, name, way)
         crossing = [limit for limit in limits if way * (limit - maker.price) >= 0] or [0]
-        return [self._prices.allowed(name, maker.price, limit, contested=name in self._contested) for limit in crossing]
+        allowed = [
+            self._prices.allowed(name, maker.price, limit, contested=name in self._contested) for limit in crossing
+        ]
+        return allowed + [
+            range(min(max(prices[0], bottom), top), min(max(prices[-1], bottom), top) + 1)
+            for prices in allowed
+            for bottom, top in self._bounds.get(name, ())
+        ]
 
     def _may_pass(self, event: TradeExecuted, taker: int, first: _Order) -> bool:
         """Return True if a contest lets a trade with the market pass the user's order `first`."""
@@ -513,6 +550,23 @@ class Book(Checker):
         least = terms.volume if terms.volume_condition == VolumeCondition.ALL else order.min_volume
         if order.filled < least:
             self._report_entry(f"order {order.number} traded {order.filled} lots at once, but required {least} or none")
+
+
+def _bounds(machine: Machine) -> dict[str, list[Range]]:
+    return {
+        name: [(-instrument.book.asks.edge_key, instrument.book.bids.edge_key)]
+        for name, instrument in machine.instruments.items()
+        if instrument.played is not None and instrument.played.high_ticks
+    }
+
+
+def _bounded_depth(side: _Side, instrument: Instrument) -> dict[int, int]:
+    """Return the lots at each price, with those beyond the price bound at its edge."""
+    way, edge_key = side.direction, instrument.book.side(side.direction).edge_key
+    depth: Counter[int] = Counter()
+    for price, lots in side.depth.items():
+        depth[way * min(way * price, edge_key)] += lots
+    return dict(depth)
 
 
 def _contested(machine: Machine) -> set[str]:

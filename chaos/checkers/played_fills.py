@@ -1,180 +1,202 @@
-"""The prices that a fill against a played market may have, worked out from the log for the reopening checker.
+"""Every trade of a played contract lies near its source's prices, and no order waits that could trade (RULES.md,
+price-bound). The reopening checker runs this, and tells it about pauses.
 
-In a call auction, that is a price which the source traded or quoted (RULES.md, played-auctions). In continuous trading,
-it may also be the resting order's own price, or the median with the last price (market-snapshots, trade-price).
+It knows nothing of matching. It reads the snapshots, orders and trades from the log, and takes only the instruments'
+terms and phases, and who is an entrant, from the replayed state.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from typing import Final
 
-from chaos.checkers.private_fills import quotes_of
-from chaos.checkers.trade_prices import TradePrices
-from node.exchange import events
-from node.exchange.commands import Command, PlaySnapshot
+from node.exchange import commands, events
+from node.exchange.commands import Command, PlaySnapshot, Terms
+from node.exchange.contracts.instruments import Instrument
+from node.exchange.contracts.listing import identity_changes
 from node.exchange.machine import Machine
-from node.exchange.markets.snapshot_orders import KEPT_TICKS
-from node.exchange.types import MARKET_ACCOUNT, Offset, Phase, PriceType
+from node.exchange.types import MARKET_ACCOUNT, Phase, PriceType
 
-_COLLECTING = (Phase.AUCTION_ORDER, Phase.AUCTION_NO_CANCEL)
+MARGIN_TICKS: Final = 10
+_TAKES_SNAPSHOTS: Final = (Phase.AUCTION_ORDER, Phase.AUCTION_NO_CANCEL, Phase.CONTINUOUS)
+_KEEPS_PHASES: Final = (PlaySnapshot, commands.PlaceOrder, commands.CancelOrder, commands.SetLive)
+_MAY_END_SOURCES: Final = (events.LiveSet, events.GeneratorChanged, events.PlaybackChanged, events.DaySettled)
+
+Range = tuple[int, int]  # the lowest and the highest price, in ticks
+
+
+def prices_of(snapshot: PlaySnapshot) -> list[int]:
+    return [row[0] for row in (*snapshot.bids, *snapshot.asks, *snapshot.trades) if row[0] > 0]
+
+
+def bound_of(prices: Sequence[int], limits: Range) -> Range:
+    lower, upper = limits
+    bottom = min(prices) - MARGIN_TICKS
+    top = max(prices) + MARGIN_TICKS
+    return min(max(bottom, lower), upper), min(max(top, lower), upper)
+
+
+def limits_of(instrument: Instrument) -> Range:
+    return instrument.lower_limit_ticks, instrument.upper_limit_ticks
 
 
 @dataclass(slots=True)
-class _Market:
-    """What one instrument's source has shown."""
+class _Source:
+    """What an instrument's source has shown last. The dictionaries are keyed by the direction of the users' orders."""
 
-    # By the direction of the market's orders: the prices at which they may still rest.
-    resting: dict[int, set[int]] = field(default_factory=lambda: {1: set(), -1: set()})
-    auction_ticks: int = 0  # of the source's auction, until ours has matched
-
-    def play(self, snapshot: PlaySnapshot, *, replaces: bool, trims: bool) -> None:
-        """Add a snapshot's prices. One that `replaces` ends all earlier ones, and one that `trims` ends those in
-        sight.
-        """
-        for direction in (1, -1):
-            levels = snapshot.bids if direction > 0 else snapshot.asks
-            kept = set() if replaces else self.resting[direction]
-            if trims:
-                edge = levels[-1][0] if len(levels) >= snapshot.depth else 0
-                kept = {price for price in kept if edge and 0 < direction * (edge - price) <= KEPT_TICKS}
-            self.resting[direction] = kept | set(quotes_of(snapshot, direction)) | _traded(snapshot)
+    prices: list[int]
+    is_certain: bool = True  # otherwise `prices` also has those of snapshots that the instrument may have ignored
+    snapshot: PlaySnapshot | None = None  # if it was played in continuous trading
+    new_quotes: dict[int, list[tuple[int, int]]] = field(default_factory=dict)  # of which nobody had taken a lot
+    taken: dict[int, int] = field(default_factory=lambda: {1: 0, -1: 0})  # from the market, since that snapshot
 
 
 class PlayedFills:
-    """Call `begin_entry`, then `follow` with each event, and then `end_entry`."""
+    """For each command, call `begin_command`, then `follow` and `play` for its events. Then call `end_entry`."""
 
-    def __init__(self) -> None:
-        self.auction_fills = 0
-        self.continuous_fills = 0
-        self._markets: dict[str, _Market] = defaultdict(_Market)
-        self._limits: dict[int, int] = {}  # the prices of the live limit orders
-        self._prices = TradePrices()
-        self._phases: dict[str, int] = {}  # before the current entry
-        self._steady: dict[str, int] = {}  # the phases that certainly held when its snapshots were played
-        self._contested: set[str] = set()  # before or after it
-        self._snapshots: dict[str, PlaySnapshot] = {}  # of the current command
-        # The instruments whose auction the current command is matching, and whether the source's auction traded.
-        self._matching: dict[str, bool] = {}
+    def __init__(self, goes_on: Callable[[str], bool]) -> None:
+        """`goes_on` says whether an instrument's source will send more snapshots."""
+        self.trades = 0  # of users, checked against a bound
+        self.waits = 0  # entries after which only a bound kept two orders apart
+        self._goes_on = goes_on
+        self._sources: dict[str, _Source] = {}
+        self._orders: dict[str, dict[int, tuple[int, int]]] = defaultdict(dict)  # direction and limit, by order id
+        self._limits: dict[str, Range] = {}  # before the current entry
+        self._terms: dict[str, Terms] = {}  # likewise
+        self._passed: dict[str, list[int]] = {}  # the prices from which the current command's snapshots have moved
+        self._knows_phases = False  # no later command of the entry can have changed one
+        self._result: Sequence[events.Event] = ()
 
-    def begin(self, machine: Machine) -> None:
-        """Take what the log has not told from the state at which it begins."""
-        self._limits = {number: order.price_ticks for number, order in machine.orders.items() if order.alive}
-        for name, instrument in machine.instruments.items():
-            for direction in (1, -1) if instrument.played is not None else ():
-                shown = (price for price, _, _ in instrument.book.depth(direction, 1_000))
-                quoted = (price for price, _ in instrument.played.quotes(direction)) if instrument.played else ()
-                self._markets[name].resting[direction] = {*shown, *quoted}
-        self.end_entry(machine)
+    def begin_command(self, result: Sequence[events.Event], later: Sequence[Command]) -> None:
+        self._passed.clear()
+        self._result = result
+        self._knows_phases = all(isinstance(command, _KEEPS_PHASES) for command in later)
 
-    def begin_entry(self, machine: Machine, command_count: int) -> None:
-        """`machine` has applied the entry. Several commands can change a phase and change it back."""
-        contested = {name for name, instrument in machine.instruments.items() if instrument.contested}
-        self._prices.forget_marks(contested ^ self._contested)
-        self._contested |= contested
-        unchanged = (name for name, phase in self._phases.items() if machine.instruments[name].phase == phase)
-        self._steady = {name: self._phases[name] for name in unchanged} if command_count == 1 else {}
+    def play(self, snapshot: PlaySnapshot, machine: Machine, *, reopens: bool) -> None:
+        name, prices = snapshot.instrument_id, prices_of(snapshot)
+        phase, before = machine.instruments[name].phase, self._sources.get(name)
+        if not prices:
+            self._forget_quotes(name)
+            self._forget_ended([name])
+        elif not self._knows_phases:
+            if before is not None:
+                self._sources[name] = _Source([min(before.prices), max(before.prices), *prices], is_certain=False)
+        elif phase in _TAKES_SNAPSHOTS or self._starts_matching(name):
+            source = self._sources[name] = _Source(prices)
+            if phase == Phase.CONTINUOUS:
+                source.snapshot = snapshot
+                if not reopens:
+                    self._passed[name] = before.prices if before else list(limits_of(machine.instruments[name]))
+                if before is not None and before.snapshot is not None:
+                    source.new_quotes = _new_quotes(before.snapshot, snapshot)
 
-    def end_entry(self, machine: Machine) -> None:
-        self._prices.read_missing(machine)
-        self._phases = {name: instrument.phase for name, instrument in machine.instruments.items()}
-        self._contested = {name for name, instrument in machine.instruments.items() if instrument.contested}
-
-    def begin_command(self) -> None:
-        self._snapshots.clear()
-        self._matching.clear()
-
-    def play(self, snapshot: PlaySnapshot, machine: Machine) -> None:
-        name, instrument = snapshot.instrument_id, machine.instruments[snapshot.instrument_id]
-        market, phase = self._markets[name], self._steady.get(name)
-        self._snapshots[name] = snapshot
-        self._matching.pop(name, None)
-        market.play(snapshot, replaces=phase in _COLLECTING, trims=phase == Phase.CONTINUOUS)
-        last = snapshot.trades[-1][0] if snapshot.trades else 0
-        is_allowed = instrument.lower_limit_ticks <= last <= instrument.upper_limit_ticks
-        market.auction_ticks = last if is_allowed and phase in _COLLECTING else 0
+    def _starts_matching(self, name: str) -> bool:
+        """Return True if an auction matches after the current command's snapshot."""
+        kinds = (events.SnapshotPlayed, events.AuctionMatched)
+        own = [event for event in self._result if isinstance(event, kinds) and event.instrument_id == name]
+        return isinstance(own[-1], events.AuctionMatched)
 
     def follow(self, event: events.Event, command: Command, machine: Machine) -> str:
         """Follow an event, and return what is wrong with it, or an empty string."""
-        wrong = ""
         match event:
             case events.OrderAccepted():
-                self._matching.pop(event.instrument_id, None)
-                if event.price_type == PriceType.LIMIT:
-                    self._limits[event.order_id] = event.price_ticks
-            case events.OrderModified():
-                self._limits[event.order_id] = event.price_ticks
+                self._passed.pop(event.instrument_id, None)  # a stop that the snapshot has fired
+                if event.price_type == PriceType.LIMIT and not _is_entrant(machine, event.account_id):
+                    self._orders[event.instrument_id][event.order_id] = event.direction, event.price_ticks
+            case events.OrderModified() if event.order_id in self._orders[event.instrument_id]:
+                orders = self._orders[event.instrument_id]
+                orders[event.order_id] = orders[event.order_id][0], event.price_ticks
             case events.OrderCancelled():
-                self._limits.pop(event.order_id, None)
-            case events.InstrumentSettled():
-                self._markets.pop(event.instrument_id, None)
-            case events.MarketOrdersCleared():
-                self._markets[event.instrument_id].auction_ticks = 0
-            case events.AuctionMatched():
-                wrong = self._check_auction(event)
+                self._orders[event.instrument_id].pop(event.order_id, None)
             case events.TradeExecuted():
-                wrong = self._check_trade(event, machine)
-                for order_id, left in ((event.buy_order_id, event.buy_left), (event.sell_order_id, event.sell_left)):
-                    if not left:
-                        self._limits.pop(order_id, None)
+                return self._check_trade(event, machine)
+            case events.MarketOrdersCleared():
+                self._forget_quotes(event.instrument_id)
+            case events.InstrumentRelisted():
+                self._sources.pop(event.instrument_id, None)
+            case events.InstrumentModified() if self._is_new_contract(event.instrument_id, command):
+                self._sources.pop(event.instrument_id, None)
+            case _ if isinstance(event, _MAY_END_SOURCES):
+                self._forget_ended(list(self._sources))
             case _:
                 pass
-        self._prices.follow(event, command)
-        return wrong
-
-    def _check_auction(self, event: events.AuctionMatched) -> str:
-        name, market = event.instrument_id, self._markets[event.instrument_id]
-        snapshot = self._snapshots.get(name)
-        if snapshot is not None and name not in self._matching and self._steady.get(name) == Phase.AUCTION_MATCH:
-            market.play(snapshot, replaces=True, trims=False)  # a live feed's result arrives this late
-            market.auction_ticks = snapshot.trades[-1][0]
-        traded = market.auction_ticks
-        self._matching.setdefault(name, bool(traded))
-        market.auction_ticks = 0
-        if traded and event.price_ticks != traded:
-            return f"the auction of {name} matched at {event.price_ticks}, but its source's at {traded}"
         return ""
 
+    def _is_new_contract(self, name: str, command: Command) -> bool:
+        if isinstance(command, commands.ModifyInstrument) and name in self._terms:
+            return bool(identity_changes(self._terms[name], command))
+        return isinstance(command, commands.ListInstrument)
+
+    def _forget_quotes(self, name: str) -> None:
+        if name in self._sources:
+            self._sources[name].new_quotes = {}
+
+    def _forget_ended(self, names: list[str]) -> None:
+        for name in names:
+            if not self._goes_on(name):
+                self._sources.pop(name, None)
+
     def _check_trade(self, trade: events.TradeExecuted, machine: Machine) -> str:
-        if (trade.buy_account_id == MARKET_ACCOUNT) == (trade.sell_account_id == MARKET_ACCOUNT):
+        name, accounts = trade.instrument_id, (trade.buy_account_id, trade.sell_account_id)
+        for order_id, left in ((trade.buy_order_id, trade.buy_left), (trade.sell_order_id, trade.sell_left)):
+            if not left:
+                self._orders[name].pop(order_id, None)
+        source = self._sources.get(name)
+        if source is None:
             return ""
-        name, price = trade.instrument_id, trade.price_ticks
-        if trade.sell_account_id == MARKET_ACCOUNT:
-            direction, account_id, order_id, offset = 1, trade.buy_account_id, trade.buy_order_id, trade.buy_offset
-        else:
-            direction, account_id, order_id, offset = -1, trade.sell_account_id, trade.sell_order_id, trade.sell_offset
-        account = machine.accounts.get(account_id)
-        if offset != Offset.OPEN and (account is None or account.entrant is not None):
-            return ""  # a contest adds a level of unlimited lots, which `private_fills` checks
-        resting = self._markets[name].resting
-        if name in self._matching:
-            self.auction_fills += 1
-            shown = resting[1] | resting[-1]
-            is_within = bool(shown) and min(shown) <= price <= max(shown)
-            is_right = price in shown if self._matching[name] else is_within
-        else:
-            self.continuous_fills += 1
-            is_right = self._is_continuous_price(trade, direction, self._limits.get(order_id, 0))
-        if is_right:
+        prices = source.prices
+        if accounts.count(MARKET_ACCOUNT) == 1:
+            source.taken[1 if trade.buy_order_id else -1] += trade.volume
+            prices = prices + self._passed.get(name, [])
+        if any(_is_entrant(machine, account_id) for account_id in accounts):
+            return ""  # `private_fills` checks those
+        self.trades += bool(trade.buy_order_id or trade.sell_order_id)
+        limits = limits_of(machine.instruments[name])
+        edges = (*bound_of(prices, limits), *bound_of(prices, self._limits.get(name, limits)))
+        if min(edges) <= trade.price_ticks <= max(edges):
             return ""
-        prices = ", ".join(map(str, sorted(resting[-direction]))) or "no price"
-        return f"order {order_id} filled at {price} against the market of {name}, whose source showed {prices}"
+        return f"{name} traded at {trade.price_ticks}, outside its bound of {min(edges)} to {max(edges)}"
 
-    def _is_continuous_price(self, trade: events.TradeExecuted, direction: int, limit: int) -> bool:
-        """`direction` and `limit` are those of the user's order. The limit is 0 if the log does not give it."""
-        name, price = trade.instrument_id, trade.price_ticks
-        sources = self._markets[name].resting[-direction]
-        if price in sources:
-            return True
-        is_taker = trade.taker_direction == direction
-        if not limit:  # an order without a limit takes the market's price, and what is left may rest at any price
-            return not is_taker and any(direction * (price - source) >= 0 for source in sources)
-        for source in (source for source in sources if direction * (limit - source) >= 0):
-            maker, taker = (source, limit) if is_taker else (limit, source)
-            if price in self._prices.allowed(name, maker, taker, contested=name in self._contested):
-                return True
-        return False
+    def end_entry(self, machine: Machine) -> list[str]:
+        """Return a text for each order that waits although it could trade."""
+        wrong: list[str] = []
+        for name, source in self._sources.items():
+            instrument = machine.instruments[name]
+            if self._limits.get(name) != limits_of(instrument):
+                source.new_quotes = {}
+            self._limits[name] = limits_of(instrument)
+            self._terms[name] = instrument.terms
+            if instrument.phase == Phase.CONTINUOUS and source.is_certain:
+                wrong += self._check_waiting(name, source)
+        return wrong
+
+    def _check_waiting(self, name: str, source: _Source) -> Iterator[str]:
+        orders = self._orders[name].values()
+        bid = max((limit for direction, limit in orders if direction > 0), default=0)
+        ask = min((limit for direction, limit in orders if direction < 0), default=0)
+        bottom, top = bound_of(source.prices, self._limits[name])
+        if 0 < ask <= bid:
+            self.waits += 1
+            if ask <= top and bid >= bottom:
+                yield f"in {name}, a buy at {bid} and a sell at {ask} wait, although the bound is {bottom} to {top}"
+        for direction, limit in ((1, bid), (-1, ask)):
+            quotes = [(price, lots) for price, lots in source.new_quotes.get(direction, ()) if bottom <= price <= top]
+            offered = sum(lots for price, lots in quotes if direction * price <= direction * limit)
+            if limit and offered > source.taken[direction]:
+                yield f"in {name}, an order at {limit} waits, although the market has quoted {quotes}"
 
 
-def _traded(snapshot: PlaySnapshot) -> set[int]:
-    return {price for price, _, _ in snapshot.trades}
+def _new_quotes(before: PlaySnapshot, snapshot: PlaySnapshot) -> dict[int, list[tuple[int, int]]]:
+    """Return a snapshot's asks (+1) and bids (-1) at prices where the previous one can have left no lots."""
+    new = {}
+    for direction, old, levels in ((1, before.asks, snapshot.asks), (-1, before.bids, snapshot.bids)):
+        known = range(direction * old[0][0], direction * old[-1][0] + MARGIN_TICKS + 1) if old else range(0)
+        new[direction] = [(price, lots) for price, lots in levels if direction * price not in known]
+    return new
+
+
+def _is_entrant(machine: Machine, account_id: str) -> bool:
+    account = machine.accounts.get(account_id)
+    return account is not None and (account.entrant is not None or account.retired)

@@ -1,5 +1,5 @@
 """Reopening checker: after a pause, a played market trades at its own first prices (RULES.md, market-pauses).
-`played_fills` checks the prices of its other fills.
+`market_prices` checks the prices of its other fills, and `played_fills` the bound of all trades.
 
 Pauses and sources are worked out from the commands and events. The replayed state gives only the instruments' phases
 and limits, and the stops' triggers.
@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from chaos.checkers.base import Checker
+from chaos.checkers.market_prices import MarketPrices
 from chaos.checkers.played_fills import PlayedFills
 from chaos.checkers.private_fills import quotes_of
 from chaos.evidence import Begin, Step
@@ -29,7 +30,9 @@ class Reopening(Checker):
         """Without `every_level`, entries are checked only against the rules of their own level."""
         super().__init__()
         self.fills = 0  # of waiting orders, in the first snapshots after pauses
-        self.played = PlayedFills()
+        self.played = MarketPrices()
+        self.bounded = PlayedFills(self._goes_on)
+        self._checks_bound = every_level
         self._every_level = every_level
         self._applies = False
         self._checks_all_fills = False
@@ -54,11 +57,15 @@ class Reopening(Checker):
         is_open = _open(step.machine)
         self._open |= is_open
         self.played.begin_entry(step.machine, len(step.commands))
-        for command, result in zip(step.commands, step.results, strict=True):
+        for count, (command, result) in enumerate(zip(step.commands, step.results, strict=True), 1):
             if not isinstance(result[0], events.CommandRejected):
                 self._follow_source(command, step.machine)
+                self.bounded.begin_command(result, step.commands[count:])
                 self._follow(command, result, step)
+        for wrong in self.bounded.end_entry(step.machine):
+            self._wrong(wrong, step)
         self._open = is_open
+        self._checks_bound = self._every_level or step.machine.rules.bounds_prices
         self._applies = self._every_level or step.machine.rules.reopens_at_market
         self._checks_all_fills = self._every_level or step.machine.rules.auctions_at_source
         self.played.end_entry(step.machine)
@@ -80,8 +87,9 @@ class Reopening(Checker):
 
     def _is_paused(self, name: str) -> bool:
         """Return True if a market has no quotes, although its source goes on."""
-        if name in self._quoting or name not in self._played:
-            return False
+        return name in self._played and name not in self._quoting and self._goes_on(name)
+
+    def _goes_on(self, name: str) -> bool:
         return name in self._live or name in self._recorded or (self._is_generating and name in self._generated)
 
     def _follow(self, command: commands.Command, result: Sequence[events.Event], step: Step) -> None:
@@ -94,6 +102,8 @@ class Reopening(Checker):
         for event in result:
             if (wrong := self.played.follow(event, command, step.machine)) and self._checks_all_fills:
                 self._wrong(wrong, step)
+            if wrong := self.bounded.follow(event, command, step.machine):
+                self._wrong(wrong, step)
             match event:
                 case events.SnapshotPlayed():
                     snapshot = next(snapshots)
@@ -101,6 +111,8 @@ class Reopening(Checker):
                     self.played.play(snapshot, step.machine)
                     if (prices := self._play(snapshot, step.machine)) is not None:
                         first[event.instrument_id] = prices
+                    if self._checks_bound:
+                        self.bounded.play(snapshot, step.machine, reopens=prices is not None)
                 case events.AuctionMatched():
                     first.pop(event.instrument_id, None)  # an auction has its own price
                     matched.add(event.instrument_id)
@@ -163,7 +175,7 @@ class Reopening(Checker):
         name = trade.instrument_id
         if trade.buy_account_id == trade.sell_account_id == MARKET_ACCOUNT:
             self._traded_today.add(name)
-        elif first_prices is not None:
+        elif first_prices is not None and MARKET_ACCOUNT in (trade.buy_account_id, trade.sell_account_id):
             self.fills += 1
             if trade.price_ticks not in first_prices:
                 quoted = ", ".join(map(str, sorted(first_prices))) or "no quote"

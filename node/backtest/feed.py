@@ -13,6 +13,7 @@ from itertools import repeat
 from typing import Final
 
 from node.backtest.bars import Bars
+from node.backtest.markets import with_lists
 from node.backtest.tape import Columns, Tape
 from node.exchange.codes import CONTINUOUS
 from node.exchange.commands import PlaySnapshot
@@ -132,6 +133,9 @@ class Feed:
                     played.add(side.direction, side.direction * key, missing, now_ns)
                 elif missing:
                     played.remove(side, key, -missing)
+        for snapshot in reversed(self.skimmed):
+            if played.follow_range(with_lists(snapshot)):
+                break
         last = self.skimmed[-1]
         played.is_quoting = bool(last.bids or last.asks or last.trades)
         played.number += len(self.skimmed)

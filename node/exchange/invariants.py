@@ -12,10 +12,12 @@ from node.exchange.admin.contests import Status
 from node.exchange.codes import OPEN
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.execution import auction, limit_priority
+from node.exchange.execution.book import BEYOND_KEYS
 from node.exchange.funds import clearing
 from node.exchange.funds.ledger import Account, AccountSums
 from node.exchange.funds.positions import PositionSide
 from node.exchange.markets import market_account
+from node.exchange.markets.market_account import BOUND_TICKS
 from node.exchange.trading_day import phase_changes, sessions
 from node.exchange.types import (
     NOTIONAL_UNITS_MAX,
@@ -306,8 +308,10 @@ def check_resting(instrument: Instrument) -> None:
     """Check that every resting order is allowed to rest and that no user's orders cross in the shared book.
 
     Price limits are checked only during continuous trading, because settlement moves them before it cancels orders.
+    A price bound can keep one user's orders apart although their limits cross.
     """
     continuous = instrument.phase == Phase.CONTINUOUS
+    may_cross = instrument.played is not None and instrument.rules.bounds_prices
     lowest: dict[str, int] = {}  # lowest ask of each user
     bids, asks, *private = instrument.book_sides()
     for side in (asks, bids, *private):
@@ -323,7 +327,7 @@ def check_resting(instrument: Instrument) -> None:
                 if not inside:
                     raise InvariantError(f"{where}: {price} ticks is outside the price limits")
             user_id = order.account.user.user_id
-            if side is asks:
+            if side is asks and not may_cross:
                 lowest[user_id] = min(price, lowest.get(user_id, price))
             # In auctions, the market account's orders may cross.
             elif side is bids and price >= lowest.get(user_id, price + 1) and (continuous or order.order_id > 0):
@@ -336,6 +340,11 @@ def check_played(instrument: Instrument) -> None:
     """
     played = instrument.played
     for side in (instrument.book.bids, instrument.book.asks):
+        edge_key = BEYOND_KEYS
+        if played is not None and played.high_ticks:
+            edge = played.high_ticks + BOUND_TICKS if side.direction > 0 else played.low_ticks - BOUND_TICKS
+            edge_key = side.direction * min(max(edge, instrument.lower_limit_ticks), instrument.upper_limit_ticks)
+        _require(side.edge_key == edge_key, f"{instrument.instrument_id}: the book's price bound is out of date")
         found: dict[int, list[Order]] = {}
         for order in side.orders():
             if order.order_id < 0:

@@ -94,6 +94,7 @@ def corrections(machine: Machine, snapshots: Sequence[LiveSnapshot], by: str) ->
     day = next(reversed(machine.settlements.results), 0)
     command = CorrectSettlement(day, [], "the live feed's settlement price", by=by, origin=SOURCE_LIMITS)
     prices = []
+    widenings: list[Command] = []
     for instrument, one in _listed(machine, snapshots) if machine.rules.has_corrections else ():
         if one.pre_settlement in (0, instrument.pre_settlement_ticks) or instrument.contested:
             continue
@@ -104,7 +105,21 @@ def corrections(machine: Machine, snapshots: Sequence[LiveSnapshot], by: str) ->
         except Refused:  # it was not settled here, or users have traded it since
             continue
         prices.append((one.instrument_id, one.pre_settlement))
-    return [replace(command, prices=prices)] if prices else []
+        widenings += _widening(instrument, one, by)
+    return [*widenings, replace(command, prices=prices)] if prices else []
+
+
+def _widening(instrument: Instrument, snapshot: LiveSnapshot, by: str) -> list[Command]:
+    """Raise the limit rates to the feed's, so that a correction cancels no order that the feed's limits allow."""
+    terms = instrument.terms
+    prices = DayPrices(snapshot.instrument_id, "", 0, 0, snapshot.lower_limit, snapshot.upper_limit, 0)
+    down, up = limit_rates(instrument, prices, snapshot.pre_settlement)
+    down = terms.limit_down_rate and max(down, terms.limit_down_rate)  # 0 is no limit
+    up = terms.limit_up_rate and max(up, terms.limit_up_rate)
+    if (down, up) == (terms.limit_down_rate, terms.limit_up_rate):
+        return []
+    command = modification(replace(terms, limit_down_rate=down, limit_up_rate=up), instrument.version, by)
+    return [replace(command, origin=SOURCE_LIMITS)]
 
 
 def limits(machine: Machine, snapshots: Sequence[LiveSnapshot], by: str) -> list[Command]:

@@ -12,20 +12,21 @@ from datetime import date
 from typing import Final
 
 import trio
+from msgspec.structs import replace
 
 from api.schemas.live import SILENCE_S, PlayLive
 from consensus.errors import ConsensusError
 from consensus.ticks import next_tick
 from node.exchange import rejects
 from node.exchange.codec import encode_command
-from node.exchange.codes import CONTINUOUS
+from node.exchange.codes import AUCTION_NO_CANCEL, AUCTION_ORDER, CONTINUOUS
 from node.exchange.commands import Command, PlaySnapshot, PublishAnnouncement, SetLive, WithdrawAnnouncement
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.contracts.listing import ENDED
 from node.exchange.events import CommandRejected, Event
 from node.exchange.machine import Machine
 from node.exchange.markets.live_prices import INSTRUMENTS_MAX
-from node.exchange.markets.snapshot_orders import next_number, takes_auction_result
+from node.exchange.markets.snapshot_orders import is_auction_result, next_number
 from node.exchange.markets.sources import Source, source_of
 from node.exchange.trading_day.calendar import SECOND_NS
 from node.exchange.types import AnnouncementKind, AnnouncementPriority
@@ -120,8 +121,9 @@ class LivePrices:
                 continue
             self._heard_ns[one.instrument_id] = self._quiet_ns = now_ns
             self._has_told = False
-            if instrument.phase == CONTINUOUS or (one.trades and takes_auction_result(instrument)):
-                plays.append(self._command(instrument, one, request.after_index))
+            command = self._command(instrument, one, request.after_index)
+            if instrument.phase == CONTINUOUS or is_auction_result(instrument, replace(command, trades=one.trades)):
+                plays.append(command)
                 earlier += day_terms.missed_trades(instrument, one)
         named = [name for name in request.instruments if self._was_played_and_is_free(name)]
         others = self._live_changes([*(one.instrument_id for one in plays), *named], is_live=True)
@@ -181,7 +183,7 @@ class LivePrices:
             await self._leave_all()
             return
         self._was_alarmed = self.is_silent()
-        await self._submit(self._holiday_prices())
+        await self._submit([*self._holiday_prices(), *self._first_auctions()])
         since_ns = now_ns - self._silence_s * SECOND_NS
         names = [name for name in self._heard_ns if self._is_open(name)]
         closed = [name for name in names if not self._really_trades(name, now_ns)]
@@ -199,6 +201,17 @@ class LivePrices:
         await self._submit(commands)
         self._has_told = self._quiet_ns <= since_ns
         self._was_alarmed = self.is_silent()
+
+    def _first_auctions(self) -> list[Command]:
+        """Make the auctions of followed contracts that have never had a snapshot wait for the feed too."""
+        machine, names = self._machine, []
+        for name in self._heard_ns if machine.rules.bounds_prices else ():
+            instrument = machine.instruments[name]
+            is_collecting = AUCTION_ORDER <= instrument.phase <= AUCTION_NO_CANCEL
+            if is_collecting and instrument.played is None and not machine.playback.plays(name):
+                self._withdrawn[name] = 1, 0
+                names.append(name)
+        return [*(PlaySnapshot(name, 1, [], [], []) for name in names), *self._live_changes(names, is_live=True)]
 
     def _holiday_prices(self) -> list[Command]:
         """Keep the previous settlement prices through a trading day on which the real market is closed."""

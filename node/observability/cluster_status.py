@@ -87,6 +87,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     risk_warning: str | None = None  # uncovered debts, or margins smaller than one day's price move
     settlement_warning: str | None = None  # the settlement is overdue
     pause_warning: str | None = None  # stops or liquidations have waited long for a market's quotes
+    has_real_prices: bool = False  # the latest prices came from a live feed
     backups: ScheduledBackups | None = None
     disk_warning: str | None = None  # its disk is low on space or full
     members: tuple[MemberView, ...] = ()

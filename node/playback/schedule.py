@@ -281,11 +281,13 @@ def _modification(instrument: Instrument, calendar: str, down: int, up: int) -> 
     return kind(**{name: fields[name] for name in Terms.__struct_fields__}, origin=SOURCE_LIMITS)
 
 
-def limit_rates(instrument: Instrument, prices: DayPrices) -> tuple[int, int]:
+def limit_rates(instrument: Instrument, prices: DayPrices, reference_ticks: int = 0) -> tuple[int, int]:
     """Return the (down, up) price limit rates that give an instrument exactly the daily price limits in the recorded
     data. If the data has no limits, the instrument keeps its rates.
+
+    `reference_ticks` replaces the instrument's previous settlement price.
     """
-    reference, terms = instrument.pre_settlement_ticks, instrument.terms
+    reference, terms = reference_ticks or instrument.pre_settlement_ticks, instrument.terms
     lower_out, upper_out = instrument.rules.limits_round_out(instrument.exchange)
     down = _rate(reference - prices.lower_limit, reference, lower_out) if prices.lower_limit else terms.limit_down_rate
     up = _rate(prices.upper_limit - reference, reference, upper_out) if prices.upper_limit else terms.limit_up_rate

@@ -47,6 +47,7 @@ from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import CommandRejected
 from node.exchange.machine import Machine
 from node.exchange.markets import generator, pauses, snapshot_orders
+from node.exchange.markets.live_prices import has_real_prices
 from node.exchange.rejects import SETTLEMENT_IN_PROGRESS
 from node.generator import backfill
 from node.generator.market import GeneratedMarket, has_quotes, is_quoted
@@ -322,7 +323,10 @@ class MarketGenerator:
         if settings.running and not settings.is_demo:  # an administrator started it, and may also stop it
             self._overruled = run
         elif run not in ("", settings.demo_run, self._overruled) and not self._machine.playback.recorded_time:
-            await self._submit([SetGenerator(True, self._demo.seed, self._demo.history_days, run)])
+            if has_real_prices(self._machine):
+                self._overruled = run
+            else:
+                await self._submit([SetGenerator(True, self._demo.seed, self._demo.history_days, run)])
         elif settings.running and not run:
             await self._submit([SetGenerator(False)])
 

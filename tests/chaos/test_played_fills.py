@@ -1,4 +1,4 @@
-"""Every fill against a played market has a price that the rules allow, in the stream that mixes all features.
+"""Every trade of a played contract has a price that the rules allow, in the stream that mixes all features.
 
 Check many seeds with `python -m tests.chaos.test_played_fills FIRST LAST`.
 """
@@ -7,10 +7,16 @@ import sys
 from collections import Counter
 
 import pytest
+from msgspec.structs import replace
 
+from chaos.checkers.book import Book
 from chaos.checkers.reopening import Reopening
-from node.exchange.levels.rules import NEWEST, TEN
+from node.exchange.commands import CancelAll
+from node.exchange.events import OrderCancelled
+from node.exchange.levels.rules import ELEVEN, NEWEST, TEN
 from tests.chaos.test_feature_checkers import against_the_market, problems, trades_with
+from tests.node.exchange.driver import BUY
+from tests.node.exchange.markets.test_price_bound import Thin
 from tests.node.exchange.stream.openings import SOURCES, OpeningStream
 
 COMMANDS = 1_500
@@ -21,9 +27,15 @@ def check_seed(seed, level=NEWEST.level):
     stream, checker = OpeningStream(seed, SOURCES[seed % len(SOURCES)], level), Reopening(every_level=True)
     stream.run(COMMANDS)
     stream.check()
-    found = problems(checker, stream)
+    found = problems(checker, stream) + problems(Book(), stream)
     played = checker.played
-    return found, Counter(auction=played.auction_fills, continuous=played.continuous_fills, reopening=checker.fills)
+    return found, Counter(
+        auction=played.auction_fills,
+        continuous=played.continuous_fills,
+        reopening=checker.fills,
+        bounded=checker.bounded.trades,
+        waits=checker.bounded.waits,
+    )
 
 
 @pytest.mark.integration
@@ -34,7 +46,7 @@ def test_every_fill_has_a_price_of_its_source(first):
         found, fills = check_seed(seed)
         assert found == [], seed
         seen += fills
-    assert seen.keys() == {"auction", "continuous", "reopening"}
+    assert seen.keys() == {"auction", "continuous", "reopening", "bounded", "waits"}
 
 
 @pytest.mark.integration
@@ -42,6 +54,26 @@ def test_every_fill_has_a_price_of_its_source(first):
 def test_the_checker_finds_the_auctions_of_rules_level_10(first):
     found = " ".join(check_seed(first, TEN.level)[0] + check_seed(first + len(SOURCES), TEN.level)[0])
     assert "but its source's at" in found and "whose source showed" in found
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("seed", range(len(SOURCES)), ids=SOURCES)
+def test_the_checker_finds_the_far_trades_of_rules_level_11(seed):
+    assert "outside its bound" in " ".join(check_seed(seed, ELEVEN.level)[0])
+
+
+def test_the_checker_finds_an_order_that_keeps_waiting():
+    def hide_cancel(event):
+        return replace(event, order_id=0) if isinstance(event, OrderCancelled) else event
+
+    market = Thin(BUY)
+    market.take(market.ada, 5)
+    market.do(CancelAll(market.ada))
+    market.play([(30, 1)])
+    market.offer(market.bob, 1, 35)
+    assert problems(Reopening(), market) == []
+    found = " ".join(problems(Reopening(), market, hide_cancel))
+    assert "although the market has quoted" in found and "although the bound is" in found
 
 
 def test_the_checker_finds_a_wrong_price_in_continuous_trading():

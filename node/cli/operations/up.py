@@ -244,6 +244,7 @@ async def _trade_and_show(
             ctp_port = await nursery.start(partial(ctp_front.run, cluster.config, host))
             say(console, f"CTP programs: the front is tcp://{urlsplit(screen.address).hostname}:{ctp_port}.")
             wanted = demo and cluster.config.demo.traders > 0 and not opening.is_requested(cluster.config)
+            wanted = wanted and await _may_simulate(poller, console)
             generated = wanted and seconds != 0 and await _start_market(cluster.config, poller, console, nursery)
             can_log_in = cluster.config.api.second_factor is not SecondFactor.EVERYBODY  # demo traders have no 2FA
             if opening.is_requested(cluster.config):
@@ -292,6 +293,20 @@ def _announce_classroom(console: Console, port: int) -> str:
     say(console, f"Students: {' or '.join((first, *others))}. If it does not load, allow port {port} in the firewall.")
     say(console, "The connection is not encrypted, so use this only on a network that you trust.")
     return first
+
+
+async def _may_simulate(poller: StatusPoller, console: Console) -> bool:
+    """Return False, and say why, if invented prices would fill orders that users have placed at real ones."""
+    views = (await poller.look()).views
+    deadline = trio.current_time() + READY_TIMEOUT_S
+    while not any(view.can_commit for view in views) and trio.current_time() < deadline:  # a poll can time out
+        await trio.sleep(REFRESH_S)
+        views = (await poller.look()).views
+    if not (views and max(views, key=lambda view: view.applied_index).has_real_prices):
+        return True
+    say(console, "This exchange's latest prices came from a live feed, so no simulated market or demo traders start.")
+    say(console, "`qaexchange market follow` continues with real prices; `qaexchange market generate` simulates them.")
+    return False
 
 
 async def _start_market(config: ClusterConfig, poller: StatusPoller, console: Console, nursery: trio.Nursery) -> bool:

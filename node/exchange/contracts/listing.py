@@ -39,6 +39,7 @@ from node.exchange.execution import auction, limit_priority, private_orders
 from node.exchange.execution.orders import Order
 from node.exchange.funds import clearing, risk_monitor
 from node.exchange.identity.logins import check_known
+from node.exchange.markets import price_bound
 from node.exchange.markets.market_account import clear_orders
 from node.exchange.messages import Message, first_names
 from node.exchange.rejects import Refused
@@ -142,6 +143,7 @@ def _start_again(instrument: Instrument, terms: ListInstrument, events: list[Eve
     instrument.reset_day()
     if (played := instrument.played) is not None:
         played.price_ticks, played.mark_ticks = price, played.mark_ticks and price
+        played.set_range(0, 0)
     if AUCTION_ORDER <= instrument.phase <= AUCTION_NO_CANCEL:
         auction.review(instrument, events)
     events.append(InstrumentModified(instrument.instrument_id, instrument.version))
@@ -271,6 +273,8 @@ def delist_instrument(state: State, command: DelistInstrument, raw: bytes, event
     events.append(InstrumentStatusChanged(instrument.instrument_id, DELISTED, ""))
     sessions.refresh(state, instrument, events)
     clear_orders(instrument, events)
+    if instrument.played is not None:
+        instrument.played.set_range(0, 0)
     triggers.cancel_of_instrument(state, instrument, events)
 
 
@@ -484,6 +488,7 @@ def _change_identity(state: State, instrument: Instrument, terms: Terms, prices:
     instrument.assessed_ticks = instrument.last_ticks
     if instrument.played is not None:
         instrument.played.reset_day()
+        instrument.played.set_range(0, 0)
         instrument.played.price_ticks = instrument.last_ticks
         instrument.played.mark_ticks = instrument.played.mark_ticks and instrument.last_ticks
 
@@ -532,6 +537,7 @@ def follow_terms(state: State, instrument: Instrument, events: list[Event]) -> N
             clearing.set_reservation(order, margin, fee)
         else:
             state.matcher.cancel(order, NO_LONGER_RESERVED, state.time_ns, events)
+    price_bound.follow_limits(state, instrument, events)
     risk_monitor.touch_holders(state, instrument)
 
 

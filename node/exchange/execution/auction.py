@@ -86,8 +86,7 @@ def crossed(book: Book) -> bool:
     """Return True if the best bid is at or above the best ask. That happens only during a call auction, or after one
     was halted.
     """
-    bids, asks = book.bids.keys, book.asks.keys
-    return bool(bids) and bool(asks) and bids[-1] >= -asks[-1]
+    return 0 < book.best_ticks(-1) <= book.best_ticks(1)
 
 
 def crossed_levels(book: Book) -> int:
@@ -121,10 +120,12 @@ def withdraw(instrument: Instrument, events: list[Event]) -> None:
 def matches_at(instrument: Instrument) -> tuple[int, int, int]:
     """Return the (price in ticks, volume, surplus) at which an instrument's call auction would match now."""
     book, played = instrument.book, instrument.played
+    if not crossed(book):
+        return 0, 0, 0
     price, volume, surplus = clearing_price(book, instrument.terms.auction_rule, instrument.pre_settlement_ticks)
-    if played is None or not volume or not instrument.rules.auctions_at_source:
+    if played is None or not instrument.rules.auctions_at_source:
         return price, volume, surplus
-    source_price = played.auction_ticks(price)
+    source_price = book.clamp(played.auction_ticks(price))
     if source_price == price:
         return price, volume, surplus
     bid_lots = _lots_from(book.bids, source_price)

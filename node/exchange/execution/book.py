@@ -2,16 +2,22 @@
 
 Each side keeps its occupied prices in a sorted list of keys, best last (key = price for bids, -price for asks), and a
 doubly linked queue per price. Inserting is O(log levels); cancelling and filling are O(1).
+
+The book of a played contract has a bound (RULES.md, price-bound). Orders beyond it are stored at their own limits,
+which give their rank, but they match and show at its edge. So `keys` and `levels` may cross.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
+from typing import Final
 
 from node.exchange.codes import BUY
 from node.exchange.execution.orders import Order
 from node.exchange.execution.owner_index import OwnerIndex
+
+BEYOND_KEYS: Final = 2**60  # greater than the key of any price
 
 
 def signed(direction: int, ticks: int) -> int:
@@ -79,7 +85,7 @@ class Level:
 class Side:
     """The bids (direction +1) or the asks (-1) of a book."""
 
-    __slots__ = ("count", "direction", "keys", "levels", "owners", "volume")
+    __slots__ = ("count", "direction", "edge_key", "keys", "levels", "owners", "volume")
 
     def __init__(self, direction: int) -> None:
         self.direction = direction
@@ -88,6 +94,16 @@ class Side:
         self.volume = 0  # volume and count are totals over all levels
         self.count = 0
         self.owners: OwnerIndex | None = None  # built on demand by `by_owner`
+        self.edge_key = BEYOND_KEYS  # orders with a greater key match and show at this one
+
+    def edge_level(self) -> Level:
+        """Return the totals of all orders that show at the edge of the bound, as a level without a queue."""
+        merged = Level(self, self.edge_key, signed(self.direction, self.edge_key))
+        for key in self.keys[bisect_left(self.keys, self.edge_key) :]:
+            level = self.levels[key]
+            merged.volume += level.volume
+            merged.count += level.count
+        return merged
 
     def by_owner(self) -> OwnerIndex:
         """Return an index of this book side's resting orders by user. The first call builds it, in O(orders)."""
@@ -124,6 +140,19 @@ class Book:
 
     def opposite(self, direction: int) -> Side:
         return self.asks if direction == BUY else self.bids
+
+    def reach_key(self, direction: int, price_ticks: int) -> int:
+        """Return the least key of the opposite orders with which an order of this direction and limit may trade."""
+        key = min(signed(direction, price_ticks), self.side(direction).edge_key)
+        return -key if -key <= self.opposite(direction).edge_key else BEYOND_KEYS
+
+    def clamp(self, price_ticks: int) -> int:
+        """Return the nearest price within the bound."""
+        return min(max(price_ticks, -self.asks.edge_key), self.bids.edge_key)
+
+    def allows(self, price_ticks: int) -> bool:
+        """Return True if a price is within the bound."""
+        return -self.asks.edge_key <= price_ticks <= self.bids.edge_key
 
     def enter(self, order: Order) -> None:
         """Add an order to the book, at the back of the queue at its price."""
@@ -209,15 +238,29 @@ class Book:
         self.bids.owners = self.asks.owners = None
 
     def best(self, direction: int) -> Level | None:
-        """Return the best level of the bids (+1) or asks (-1), or None if that side is empty."""
+        """Return the best level that the bids (+1) or asks (-1) show, or None if that side is empty."""
         side = self.bids if direction == BUY else self.asks
-        return side.levels[side.keys[-1]] if side.keys else None
+        if not side.keys:
+            return None
+        key = side.keys[-1]
+        return side.levels[key] if key <= side.edge_key else side.edge_level()
+
+    def best_ticks(self, direction: int) -> int:
+        """Return the price of `best`, or 0 if that side is empty."""
+        side = self.bids if direction == BUY else self.asks
+        return signed(direction, min(side.keys[-1], side.edge_key)) if side.keys else 0
 
     def depth(self, direction: int, levels: int) -> list[tuple[int, int, int]]:
         """Return (price in ticks, lots, orders) for the best `levels` levels of one side, best first."""
         side = self.side(direction)
         keys, found = side.keys, []
-        for place in range(len(keys) - 1, max(0, len(keys) - levels) - 1, -1):
+        end = len(keys)
+        if end and levels > 0 and keys[-1] > side.edge_key:
+            level = side.edge_level()
+            found.append((level.price_ticks, level.volume, level.count))
+            end = bisect_left(keys, side.edge_key)
+            levels -= 1
+        for place in range(end - 1, max(0, end - levels) - 1, -1):
             level = side.levels[keys[place]]
             found.append((level.price_ticks, level.volume, level.count))
         return found

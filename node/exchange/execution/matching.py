@@ -291,6 +291,9 @@ class Matcher:
         opposite = book.asks if direction == BUY else book.bids
         keys = opposite.keys
         limit_key = -taker.price_ticks if direction == BUY else taker.price_ticks  # compiled `*` is slow if negative
+        is_played = taker.instrument.played is not None
+        if is_played:
+            limit_key = book.reach_key(direction, taker.price_ticks)
         met = cancelled = 0
         while taker.left and keys and keys[-1] >= limit_key:
             if met and met == taker.instrument.rules.order_matches_max:
@@ -317,6 +320,8 @@ class Matcher:
             price = level.price_ticks
             if median:
                 price = sorted((price, taker.price_ticks, taker.instrument.mark_ticks))[1]
+            if is_played:
+                price = book.clamp(price)
             if maker.order_id < 0:
                 self._trade_with_market(taker, maker, price, time_ns, events)
             else:
@@ -487,8 +492,8 @@ def _finished_orders(account: Account) -> int:
 
 def crosses(book: Book, direction: int, price_ticks: int) -> bool:
     """Return True if an order with this direction and price would trade immediately."""
-    best = book.best(-direction)
-    return best is not None and signed(direction, price_ticks - best.price_ticks) >= 0
+    keys = book.opposite(direction).keys
+    return bool(keys) and keys[-1] >= book.reach_key(direction, price_ticks)
 
 
 def may_cancel_maker(maker: Order, taker: Order) -> bool:
@@ -513,7 +518,8 @@ def fillable(order: Order, enough: int) -> int:
         return private_orders.fillable(order)
     if opposite.volume < enough:
         return 0
-    limit_key, most = -order.direction * order.price_ticks, order.instrument.rules.order_matches_max
+    limit_key = order.instrument.book.reach_key(order.direction, order.price_ticks)
+    most = order.instrument.rules.order_matches_max
     lots = levels = 0
     for key in reversed(opposite.keys):
         if key < limit_key or lots >= enough:
@@ -568,9 +574,10 @@ def crossed_own_orders(user: User, instrument: Instrument, direction: int, price
     """Return a user's resting orders on the opposite side if a new call auction order with this direction and price
     would trade with any of them. Otherwise return None.
     """
-    if not crosses(instrument.book, direction, price_ticks):
+    opposite = instrument.book.opposite(direction)
+    if not opposite.keys or opposite.keys[-1] < signed(-direction, price_ticks):  # the bound may yet move anywhere
         return None
-    own = instrument.book.opposite(direction).by_owner().users.get(user.user_id)
+    own = opposite.by_owner().users.get(user.user_id)
     return own if own is not None and own.keys[-1] >= -direction * price_ticks else None
 
 
@@ -602,7 +609,8 @@ def meets_own_order(account: Account, instrument: Instrument, direction: int, pr
     if instrument.phase != CONTINUOUS:
         return crossed_own_orders(user, instrument, direction, price_ticks) is not None
     opposite = instrument.book.opposite(direction)
-    limit_key, most = -direction * price_ticks, instrument.rules.order_matches_max
+    limit_key = instrument.book.reach_key(direction, price_ticks)
+    most = instrument.rules.order_matches_max
     met, own = 0, False
     for key in reversed(opposite.keys):
         if key < limit_key or own or volume <= 0 or met == most:

@@ -319,6 +319,9 @@ def effective_price(
     if instrument.private_fills and account is not None and private_orders.applies(account, instrument):
         levels = private_orders.liquidity(account, instrument, direction, closing)
         keys = [-direction * level[0] for level in reversed(levels)]
+    elif instrument.played is not None:
+        shown = instrument.book.depth(-direction, LEVELS_MAX)
+        keys = [-direction * ticks for ticks, _, _ in reversed(shown) if instrument.book.allows(ticks)]
     if not keys:
         return 0
     price = -direction * keys[-1 if price_type == BEST else -min(LEVELS_MAX, len(keys))]
@@ -451,8 +454,7 @@ def check_opening(
         )
     needed_margin, needed_fee = margin, fee
     if direction < 0:
-        best = instrument.book.best(1)
-        highest = 0 if best is None else best.price_ticks
+        highest = instrument.book.best_ticks(1)
         if instrument.private_fills and private_orders.applies(account, instrument):
             highest = private_orders.best_ticks(account, instrument, direction, False)
         elif instrument.median and instrument.last_ticks > highest:  # even a resting sell can trade at the last price

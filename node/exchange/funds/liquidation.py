@@ -7,7 +7,8 @@ Each step re-evaluates the account. It cancels the account's own orders (opening
 what to close, and adjusts its orders to match. They are GFD limit orders at the best opposite price, moved
 `liquidation_step_ticks` towards the price limit and as far again on each retry, never beyond the limit. An order that
 is still correct keeps its queue position. In a market locked at its limit, only that position matters, so no retry is
-made. If both sides of an instrument must be closed, only one side's orders rest at a time.
+made, and the account's other positions are closed meanwhile.
+If both sides of an instrument must be closed, only one side's orders rest at a time.
 
 A step runs after `liquidation_retry_ns`, after a fill of one of the orders, after a change to the account, and when a
 halted instrument or a paused market resumes. Meanwhile the user can close positions but cannot open any or change the
@@ -24,10 +25,17 @@ from node.exchange import rejects
 from node.exchange.codec import request_bytes
 from node.exchange.codes import CANCEL_MAKER, GFD, LIMIT, OPEN, TOO_MANY_MATCHES
 from node.exchange.commands import ForceLiquidate, PlaceOrder
-from node.exchange.events import Event, LiquidationEnded, LiquidationStarted, LiquidationStepped, TradeExecuted
+from node.exchange.events import (
+    Event,
+    LiquidationEnded,
+    LiquidationStarted,
+    LiquidationStepped,
+    OrderModified,
+    TradeExecuted,
+)
 from node.exchange.execution import risk, trading
 from node.exchange.execution.orders import Order
-from node.exchange.funds import liquidation_plan
+from node.exchange.funds import clearing, liquidation_plan
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.liquidation_plan import Closing
 from node.exchange.limits.idempotency import IdempotentRequest
@@ -296,7 +304,9 @@ def _step(state: State, liquidation: Liquidation, events: list[Event]) -> None:
         liquidations.agenda.set(account.account_id, state.time_ns)
     elif not _over(state, liquidation):
         if liquidation.retry_ns and state.time_ns >= liquidation.retry_ns:
-            liquidation.retries += 1
+            is_last = liquidation.retries == state.risk.liquidation_retries_max
+            if not (is_last and _is_queued(state, liquidation)):  # giving up would lose its place
+                liquidation.retries += 1
             liquidation.retry_ns = 0
         if liquidation.retries <= state.risk.liquidation_retries_max:
             entered = _close(state, liquidation, effects)
@@ -310,6 +320,16 @@ def _step(state: State, liquidation: Liquidation, events: list[Event]) -> None:
         _end(state, liquidation, DEFICIT if account.balance() < 0 else DONE, events)
     elif liquidation.retries > state.risk.liquidation_retries_max:
         _end(state, liquidation, EXHAUSTED, events)
+
+
+def _is_queued(state: State, liquidation: Liquidation) -> bool:
+    """Return True if one of a liquidation's orders waits at a price limit."""
+    return state.rules.passes_locks and any(_is_at_limit(order) for order in liquidation.working.values())
+
+
+def _is_at_limit(order: Order) -> bool:
+    instrument = order.instrument
+    return order.price_ticks == (instrument.upper_limit_ticks if order.direction > 0 else instrument.lower_limit_ticks)
 
 
 def _over(state: State, liquidation: Liquidation) -> bool:
@@ -376,7 +396,13 @@ def _close(state: State, liquidation: Liquidation, events: list[Event]) -> list[
     paused = {one.instrument: None for one in account.positions.values() if is_paused(state, one.instrument)}
     everything, retries = liquidation.everything, liquidation.retries
     closings, halted = liquidation_plan.closings(
-        state.risk, account, everything, retries, paused, spares_hedges=state.rules.spares_hedges
+        state.risk,
+        account,
+        everything,
+        retries,
+        paused,
+        spares_hedges=state.rules.spares_hedges,
+        passes_locks=state.rules.passes_locks,
     )
     for instrument in halted:
         liquidations.waiting.setdefault(instrument.instrument_id, {})[account_id] = None
@@ -392,6 +418,8 @@ def _close(state: State, liquidation: Liquidation, events: list[Event]) -> list[
             order.price_ticks * order.direction >= closing.price_ticks * order.direction for order in standing
         ):
             wanted.append((closing, closing.lots - lots))
+        elif state.rules.passes_locks and all(_is_at_limit(order) for order in standing):
+            _withdraw_lots(state, liquidation, standing, lots - closing.lots, events)
         else:
             _withdraw(state, liquidation, standing, events)
             wanted.append((closing, closing.lots))
@@ -478,6 +506,32 @@ def _withdraw(state: State, liquidation: Liquidation, orders: list[Order], event
     for order in orders:
         _cancel(state, order, events)
         _forget(state, liquidation, order)
+
+
+def _withdraw_lots(state: State, liquidation: Liquidation, orders: list[Order], lots: int, events: list[Event]) -> None:
+    """Take some of the lots of these orders out of their queue, newest first. The others keep their places."""
+    for order in reversed(orders):
+        if lots < order.left:
+            if lots:
+                _reduce(state, order, lots, events)
+            return
+        lots -= order.left
+        _withdraw(state, liquidation, [order], events)
+
+
+def _reduce(state: State, order: Order, lots: int, events: list[Event]) -> None:
+    assert order.level is not None
+    order.level.reduce(lots)
+    order.volume -= lots
+    order.left -= lots
+    order.update_ns = state.time_ns
+    state.liquidations.orders[order.order_id].left -= lots
+    instrument = order.instrument
+    history_lots, today_lots = clearing.split(instrument.close_takes, order.left, order.frozen_his, order.frozen_today)
+    clearing.freeze_lots(order, history_lots, today_lots)
+    clearing.set_reservation(order, *clearing.reservation(order))
+    ids = order.order_id, order.account.account_id, instrument.instrument_id
+    events.append(OrderModified(*ids, order.price_ticks, order.volume, order.left, kept_priority=True))
 
 
 def _enter(state: State, liquidation: Liquidation, closing: Closing, lots: int, events: list[Event]) -> int:

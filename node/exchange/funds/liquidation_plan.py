@@ -57,7 +57,8 @@ class Holding:
         opposite = instrument.book.side(side.direction)  # a long is sold to the bids
         levels = (opposite.levels[key] for key in reversed(opposite.keys))
         best = next((level for level in levels if not own or level.count > own[level]), None)
-        self.opposite_ticks = 0 if best is None else best.price_ticks  # 0: there is no counterparty
+        price = 0 if best is None else side.direction * min(best.key, opposite.edge_key)
+        self.opposite_ticks = price if instrument.book.allows(price) else 0  # 0: there is no counterparty
         self.closing_ticks = 0  # the price at which an entrant's copy of the market takes any number of lots
 
     def after(self, lots: int) -> tuple[int, int]:
@@ -93,6 +94,12 @@ class Group:
         self.totals = totals  # margin of each side, including positions that cannot be closed now
         self.holdings: list[list[Holding]] = [[] for _ in totals]
         self.least = 0  # the margin below which no side is cut
+
+    def without(self, locked: Collection[Holding]) -> Group:
+        """Return this group as it would be if some holdings could not be closed now."""
+        group = Group(self.totals)
+        group.holdings = [[holding for holding in holdings if holding not in locked] for holdings in self.holdings]
+        return group
 
     def keep_hedge(self) -> None:
         """Cut no side below the margin of the lots that cannot be closed now, because that would free nothing."""
@@ -179,6 +186,7 @@ def closings(
     paused: Collection[Instrument] = (),
     *,
     spares_hedges: bool = False,
+    passes_locks: bool = False,
 ) -> tuple[list[Closing], list[Instrument]]:
     """Return the closing orders that an account's forced liquidation should place now, and the instruments that must
     wait because they are not in continuous trading, or are among `paused`.
@@ -187,11 +195,39 @@ def closings(
     positions without a counterparty last, so that a market locked at its price limit does not keep the account from
     closing elsewhere. With `spares_hedges`, an account that has equity left keeps the lots that hedge those
     which wait or have no counterparty.
+
+    With `passes_locks`, a locked position queues the lots that the first attempt would close. They may never fill, so
+    the other positions are closed as if it could not trade.
     """
     groups, halted = _groups(account, paused)
-    groups.sort(key=lambda group: (retries > 0 and not group.liquid, -group.counted))
+    keeps_hedges = spares_hedges and not everything and account.marked_balance() > 0
+    locked = _locked(parameters, groups, retries) if passes_locks else {}
+    chosen: Chosen = []
+    if locked:
+        first_attempt = _choose(parameters, account, groups, 0, everything=everything, keeps_hedges=keeps_hedges)
+        chosen = [(holding, lots) for holding, lots in first_attempt if holding in locked]
+        groups = [group.without(locked) for group in groups]
+        groups = [group for group in groups if any(group.holdings)]
+    chosen = _choose(parameters, account, groups, retries, everything=everything, keeps_hedges=keeps_hedges) + chosen
+    found: list[Closing] = []
+    for holding, lots in chosen:
+        found += _orders(holding, lots, _concession_ticks(parameters, holding, retries))
+    return found, halted
+
+
+def _choose(
+    parameters: RiskParameters,
+    account: Account,
+    groups: list[Group],
+    retries: int,
+    *,
+    everything: bool,
+    keeps_hedges: bool,
+) -> Chosen:
+    """Return the lots to close from some groups."""
+    groups = sorted(groups, key=lambda group: (retries > 0 and not group.liquid, -group.counted))
     allowed: dict[Holding, int] = {}
-    if spares_hedges and not everything and account.marked_balance() > 0:
+    if keeps_hedges:
         for group in groups:
             group.keep_hedge()
             allowed |= group.lots_beyond_hedge()
@@ -200,13 +236,25 @@ def closings(
         chosen, everything = _needed(parameters, account, groups)
     if everything:
         chosen = [closed for group in groups for closed in group.all_lots()]
-    found: list[Closing] = []
-    for holding, planned in chosen:
-        lots = min(planned, allowed.get(holding, planned))
-        played = holding.instrument.played
-        steps = min(retries + 1, PLAYED_STEPS) if played is not None and played.mark_ticks else retries + 1
-        found += _orders(holding, lots, parameters.liquidation_step_ticks * steps)
-    return found, halted
+    return [(holding, min(lots, allowed.get(holding, lots))) for holding, lots in chosen]
+
+
+def _concession_ticks(parameters: RiskParameters, holding: Holding, retries: int) -> int:
+    """Return how far a closing order's price moves towards the price limit."""
+    played = holding.instrument.played
+    steps = min(retries + 1, PLAYED_STEPS) if played is not None and played.mark_ticks else retries + 1
+    return parameters.liquidation_step_ticks * steps
+
+
+def _locked(parameters: RiskParameters, groups: list[Group], retries: int) -> dict[Holding, None]:
+    """Return the holdings whose orders would wait at a price limit, without a counterparty."""
+    holdings = (holding for group in groups for side in group.holdings for holding in side)
+    return {
+        holding: None
+        for holding in holdings
+        if not holding.opposite_ticks
+        and _orders(holding, 1, _concession_ticks(parameters, holding, retries))[0].at_limit
+    }
 
 
 def _groups(account: Account, paused: Collection[Instrument]) -> tuple[list[Group], list[Instrument]]:

@@ -186,6 +186,10 @@ class Rules(NamedTuple):
     auctions_at_source: bool = False  # a played market's call auction keeps to the source's prices (`auction`)
     follows_source_limits: bool = False  # orders move to a price limit that a source narrows (`source_limits`)
     spares_hedges: bool = False  # a liquidation keeps the lots that hedge others which cannot trade now
+    bounds_prices: bool = False  # a played contract trades only near its source's latest prices (`price_bound`)
+    queues_behind_locks: bool = False  # a market that opens locked puts its lots ahead of the waiting orders
+    remembers_feeds: bool = False  # the state records that its latest prices came from a live feed
+    passes_locks: bool = False  # a liquidation closes other positions while one is locked at a price limit
 
 
 ONE: Final = Rules(1, "0.1.0", (), close_takes=_closes_history, least_to_close=_as_to_open, words=AS_STORED)
@@ -455,8 +459,22 @@ ELEVEN: Final = TEN._replace(
     follows_source_limits=True,
     spares_hedges=True,
 )
+TWELVE: Final = ELEVEN._replace(
+    level=12,
+    release="0.15.0",
+    corrects=(
+        "a played contract trades within ten ticks of its source's prices (an order could fill at the day's limit)",
+        "a live auction without a trade matches with the feed's quotes (it matched users' orders alone)",
+        "a market that opens locked at a price limit queues ahead of the waiting orders (they went first)",
+        "a liquidation closes other positions while one is locked at a price limit (it waited for that one)",
+    ),
+    bounds_prices=True,
+    queues_behind_locks=True,
+    passes_locks=True,
+    remembers_feeds=True,
+)
 
-LEVELS: Final = (ONE, TWO, THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE, TEN, ELEVEN)
+LEVELS: Final = (ONE, TWO, THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE, TEN, ELEVEN, TWELVE)
 FIRST: Final = LEVELS[0]
 NEWEST: Final = LEVELS[-1]
 

@@ -14,6 +14,7 @@ from node.exchange.contracts.instruments import Instrument
 from node.exchange.contracts.listing import ENDED
 from node.exchange.events import Event, GeneratorChanged
 from node.exchange.identity.logins import check_known
+from node.exchange.markets import price_bound
 from node.exchange.markets.generator_state import HISTORY_DAYS_MAX, LIMIT_DOWN, LIMIT_UP, SCALE, TREND, VOLATILITY
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
@@ -69,13 +70,17 @@ def set_generator(state: State, command: SetGenerator, raw: bytes, events: list[
     if command.running and state.playback.recorded_time:
         raise Refused(rejects.GENERATOR_REFUSED, Message("generator_in_recorded_time"))
     generator = state.generator
+    stops = generator.running and not command.running
     generator.running, generator.is_demo = command.running, bool(command.demo_run)
     if command.running:
+        state.market.has_real_prices = False
         generator.seed, generator.history_days = command.seed, command.history_days
         generator.demo_run = command.demo_run or generator.demo_run
     else:
         generator.scenarios.clear()
     events.append(GeneratorChanged())
+    if stops:
+        price_bound.lift_ended(state, state.instruments.values(), events)
 
 
 def set_scenario(state: State, command: SetScenario, raw: bytes, events: list[Event]) -> None:

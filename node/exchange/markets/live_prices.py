@@ -7,6 +7,7 @@ from typing import Final
 from node.exchange.commands import AddMissedTrades, SetLive
 from node.exchange.events import Event, LiveSet, MissedTradesAdded
 from node.exchange.identity.logins import check_known
+from node.exchange.markets import price_bound
 from node.exchange.markets.snapshot_orders import check_range, lots_max, played_of
 from node.exchange.state import Handlers, State
 from node.exchange.types import saturate
@@ -18,10 +19,29 @@ def set_live(state: State, command: SetLive, raw: bytes, events: list[Event]) ->
     """Record that a live feed follows some instruments, or no longer does. One without a snapshot is left out."""
     check_known(state, command, state.rules.reopens_at_market)
     check_range(state, "instruments", len(command.instrument_ids), 1, INSTRUMENTS_MAX)
-    for instrument in [state.instrument(name) for name in command.instrument_ids]:
+    instruments = [state.instrument(name) for name in command.instrument_ids]
+    for instrument in instruments:
         if instrument.played is not None:
             instrument.played.is_live = command.is_live
+            if command.is_live and not state.generator.running:
+                state.market.has_real_prices = state.rules.remembers_feeds
     events.append(LiveSet())
+    price_bound.lift_ended(state, instruments, events)
+
+
+def has_real_prices(state: State) -> bool:
+    """Return True if the exchange's latest prices came from a live feed, even one that has stopped. O(instruments)."""
+    if state.generator.running:
+        return False
+    if state.market.has_real_prices:
+        return True
+    # Earlier rules levels do not record it, so judge by the contract that was played last.
+    markets = [instrument.played for instrument in state.instruments.values() if instrument.played is not None]
+    latest = max(markets, key=lambda played: played.index, default=None)
+    if latest is None:
+        return False
+    is_recorded = latest.position.instrument.instrument_id in state.playback.instruments
+    return latest.is_live or not (latest.generated or is_recorded)
 
 
 def add_missed_trades(state: State, command: AddMissedTrades, raw: bytes, events: list[Event]) -> None:

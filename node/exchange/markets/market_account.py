@@ -10,10 +10,10 @@ from __future__ import annotations
 from typing import Final
 
 from node.exchange.codes import CLOSE, OPEN
-from node.exchange.commands import PlaceOrder
+from node.exchange.commands import PlaceOrder, PlaySnapshot
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import Event, MarketOrdersCleared
-from node.exchange.execution.book import Book, signed
+from node.exchange.execution.book import BEYOND_KEYS, Book, signed
 from node.exchange.execution.orders import Order
 from node.exchange.funds.ledger import Account, AccountSums, InsuranceFund
 from node.exchange.funds.positions import Position, ProductMargin
@@ -23,6 +23,7 @@ from node.exchange.types import MARKET_ACCOUNT, MONEY_SCALE, saturate
 
 DEPOSIT_UNITS: Final = 10**12 * MONEY_SCALE
 BACKSTOP_TICKS: Final = 10  # how far behind its best price the market closes any position of an entrant
+BOUND_TICKS: Final = 10  # how far beyond the prices of the source's latest snapshot anybody may trade
 RETURN_DIVISOR: Final = 32  # each snapshot replenishes 1/RETURN_DIVISOR of the lots that users traded against
 RETURN_STRIDE: Final = 13  # coprime to RETURN_DIVISOR; spreads the snapshots that round up evenly
 BID: Final = PlaceOrder(MARKET_ACCOUNT, "", 1, OPEN, 0, 0, 0)
@@ -34,10 +35,11 @@ Levels = list[tuple[int, int]]  # (price in ticks, lots), best first
 class MarketAccount:
     """The system account that owns the orders of a recorded or simulated market, and the money deposited in it."""
 
-    __slots__ = ("deposit_units", "owner")
+    __slots__ = ("deposit_units", "has_real_prices", "owner")
 
     def __init__(self) -> None:
         self.deposit_units = 0  # paid in by the first snapshot
+        self.has_real_prices = False  # from level 12: a live feed has played since the generator last started
         user = User(MARKET_ACCOUNT, MARKET_ACCOUNT, "", 0, "", 0, 0)
         self.owner = Account(MARKET_ACCOUNT, user, MARKET_ACCOUNT, 0, 0, InsuranceFund(), AccountSums(), WorkBudget())
 
@@ -47,12 +49,13 @@ class MarketSide:
     direction * price, as in `book.Side`.
     """
 
-    __slots__ = ("direction", "queues", "taken")
+    __slots__ = ("direction", "previous_edge_key", "queues", "taken")
 
     def __init__(self, direction: int) -> None:
         self.direction = direction
         self.queues: dict[int, list[Order]] = {}  # oldest first
         self.taken: dict[int, int] = {}  # lots that users traded against, and that have not been replenished yet
+        self.previous_edge_key = BEYOND_KEYS  # only while a snapshot is played: `Side.edge_key` before it
 
     def lots(self, key: int) -> int:
         """Return the number of lots that the recorded or simulated market has resting at one price."""
@@ -100,12 +103,14 @@ class Played:
         "day_turnover_ticks",
         "day_volume",
         "generated",
+        "high_ticks",
         "hour_turnover_ticks",
         "hour_volume",
         "index",
         "is_generated_day",
         "is_live",
         "is_quoting",
+        "low_ticks",
         "mark_ticks",
         "missed_prices",
         "missed_volume",
@@ -147,6 +152,8 @@ class Played:
         self.is_generated_day = False  # today's latest prices came from the generator
         self.missed_volume = 0  # the part of `day_volume` that a live feed traded before it was followed
         self.missed_prices: list[int] = []  # the feed's open, high and low at that time
+        # From level 12: the range of the latest snapshot that had prices. 0: the book has no bound.
+        self.low_ticks = self.high_ticks = 0
 
     def side(self, direction: int) -> MarketSide:
         return self.bids if direction > 0 else self.asks
@@ -167,6 +174,35 @@ class Played:
         self.ask_ticks = ask_ticks if lower <= ask_ticks <= upper else 0
         price = self.price_ticks if bid_ticks or ask_ticks or traded or not self.mark_ticks else self.mark_ticks
         self.mark_ticks = min(max(price, bid_ticks, lower), ask_ticks or upper, upper)
+
+    def follow_range(self, snapshot: PlaySnapshot) -> bool:
+        """Move the book's bound to a snapshot's prices. If it has none, keep the bound and return False."""
+        bids, asks = snapshot.bids, snapshot.asks
+        low = BEYOND_KEYS
+        high = 0
+        if bids or asks:
+            low = bids[-1][0] if bids else asks[0][0]
+            high = asks[-1][0] if asks else bids[0][0]
+        for price, _, _ in snapshot.trades:
+            if price > 0:
+                low = min(low, price)
+                high = max(high, price)
+        if high:
+            self.set_range(low, high)
+        return high > 0
+
+    def set_range(self, low_ticks: int, high_ticks: int) -> None:
+        """Bound the book around a range of prices, within the day's limits. Zeros remove the bound."""
+        self.low_ticks = low_ticks
+        self.high_ticks = high_ticks
+        instrument = self.position.instrument
+        book = instrument.book
+        if high_ticks:
+            lower, upper = instrument.lower_limit_ticks, instrument.upper_limit_ticks
+            book.bids.edge_key = min(max(high_ticks + BOUND_TICKS, lower), upper)
+            book.asks.edge_key = -min(max(low_ticks - BOUND_TICKS, lower), upper)
+        else:
+            book.bids.edge_key = book.asks.edge_key = BEYOND_KEYS
 
     def count(self, price_ticks: int, lots: int) -> None:
         """Add a trade of the source to the day's totals."""
@@ -281,7 +317,7 @@ class Played:
         side, own = self.position.instrument.book.side(direction), self.side(direction)
         for key in reversed(side.keys):
             if side.levels[key].volume > own.lots(key):
-                return direction * key
+                return direction * min(key, side.edge_key)
         return 0
 
     def note_taken(self, direction: int, price_ticks: int, lots: int) -> None:

@@ -9,7 +9,7 @@ from node.exchange.contracts.instruments import Instrument
 from node.exchange.execution.matching import crosses
 from node.exchange.execution.orders import Order
 from node.exchange.limits.budget_checks import is_duplicate
-from node.exchange.markets.sources import Source, source_of
+from node.exchange.markets.sources import Source, goes_on, source_of
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import State
@@ -20,10 +20,7 @@ def is_paused(state: State, instrument: Instrument) -> bool:
     played = instrument.played
     if played is None or played.is_quoting or not state.rules.reopens_at_market:
         return False
-    source = source_of(state, instrument)
-    if source is Source.GENERATED:  # it may never quote an instrument that an ended recording has left
-        return played.generated or played.is_live
-    return source is not Source.NONE
+    return goes_on(state, instrument)
 
 
 def is_trading(state: State, instrument: Instrument) -> bool:

@@ -12,9 +12,10 @@ from typing import Final
 from node.exchange import rejects
 from node.exchange.admin import contest_market
 from node.exchange.commands import PlayMoment, SetPace, StartPlayback, StopPlayback
+from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import Event, MomentPlayed, PlaybackChanged
 from node.exchange.identity.logins import check_known
-from node.exchange.markets import snapshot_orders
+from node.exchange.markets import price_bound, snapshot_orders
 from node.exchange.markets.market_account import clear_orders
 from node.exchange.markets.playback_state import SPEED_MAX, STEP_NS_MAX, TIME_NS_MAX, TIME_NS_MIN
 from node.exchange.messages import Message
@@ -53,6 +54,7 @@ def start(state: State, command: StartPlayback, raw: bytes, events: list[Event])
         _check_not_held(state, command.instruments)
     events.append(PlaybackChanged())
     _clear_books(state, events)
+    previous = _playing(state)
     playback.recording, playback.name = command.recording, command.name
     playback.instruments = list(command.instruments)
     playback.start_ns, playback.end_ns = command.start_ns, command.end_ns
@@ -68,6 +70,7 @@ def start(state: State, command: StartPlayback, raw: bytes, events: list[Event])
     playback.request_id = command.request_id
     if state.rules.fair_contests:  # the generator's last quotes would stand until the recording jumps away from them
         _clear_books(state, events)
+    price_bound.lift_ended(state, previous, events)
 
 
 def _check_not_held(state: State, instrument_ids: list[str]) -> None:
@@ -91,7 +94,9 @@ def stop(state: State, command: StopPlayback, raw: bytes, events: list[Event]) -
         raise Refused(rejects.NO_PLAYBACK, Message("no_playback"))
     events.append(PlaybackChanged())
     _clear_books(state, events)
+    previous = _playing(state)
     playback.ended, playback.until_ns = True, 0
+    price_bound.lift_ended(state, previous, events)
 
 
 def set_pace(state: State, command: SetPace, raw: bytes, events: list[Event]) -> None:
@@ -155,13 +160,18 @@ def _is_repeated(state: State, request_id: str, events: list[Event]) -> bool:
     return True
 
 
+def _playing(state: State) -> list[Instrument]:
+    """Return the listed instruments of the recording, unless it has ended."""
+    names = state.playback.instruments if state.playback.active else []
+    return [state.instruments[name] for name in names if name in state.instruments]
+
+
 def _clear_books(state: State, events: list[Event]) -> None:
     """Remove from the books the orders that the replay of recorded market data has placed. Orders in a call auction
     stay until it has matched.
     """
-    for instrument_id in state.playback.instruments if state.playback.active else ():
-        instrument = state.instruments.get(instrument_id)
-        if instrument is not None and not Phase.AUCTION_ORDER <= instrument.phase <= Phase.AUCTION_MATCH:
+    for instrument in _playing(state):
+        if not Phase.AUCTION_ORDER <= instrument.phase <= Phase.AUCTION_MATCH:
             clear_orders(instrument, events)
 
 

@@ -16,10 +16,12 @@ from node.exchange.commands import PlaySnapshot
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import Event, MarketFunded, SnapshotPlayed
 from node.exchange.execution import auction, private_orders
-from node.exchange.execution.book import signed
+from node.exchange.execution.book import BEYOND_KEYS, Level, signed
 from node.exchange.execution.matching import crosses, record_market_trade
+from node.exchange.execution.orders import Order
 from node.exchange.funds import risk_monitor
 from node.exchange.identity.logins import check_known
+from node.exchange.markets import price_bound
 from node.exchange.markets.market_account import DEPOSIT_UNITS, Levels, MarketSide, Played, clear_orders
 from node.exchange.markets.sources import Source, source_of
 from node.exchange.messages import Message
@@ -113,9 +115,7 @@ def play(state: State, instrument: Instrument, snapshot: PlaySnapshot, events: l
     played.number += 1
     played.index = state.index
     phase = instrument.phase
-    reopens = state.rules.reopens_at_market and not played.is_quoting
-    lower, upper = instrument.lower_limit_ticks, instrument.upper_limit_ticks
-    is_late = takes_auction_result(instrument) and bool(snapshot.trades) and lower <= snapshot.trades[-1][0] <= upper
+    is_late = phase == AUCTION_MATCH and is_auction_result(instrument, snapshot)
     in_auction = is_late or AUCTION_ORDER <= phase <= AUCTION_NO_CANCEL
     if in_auction or phase == CONTINUOUS:
         instrument.open_interest += snapshot.open_interest - played.open_interest
@@ -124,19 +124,9 @@ def play(state: State, instrument: Instrument, snapshot: PlaySnapshot, events: l
     if not state.market.deposit_units:
         state.market.deposit_units = DEPOSIT_UNITS
         events.append(MarketFunded(DEPOSIT_UNITS))
+    until = instrument.venue.trade_count + state.rules.order_matches_max  # for the whole snapshot
     if phase == CONTINUOUS:
-        until = instrument.venue.trade_count + state.rules.order_matches_max  # for the whole snapshot
-        if reopens:
-            _reopen(state, instrument, played, snapshot, until, events)
-        for price, lots, direction in () if reopens else snapshot.trades:
-            if lower <= price <= upper:
-                _trade(state, instrument, played, price, lots, direction, until, events)
-        bids = _trim(instrument, played, played.bids, snapshot.bids, snapshot)
-        asks = _trim(instrument, played, played.asks, snapshot.asks, snapshot)
-        for price, lots in bids:
-            _offer(state, instrument, played, 1, price, lots, until, events)
-        for price, lots in asks:
-            _offer(state, instrument, played, -1, price, lots, until, events)
+        _play_continuous(state, instrument, played, snapshot, until, events)
     elif in_auction:
         _join_auction(state, instrument, played, snapshot, events)
     elif (_goes_stale(instrument) or not (snapshot.bids or snapshot.asks)) and not phase_changes.unfinished(instrument):
@@ -160,6 +150,76 @@ def play(state: State, instrument: Instrument, snapshot: PlaySnapshot, events: l
     if is_late:
         played.count(played.price_ticks, sum(lots for _, lots, _ in snapshot.trades))
         phase_changes.match(state, instrument, state.rules.auction_matches_max, events)
+    elif not (snapshot.bids or snapshot.asks or snapshot.trades):
+        price_bound.lift_ended(state, [instrument], events)
+    elif played.high_ticks and auction.crossed(instrument.book):
+        price_bound.uncross(state, instrument, until - instrument.venue.trade_count, events)
+
+
+def _play_continuous(
+    state: State, instrument: Instrument, played: Played, snapshot: PlaySnapshot, until: int, events: list[Event]
+) -> None:
+    """Execute a snapshot's trades, and bring the market's orders to its levels."""
+    if state.rules.bounds_prices:
+        _move_bound(instrument, played, snapshot)
+    reopens = state.rules.reopens_at_market and not played.is_quoting
+    if reopens:
+        _reopen(state, instrument, played, snapshot, until, events)
+    else:
+        for price, lots, direction in snapshot.trades:
+            if instrument.lower_limit_ticks <= price <= instrument.upper_limit_ticks:
+                _trade(state, instrument, played, price, lots, direction, until, events)
+    bids = _trim(instrument, played, played.bids, snapshot.bids, snapshot)
+    asks = _trim(instrument, played, played.asks, snapshot.asks, snapshot)
+    for price, lots in bids:
+        _offer(state, instrument, played, 1, price, lots, until, events)
+    for price, lots in asks:
+        _offer(state, instrument, played, -1, price, lots, until, events)
+    played.bids.previous_edge_key = played.asks.previous_edge_key = BEYOND_KEYS
+    if reopens:
+        _lead_locked_queue(instrument, snapshot)
+
+
+def _move_bound(instrument: Instrument, played: Played, snapshot: PlaySnapshot) -> None:
+    """Move the bound to a snapshot's prices, and note where it was. The first bound counts as its own predecessor."""
+    if not played.high_ticks:
+        played.follow_range(snapshot)
+    played.bids.previous_edge_key = instrument.book.bids.edge_key
+    played.asks.previous_edge_key = instrument.book.asks.edge_key
+    played.follow_range(snapshot)
+
+
+def _locked_queue(instrument: Instrument, snapshot: PlaySnapshot) -> Level | None:
+    """Return the orders that wait at the price limit at which a snapshot is locked, if there are any."""
+    if not instrument.rules.queues_behind_locks:
+        return None
+    if snapshot.bids and snapshot.bids[0][0] == instrument.upper_limit_ticks:
+        return instrument.book.bids.levels.get(instrument.upper_limit_ticks)
+    if snapshot.asks and snapshot.asks[0][0] == instrument.lower_limit_ticks:
+        return instrument.book.asks.levels.get(-instrument.lower_limit_ticks)
+    return None
+
+
+def _lead_locked_queue(instrument: Instrument, snapshot: PlaySnapshot) -> None:
+    """Put the lots of a market that opens locked ahead of the users' orders."""
+    queue = _locked_queue(instrument, snapshot)
+    if queue is not None:
+        queue.sort(_is_of_market)
+
+
+def _is_of_market(order: Order) -> bool:
+    return order.order_id < 0
+
+
+def is_auction_result(instrument: Instrument, snapshot: PlaySnapshot) -> bool:
+    """Return True if a snapshot would make an auction match that has waited for its source."""
+    if not takes_auction_result(instrument):
+        return False
+    if snapshot.trades:
+        return instrument.lower_limit_ticks <= snapshot.trades[-1][0] <= instrument.upper_limit_ticks
+    played = instrument.played
+    has_joined = played is not None and bool(played.bid_ticks or played.ask_ticks)
+    return instrument.rules.bounds_prices and bool(snapshot.bids or snapshot.asks) and not has_joined
 
 
 def takes_auction_result(instrument: Instrument) -> bool:
@@ -181,9 +241,11 @@ def _reopen(
     trades = snapshot.trades
     if trades and not instrument.market_volume and source_of(state, instrument) is not Source.GENERATED:
         price, lots, direction = trades[0]
-        trades = trades[1:]
-        if lower <= price <= upper:
-            _trade(state, instrument, played, price, lots, direction, until, events)
+        queue = _locked_queue(instrument, snapshot)
+        if queue is None or queue.price_ticks != price:  # otherwise the market's own queue got those lots
+            trades = trades[1:]
+            if lower <= price <= upper:
+                _trade(state, instrument, played, price, lots, direction, until, events)
     for direction, levels in ((1, snapshot.bids), (-1, snapshot.asks)):
         for price, lots in _completed(levels, direction, snapshot):
             if lower <= price <= upper:
@@ -212,6 +274,8 @@ def _note_source(state: State, instrument: Instrument, played: Played, snapshot:
         source = source_of(state, instrument)
         played.is_generated_day = source is Source.GENERATED
         played.is_live = source is Source.LIVE  # another source's prices end a feed
+        if played.is_live:
+            state.market.has_real_prices = state.rules.remembers_feeds
 
 
 def _completed(levels: Levels, direction: int, snapshot: PlaySnapshot) -> Levels:
@@ -275,6 +339,10 @@ def _take(
     """
     opposite = instrument.book.opposite(direction)
     keys, limit_key = opposite.keys, signed(-direction, price)
+    if keys and keys[-1] >= limit_key and played.high_ticks and auction.crossed(instrument.book):
+        own_limit = instrument.upper_limit_ticks if direction > 0 else instrument.lower_limit_ticks
+        if played.is_quoting or price != own_limit:  # a market that reopens locked goes first
+            price_bound.match_ahead(state, instrument, price, until, events)
     while lots and keys and keys[-1] >= limit_key and instrument.venue.trade_count < until:
         maker = opposite.levels[keys[-1]].head
         assert maker is not None
@@ -285,7 +353,8 @@ def _take(
             record_market_trade(state.matcher, instrument, maker.price_ticks, part, direction, events)
         else:
             at = maker.price_ticks
-            if instrument.contested or (state.rules.reopens_at_market and not played.is_quoting):
+            was_beyond_bound = keys[-1] > played.side(-direction).previous_edge_key
+            if was_beyond_bound or instrument.contested or (state.rules.reopens_at_market and not played.is_quoting):
                 at = price
             elif instrument.median:
                 at = sorted((at, price, instrument.mark_ticks))[1]
@@ -351,6 +420,8 @@ def _join_auction(
     sell for the snapshot's traded volume at its last price, then its bids and asks.
     """
     clear_orders(instrument, events)
+    if state.rules.bounds_prices:
+        played.follow_range(snapshot)
     bids, asks = snapshot.bids, snapshot.asks
     lower, upper = instrument.lower_limit_ticks, instrument.upper_limit_ticks
     if snapshot.trades and lower <= snapshot.trades[-1][0] <= upper:
@@ -365,6 +436,7 @@ def _join_auction(
         for price, lots in levels:
             if lower <= price <= upper:
                 played.add(direction, price, lots, state.time_ns)
+    _lead_locked_queue(instrument, snapshot)
     auction.review(instrument, events)
 
 

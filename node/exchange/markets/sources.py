@@ -27,3 +27,12 @@ def source_of(state: State, instrument: Instrument) -> Source:
     if played is not None and played.is_live:
         return Source.LIVE
     return Source.NONE
+
+
+def goes_on(state: State, instrument: Instrument) -> bool:
+    """Return True if the source that has played an instrument will send more snapshots."""
+    source = source_of(state, instrument)
+    if source is Source.GENERATED:  # it may never quote an instrument that an ended recording has left
+        played = instrument.played
+        return played is not None and (played.generated or played.is_live)
+    return source is not Source.NONE

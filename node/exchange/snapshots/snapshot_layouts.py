@@ -140,7 +140,7 @@ INSTRUMENT: Final = Layout(
 )
 CHARGE: Final = Layout(Charge, derived="numerator denominator amount")
 BOOK: Final = Layout(Book, linked="bids asks")
-SIDE: Final = Layout(Side, linked="levels", derived="direction keys volume count owners")
+SIDE: Final = Layout(Side, linked="levels", derived="direction keys volume count owners edge_key")
 OWNERS: Final = Layout(OwnerIndex, derived="users")
 OWN: Final = Layout(UserOrders, derived="count keys levels forced")
 LEVEL: Final = Layout(Level, linked="head", derived="side key price_ticks tail volume count ahead")
@@ -245,16 +245,16 @@ EQUITY_CURVE: Final = Layout(EquityCurve, stored="peak_units drawdown start_inde
 ARMED: Final = Layout(ArmedSession, stored="name connection grace_ns", linked="user")
 PRESENCE: Final = Layout(ArmedSessions, linked="armed agenda")
 
-MARKET: Final = Layout(MarketAccount, stored="deposit_units", derived="owner")
+MARKET: Final = Layout(MarketAccount, stored="deposit_units has_real_prices", derived="owner")
 PLAYED: Final = Layout(
     Played,
     stored="number index order_count price_ticks open_interest net cash_units generated bid_ticks ask_ticks mark_ticks "
     "day_volume day_turnover_ticks hour_volume hour_turnover_ticks bid_quotes ask_quotes "
-    "is_quoting is_live is_generated_day missed_volume missed_prices",
+    "is_quoting is_live is_generated_day missed_volume missed_prices low_ticks high_ticks",
     linked="bids asks private",
     derived="owner position",
 )
-MARKET_SIDE: Final = Layout(MarketSide, linked="queues taken", derived="direction")
+MARKET_SIDE: Final = Layout(MarketSide, linked="queues taken", derived="direction previous_edge_key")
 PRIVATE_BOOK: Final = Layout(PrivateBook, linked="orders taken")
 GENERATOR: Final = Layout(Generator, stored="running seed history_days is_demo demo_run", linked="profiles scenarios")
 PLAYBACK: Final = Layout(

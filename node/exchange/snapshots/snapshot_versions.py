@@ -83,6 +83,8 @@ COLUMNS_SINCE: Final[Mapping[tuple[str, str], Since]] = {  # by section and colu
     **{("played", name): Since(10, False) for name in ("is_quoting", "is_live", "is_generated_day")},
     ("played", "missed_volume"): Since(10, 0),
     ("played", "missed_prices"): Since(10, []),
+    **{("played", name): Since(12, 0) for name in ("low_ticks", "high_ticks")},
+    ("market", "has_real_prices"): Since(12, False),
     ("contests", "shares_book"): Since(9, False),
     ("contests", "finished_day"): Since(8, 0),
     ("contests", "unopened"): Since(8, []),

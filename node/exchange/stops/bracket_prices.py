@@ -26,8 +26,7 @@ def entry_ticks(instrument: Instrument, direction: int, limit_ticks: int, accoun
     if account is not None and private_orders.applies(account, instrument):
         best = private_orders.best_ticks(account, instrument, direction, False)
     else:
-        level = instrument.book.best(-direction)
-        best = 0 if level is None else level.price_ticks
+        best = instrument.book.best_ticks(-direction)
     if not best:
         return limit_ticks or _last_ticks(instrument)
     if limit_ticks and direction * limit_ticks < direction * best:

@@ -215,14 +215,13 @@ def _is_allowed(instrument: Instrument, direction: int, price_ticks: int) -> boo
 
 
 def _has_counterparty(instrument: Instrument, direction: int) -> bool:
-    best = instrument.book.best(-direction)
-    return best is not None and _is_allowed(instrument, direction, best.price_ticks)
+    best = instrument.book.best_ticks(-direction)
+    return instrument.book.allows(best) and _is_allowed(instrument, direction, best)
 
 
 def _is_locked(instrument: Instrument, direction: int) -> bool:
     """Return True if the price is at the limit that orders of this direction push it to, or such orders queue there."""
-    best, limit = instrument.book.best(direction), _limit(instrument, direction)
-    return instrument.last_ticks == limit or (best is not None and best.price_ticks == limit)
+    return _limit(instrument, direction) in (instrument.last_ticks, instrument.book.best_ticks(direction))
 
 
 def name_order(state: State, conditional: Conditional, order: Order, events: list[Event]) -> None:

@@ -10,10 +10,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from node.exchange.codes import GFA, GFS
+from node.exchange.codes import CANCEL_BOTH, CANCEL_MAKER, GFA, GFS, SELF_TRADE
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import AuctionMatched, Event
 from node.exchange.execution import auction
+from node.exchange.execution.matching import may_cancel_maker
 from node.exchange.execution.orders import Order
 from node.exchange.levels.shared_contests import serve_entrant
 from node.exchange.markets.market_account import Played, await_quotes
@@ -49,7 +50,7 @@ def match(state: State, instrument: Instrument, most: int, events: list[Event]) 
     """Match a call auction: trade all crossing orders at one price, by price and time priority, then expire the
     good-for-auction (GFA) orders.
 
-    Self-trades cannot occur, because they were prevented on entry. Remaining orders keep their time priority.
+    Remaining orders keep their time priority.
     """
     price, _, _ = auction.matches_at(instrument)
     instrument.auction_price_ticks = instrument.auction_volume = instrument.auction_surplus = 0
@@ -90,7 +91,7 @@ def _finish_played(
                 await_quotes(instrument, played, events)
             break
         book = instrument.book
-        price = sorted((price, book.bids.keys[-1], -book.asks.keys[-1]))[1]
+        price = sorted((price, book.best_ticks(1), book.best_ticks(-1)))[1]
         most = _trade_at(state, instrument, price, most, events)
     return most
 
@@ -100,27 +101,50 @@ def _trade_at(state: State, instrument: Instrument, price: int, most: int, event
     total volume precedes the trade events.
     """
     index, volume = len(events), 0
-    pair = _next_pair(instrument, price)
+    pair = next_pair(instrument, price)
     while pair is not None and most:
-        bid, ask = pair
-        taker, maker = (bid, ask) if bid.order_id > ask.order_id else (ask, bid)
-        if not (instrument.contested and serve_entrant(state.matcher, taker, maker, state.time_ns, events)):
-            volume += bid.left if bid.left <= ask.left else ask.left
-            state.matcher.trade_at(taker, maker, price, state.time_ns, events)
+        volume += match_pair(state, pair, price, events)
         most -= 1
-        pair = _next_pair(instrument, price)
+        pair = next_pair(instrument, price)
     events.insert(index, AuctionMatched(instrument.instrument_id, price, volume))
     instrument.matching_ticks = 0 if pair is None else price
     return most
 
 
-def _next_pair(instrument: Instrument, price: int) -> tuple[Order, Order] | None:
+def next_pair(instrument: Instrument, price: int) -> tuple[Order, Order] | None:
     """Return the best bid and ask orders if both can trade at this price."""
-    bids, asks = instrument.book.best(1), instrument.book.best(-1)
-    if bids is None or asks is None or not asks.price_ticks <= price <= bids.price_ticks:
+    book = instrument.book
+    if not 0 < book.best_ticks(-1) <= price <= book.best_ticks(1):
         return None
-    assert bids.head is not None and asks.head is not None
-    return bids.head, asks.head
+    bid = book.bids.levels[book.bids.keys[-1]].head
+    ask = book.asks.levels[book.asks.keys[-1]].head
+    assert bid is not None and ask is not None
+    return bid, ask
+
+
+def match_pair(state: State, pair: tuple[Order, Order], price: int, events: list[Event]) -> int:
+    """Match a resting bid and ask, so that at least one leaves the book. Return the lots that they traded together.
+
+    The newer order counts as the incoming one. Both can be one user's only if a price bound has kept them apart.
+    """
+    bid, ask = pair
+    taker, maker = (bid, ask) if bid.order_id > ask.order_id else (ask, bid)
+    if taker.order_id > 0 and taker.account.user is maker.account.user and state.rules.bounds_prices:
+        _prevent_self_trade(state, taker, maker, events)
+        return 0
+    if taker.instrument.contested and serve_entrant(state.matcher, taker, maker, state.time_ns, events):
+        return 0
+    lots = min(bid.left, ask.left)
+    state.matcher.trade_at(taker, maker, price, state.time_ns, events)
+    return lots
+
+
+def _prevent_self_trade(state: State, taker: Order, maker: Order, events: list[Event]) -> None:
+    cancels_maker = taker.self_trade in (CANCEL_MAKER, CANCEL_BOTH) and may_cancel_maker(maker, taker)
+    if cancels_maker:
+        state.matcher.cancel(maker, SELF_TRADE, state.time_ns, events)
+    if not cancels_maker or taker.self_trade == CANCEL_BOTH:
+        state.matcher.cancel(taker, SELF_TRADE, state.time_ns, events)
 
 
 def expire(state: State, instrument: Instrument, time_condition: int, most: int, events: list[Event]) -> int:

@@ -70,7 +70,7 @@ from node.exchange.execution import auction, limit_priority
 from node.exchange.funds import debts, risk_monitor
 from node.exchange.funds.ledger import Account
 from node.exchange.limits.budget_checks import is_duplicate
-from node.exchange.markets import history_import, market_account
+from node.exchange.markets import history_import, market_account, price_bound
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
@@ -360,6 +360,8 @@ def _resume(state: State, running: Running, events: list[Event]) -> None:
             locked = scheduled_terms.locked_direction(instrument)  # the market's orders count too
             market_account.clear_orders(instrument, events)
             _end_day(state, instrument, running.trading_day, locked, events)
+            price_bound.lift_ended(state, [instrument], events)
+            price_bound.follow_limits(state, instrument, events)
             budget.left -= limit_priority.follow_limits(instrument) // ORDERS_PER_STEP
             if expires(instrument, cutoff):
                 count = len(events)

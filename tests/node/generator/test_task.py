@@ -27,12 +27,14 @@ from node.exchange.commands import (
     SetContestStatus,
     SetGenerator,
     SetGeneratorProfile,
+    SetLive,
     SetScenario,
     SettleDay,
     StartPlayback,
 )
 from node.exchange.events import CommandRejected
 from node.exchange.markets.generator_state import LIMIT_DOWN, LIMIT_UP, SCALE, TREND, VOLATILITY
+from node.exchange.markets.snapshot_orders import next_number
 from node.generator import backfill, market, term_structure, turns
 from node.generator.profile import STEP_NS
 from node.local import demo_lock
@@ -119,6 +121,26 @@ async def test_the_market_runs_only_while_up_asks_for_it() -> None:
     exchange.do(SetGenerator(False))  # an administrator overrules `up`
     await exchange.play(1)
     assert exchange.levels(NEAR) == (0, 0)
+
+
+@pytest.mark.parametrize(("level", "was_generated"), [(11, False), (12, False), (12, True)])
+async def test_up_starts_no_market_after_a_feed_until_an_administrator_has(level: int, was_generated: bool) -> None:
+    exchange = Exchange(level=level)
+    for running in (was_generated, False):
+        exchange.do(SetGenerator(running))
+        await exchange.play(0.5)
+    exchange.do(PlaySnapshot(NEAR, next_number(exchange.machine, NEAR), [(6_999, 1)], [(7_001, 1)], []))
+    exchange.do(SetLive([NEAR], True))
+    exchange.do(SetLive([NEAR], False))
+    exchange.run = "first"
+    await exchange.play(0.5)
+    assert not exchange.machine.generator.running
+    for running in (True, False):
+        exchange.do(SetGenerator(running))
+        await exchange.play(0.5)
+    exchange.run = "second"
+    await exchange.play(0.5)
+    assert exchange.machine.generator.running
 
 
 async def test_nothing_is_proposed_at_an_earlier_rules_level() -> None:

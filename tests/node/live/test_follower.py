@@ -413,3 +413,33 @@ async def test_only_new_volume_outside_trading_hours_causes_a_warning(tmp_path: 
         assert "Check the exchange's clock" not in caplog.text
         await live.put(*(live.tick(1_000 + lots) for lots in range(30)))
         assert "Check the exchange's clock" in caplog.text
+
+
+async def test_a_contracts_first_auction_waits_for_the_feeds_quotes(tmp_path: Path) -> None:
+    async with live_exchange(tmp_path) as live:
+        await live.node.apply(shipped().calendars["SHFE.01"])
+        await live.node.apply(modification(replace(live.copper.terms, calendar="SHFE.01")))
+        await live.follow()
+        await live.move_to("15:20:00")
+        await live.node.apply(SettleDay(day_of(live.today)))
+        await live.move_to("20:56:00")
+        assert not await live.is_alarmed()
+        seller = (await live.node.add_trader("bob"))[1]
+        await live.node.apply(PlaceOrder(seller, COPPER, -1, 0, 1, 0, 7_300))
+        await live.ada.submit(NewOrder(live.account, COPPER, "BUY", "OPEN", 9, 74_000))
+        await live.move_to("20:59:01")
+        await live.put(live.tick(0))
+        assert (live.copper.day_volume, live.copper.day_high_ticks) == (7, 7_000)
+
+
+async def test_a_corrected_settlement_price_cancels_no_order_within_the_feeds_limits(tmp_path: Path) -> None:
+    async with live_exchange(tmp_path) as live:
+        await live.follow()
+        await live.put(live.tick(1_000))
+        await live.move_to("15:20:00")
+        await live.node.apply(SettleDay(day_of(live.today)))
+        await live.move_to("34:00:00")
+        order = await live.ada.submit(NewOrder(live.account, COPPER, "SELL", "OPEN", 1, 74_800))
+        await live.put(live.tick(5, pre_settlement=69_000, lower_limit=62_100, upper_limit=75_900))
+        assert (live.copper.pre_settlement_ticks, live.copper.upper_limit_ticks) == (6_900, 7_590)
+        assert (await live.ada.order(order.order_id)).alive

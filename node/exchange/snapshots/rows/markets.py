@@ -41,6 +41,7 @@ def load_played(machine: Machine, row: list[Any]) -> None:
     instrument_id, taken_bids, taken_asks, *stored = row
     instrument = machine.instruments[instrument_id]
     played = instrument.played = PLAYED.make(stored, instrument, machine.market.owner)
+    played.set_range(played.low_ticks, played.high_ticks)
     played.bids.taken.update(taken_bids)
     played.asks.taken.update(taken_asks)
     played.bid_quotes = [(price, lots) for price, lots in played.bid_quotes]

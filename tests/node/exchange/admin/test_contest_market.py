@@ -49,9 +49,16 @@ class PlayedCup(Cup):
         sides = ([(price, 5)] if price else [] for price in (bid, ask))
         return play(self, *sides, list(trades))
 
+    def allow(self, price: int) -> None:
+        """Widen the price bound until the next snapshot, as a far quote of the source would."""
+        played = self.instrument.played
+        if played.high_ticks:
+            played.set_range(min(played.low_ticks, price), max(played.high_ticks, price))
+
     def print_at(self, price: int, lots: int = 1) -> None:
         """Have two outsiders take the market's lots on one side, and trade with each other beyond them."""
         way = BUY if price > 7_000 else SELL
+        self.allow(price)
         self.place(self.friend, -way, lots, price)
         self.place(self.outsider, way, 5 + lots, price, time_condition=IOC)
         assert self.instrument.last_ticks == price
@@ -363,6 +370,7 @@ def test_a_liquidation_waits_at_the_mark_while_the_market_has_no_prices(cup: Pla
     cup.quote(6_998, 7_002)
     cup.place(cup.ada, BUY, 2, 7_002)
     cup.quote(0, 0)
+    cup.allow(6_400)
     cup.trade(cup.friend, cup.outsider, 1, 6_400)
     cup.do(commands.ForceLiquidate(cup.ada, "test"))
     assert [fills(cup.let_pass(1)) for _ in range(3)] == [[]] * 3

@@ -235,10 +235,10 @@ def test_an_entrant_takes_no_part_in_an_auction_and_its_price_triggers_no_stop()
     cup.quote(6_998, 7_002, (7_000, 3, BUY))
     cup.place(cup.bo, BUY, 1, 7_010)
     cup.place(cup.bo, BUY, 1, 7_010, time_condition=TimeCondition.GFA)
-    cup.place(cup.outsider, SELL, 50, 6_900)
-    cup.place(cup.account(), BUY, 1, 6_900)  # the market's own auction stays at 7,000
+    cup.place(cup.outsider, SELL, 50, 6_989)
+    cup.place(cup.account(), BUY, 1, 6_989)  # the market's own auction stays at 7,000
     events = cup.do(commands.SetInstrumentStatus(CU, InstrumentStatus.ACTIVE))
-    assert (cup.instrument.last_ticks, reasons(events)) == (6_900, [CancelReason.AUCTION_END])
+    assert (cup.instrument.last_ticks, reasons(events)) == (6_989, [CancelReason.AUCTION_END])
     assert (cup.lots(cup.ada), cup.lots(cup.bo)) == (1, 0)
     assert [one.price_ticks for one in of(TradeExecuted, cup.quote(6_999, 7_003)) if one.buy_order_id] == [7_003]
 

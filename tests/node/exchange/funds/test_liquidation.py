@@ -510,10 +510,10 @@ def test_orders_at_the_limit_follow_the_needed_volume() -> None:
     account = market.holder(380_000)
     market.price(6_940)
     market.let_pass(2)
-    market.do(commands.Deposit(account, 50_000 * YUAN))
-    events = market.let_pass(2)
-    assert entered(events) == [(SELL, CLOSETODAY, 1, LOWER)]
     (first,) = market.of(account).live.values()
+    market.do(commands.Deposit(account, 50_000 * YUAN))
+    assert not entered(market.let_pass(2))
+    assert (first.left, first.price_ticks) == (1, LOWER)
     market.do(commands.Withdraw(account, 50_000 * YUAN))
     assert entered(market.let_pass(2)) == [(SELL, CLOSETODAY, 2, LOWER)]
     assert first.alive, "what stands keeps its place in the queue"

@@ -121,7 +121,7 @@ def test_once_the_source_has_ended_a_liquidation_trades_with_users(end):
 def test_no_order_trades_before_the_generated_market_has_reopened(kind):
     market = Market("generated")
     market.quote(7_000, (7_000, 5, SELL))
-    market.place(market.bob, SELL, 1, 7_280, time_condition=TimeCondition.GTC)
+    market.place(market.bob, SELL, 1, 7_012, time_condition=TimeCondition.GTC)
     market.settle()
     waiting = market.order_id(market.place(market.ada, BUY, 1, 6_900, client_order_id="bid"))
     order = {
@@ -166,7 +166,7 @@ def test_a_holiday_does_not_end_a_feed():
 
 def test_users_trades_in_a_pause_trigger_no_stop():
     market = Market("live")
-    market.quote(7_000, (7_000, 5, SELL))
+    market.quote(7_000, (6_900, 1, SELL), (7_000, 5, SELL))
     market.place(market.ada, BUY, 2, 7_001)
     market.stop(market.ada, 6_950)
     market.quote(0)
@@ -205,8 +205,8 @@ def test_an_auction_whose_feed_stays_silent_matches_when_trading_begins(sold):
     market.quote(7_000, (7_000, 5, SELL))
     market.let_pass(150)
     market.place(market.ada, BUY, 10, 7_700, time_condition=TimeCondition.GFA)
-    market.place(market.bob, SELL, sold or 1, 7_700 if sold else 7_701)
-    assert fills(market.let_pass(100)) == [(7_700, sold)] * bool(sold)
+    market.place(market.bob, SELL, sold or 1, 7_012 if sold else 7_013)
+    assert fills(market.let_pass(100)) == [(7_012, sold)] * bool(sold)
     assert market.cu.phase == Phase.CONTINUOUS and not market.machine.accounts[market.ada].live
 
 

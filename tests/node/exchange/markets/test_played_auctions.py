@@ -4,7 +4,7 @@ import pytest
 
 from node.exchange import commands
 from node.exchange.events import AuctionIndicated
-from node.exchange.levels.rules import NEWEST, TEN
+from node.exchange.levels.rules import ELEVEN, NEWEST, TEN
 from node.exchange.markets.snapshot_orders import next_number
 from node.exchange.types import Comparison, ConditionType, Offset, Phase, PriceType, TimeCondition
 from tests.node.exchange.driver import BUY, SELL, of
@@ -75,20 +75,21 @@ def test_an_order_that_reaches_another_users_takes_the_sources_quotes_first():
     assert fills(market.quote(6_910)) == [(6_911, 1)]
 
 
-def test_a_distant_offer_does_not_set_the_price():
-    market = in_auction("live")
+def test_at_level_11_a_distant_offer_does_not_set_the_price():
+    market = in_auction("live", ELEVEN.level)
     market.place(market.ada, BUY, 5, UPPER)
     market.place(market.bob, SELL, 1, 7_600)
     assert fills(match(market, (6_900, 1, BUY), filler_lots=3)) == [(6_900, 1), (6_905, 2), (6_906, 2)]
 
 
-def test_a_trade_with_a_distant_offer_fires_no_stop():
-    market = in_auction("live")
+@pytest.mark.parametrize(("level", "offer"), [(ELEVEN.level, UPPER), (NEWEST.level, 6_915)])
+def test_a_trade_with_a_distant_offer_fires_no_stop(level, offer):
+    market = in_auction("live", level)
     market.place(market.ada, BUY, 20, UPPER)
-    market.place(market.bob, SELL, 10, UPPER)
-    trigger = ConditionType.PRICE_TOUCH, Comparison.AT_OR_ABOVE, 7_300
+    market.place(market.bob, SELL, 10, offer)
+    trigger = ConditionType.PRICE_TOUCH, Comparison.AT_OR_ABOVE, offer
     market.do(commands.PlaceConditional(market.account(), CU, BUY, Offset.OPEN, 1, PriceType.LIMIT, UPPER, *trigger))
-    assert fills(match(market, (6_900, 1, BUY), filler_lots=3))[-1] == (UPPER, 5)
+    assert fills(match(market, (6_900, 1, BUY), filler_lots=3))[-1] == (offer, 5)
     assert not fills(market.quote(6_910) + market.let_pass(2))
     assert market.machine.triggers.waiting_count == 1
 
@@ -120,6 +121,6 @@ def test_an_auction_that_needs_several_commands_keeps_to_the_sources_prices():
     market.cu.follow(market.machine.rules)
     for _ in range(4):
         market.place(market.ada, BUY, 2, UPPER)
-    market.place(market.bob, SELL, 1, 7_600)
+    market.place(market.bob, SELL, 1, 6_915)
     prices = [price for price, lots in fills(match(market, (6_900, 3, BUY), filler_lots=3)) for _ in range(lots)]
     assert prices == [6_900] * 3 + [6_905] * 2 + [6_906] * 3

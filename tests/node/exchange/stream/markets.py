@@ -25,9 +25,9 @@ KINDS = (
 START_NS = 1_539_133_200 * 10**9  # 2018-10-10 09:00 in Shanghai
 
 
-def snapshot(rng: random.Random, machine: Machine, instrument: Instrument) -> commands.PlaySnapshot:
-    """Return a snapshot around an instrument's last price."""
-    bid, depth = max(6, instrument.last_ticks + rng.randint(-4, 3)), rng.choice((1, 5))
+def snapshot(rng: random.Random, machine: Machine, instrument: Instrument, jump: int = 0) -> commands.PlaySnapshot:
+    """Return a snapshot around an instrument's last price, or `jump` ticks from it."""
+    bid, depth = max(6, instrument.last_ticks + jump + rng.randint(-4, 3)), rng.choice((1, 5))
     ask = bid + rng.choice((1, 1, 3))
     return commands.PlaySnapshot(
         instrument.instrument_id,

@@ -1,4 +1,5 @@
 """The mixed stream with many openings: thin auctions on each kind of played market, and large orders at the limits.
+Between openings, such orders empty a thin book that jumps, beside stops and far orders of the same and other users.
 
 Check many seeds with `python -m tests.chaos.test_played_fills FIRST LAST`.
 """
@@ -10,7 +11,7 @@ from msgspec.structs import asdict, replace
 from node.exchange import commands
 from node.exchange.levels.rules import NEWEST
 from node.exchange.markets.snapshot_orders import next_number
-from node.exchange.types import RATE_SCALE, Comparison, ConditionType, Phase, PriceType, TimeCondition
+from node.exchange.types import RATE_SCALE, Comparison, ConditionType, Offset, Phase, PriceType, TimeCondition
 from tests.node.exchange.driver import BUY, OPEN, SELL, YUAN, copper
 from tests.node.exchange.stream import markets
 from tests.node.exchange.stream.mixed import MixedStream
@@ -18,6 +19,7 @@ from tests.node.exchange.stream.mixed import MixedStream
 SOURCES = ("generated", "recorded", "live")
 CALENDAR = "DCE.day"  # it has a night session, two kinds of auction and a holiday
 PLAIN, MEDIAN = "DCE.m2701", "DCE.i2701"
+UNPRICED = (PriceType.MARKET, PriceType.BEST, PriceType.FIVELEVEL)
 COLLECTING = (Phase.AUCTION_ORDER, Phase.AUCTION_NO_CANCEL)
 
 
@@ -40,8 +42,29 @@ class OpeningStream(MixedStream):
     def _step(self) -> None:
         if self.rng.random() < 0.03:
             self._open()
+        elif self.rng.random() < 0.03:
+            self._sweep(self.rng.choice((PLAIN, MEDIAN)))
         else:
             super()._step()
+
+    def _sweep(self, name: str) -> None:
+        rng = self.rng
+        if not self._reach((Phase.CONTINUOUS,)):
+            return
+        for _ in range(rng.randint(2, 5)):
+            self._send(name, jump=rng.choice((0, 0, 8, -8, 30, -30)))
+            instrument = self.machine.instruments[name]
+            last, limits = instrument.last_ticks, (instrument.lower_limit_ticks, instrument.upper_limit_ticks)
+            for account_id in rng.choices(self.traders, k=3):
+                side, lots = rng.choice((BUY, SELL)), rng.choice((1, 3, 60))
+                price = rng.choice((limits[side == BUY], rng.choice(limits), last - side * rng.randint(5, 40)))
+                order = commands.PlaceOrder(account_id, name, side, OPEN, lots, PriceType.LIMIT, price)
+                if rng.random() < 0.2:
+                    order = replace(order, price_ticks=0, price_type=rng.choice(UNPRICED))
+                self._mix(replace(order, self_trade=rng.randrange(4)))
+            side, comparison = rng.choice(((BUY, Comparison.AT_OR_ABOVE), (SELL, Comparison.AT_OR_BELOW)))
+            terms = PriceType.MARKET, 0, ConditionType.STOP_LOSS, comparison, last + side * rng.randint(1, 9)
+            self._mix(commands.PlaceConditional(rng.choice(self.traders), name, side, Offset.CLOSEANY, 20, *terms))
 
     def _open(self) -> None:
         """Go on to the next auction, and trade through it."""
@@ -92,8 +115,8 @@ class OpeningStream(MixedStream):
         change = commands.modification(replace(instrument.terms, limit_down_rate=rate, limit_up_rate=rate))
         self._mix(replace(change, origin=commands.SOURCE_LIMITS))
 
-    def _send(self, name: str) -> None:
-        snapshot = markets.snapshot(self.rng, self.machine, self.machine.instruments[name])
+    def _send(self, name: str, jump: int = 0) -> None:
+        snapshot = markets.snapshot(self.rng, self.machine, self.machine.instruments[name], jump)
         if self.source == "recorded":
             self._play(self.machine.time_ns + 10**8, [snapshot])
         else:

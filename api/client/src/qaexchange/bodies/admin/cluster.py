@@ -185,6 +185,7 @@ class ClusterStatus(msgspec.Struct, metaclass=Wrappable):
     leaders_api_closed: bool = False  # this follower has just failed to reach the leader's API
     usual_sync_ms: float = 0.0  # the shortest of the latest syncs of its log
     snapshot_running_s: float = 0.0  # how long it has been writing its current snapshot
+    has_real_prices: bool = False  # the latest prices came from a live feed, so `qaexchange up` simulates none
 
 
 class Election(msgspec.Struct, frozen=True):

@@ -1,0 +1,87 @@
+"""Keeps the trades of a played contract near its source's prices (RULES.md, price-bound).
+
+Orders stay in the book at their own limits, and `Book` applies the bound when it matches or shows them. Moving the
+bound therefore takes constant time. It can bring two waiting orders within reach of each other, which then match.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from node.exchange.codes import AUCTION_MATCH, AUCTION_NO_CANCEL, AUCTION_ORDER, CONTINUOUS
+from node.exchange.contracts.instruments import Instrument
+from node.exchange.events import Event, MarketOrdersCleared
+from node.exchange.execution import auction
+from node.exchange.levels.shared_contests import kept_apart
+from node.exchange.markets.sources import goes_on
+from node.exchange.state import State
+from node.exchange.trading_day import phase_changes
+
+
+def follow_limits(state: State, instrument: Instrument, events: list[Event]) -> None:
+    """Clamp an instrument's bound into its new price limits."""
+    played = instrument.played
+    if played is not None and played.high_ticks:
+        _move(state, instrument, played.low_ticks, played.high_ticks, state.rules.order_matches_max, events)
+
+
+def lift_ended(state: State, instruments: Iterable[Instrument], events: list[Event]) -> None:
+    """Remove the bound of each of these instruments whose source has ended."""
+    most = state.rules.order_matches_max
+    for instrument in instruments:
+        if instrument.played is not None and instrument.played.high_ticks and not goes_on(state, instrument):
+            most = _move(state, instrument, 0, 0, most, events)
+
+
+def _move(state: State, instrument: Instrument, low_ticks: int, high_ticks: int, most: int, events: list[Event]) -> int:
+    """Change a bound between snapshots. Return what is left of `most` matches."""
+    book, played = instrument.book, instrument.played
+    assert played is not None
+    shown = book.depth(1, 1), book.depth(-1, 1)
+    played.set_range(low_ticks, high_ticks)
+    if shown != (book.depth(1, 1), book.depth(-1, 1)):
+        events.append(MarketOrdersCleared(instrument.instrument_id))  # makes the nodes publish the book
+    if AUCTION_ORDER <= instrument.phase <= AUCTION_NO_CANCEL:
+        auction.review(instrument, events)
+    return uncross(state, instrument, most, events)
+
+
+def uncross(state: State, instrument: Instrument, most: int, events: list[Event]) -> int:
+    """Match the resting orders that reach each other in continuous trading. Return what is left of `most` matches.
+
+    If that is too few, the following commands finish the work as a call auction.
+    """
+    while instrument.phase == CONTINUOUS and auction.crossed(instrument.book):
+        price = _meeting_ticks(instrument)
+        if most > 0:
+            pair = phase_changes.next_pair(instrument, price)
+            assert pair is not None
+            phase_changes.match_pair(state, pair, price, events)
+            most -= 1
+        else:
+            instrument.phase = AUCTION_MATCH
+            instrument.matching_ticks = price
+            phase_changes.track(state, instrument)
+    return most
+
+
+def match_ahead(state: State, instrument: Instrument, price_ticks: int, until: int, events: list[Event]) -> None:
+    """Match the crossed orders that have priority over the market's new lots at a price, until the venue's trade count
+    reaches `until`. Orders that may not trade with each other are left to `uncross`.
+    """
+    while instrument.venue.trade_count < until:
+        pair = phase_changes.next_pair(instrument, price_ticks)
+        if pair is None:
+            return
+        bid, ask = pair
+        if bid.account.user is ask.account.user or (instrument.contested and kept_apart(bid, ask)):
+            return
+        phase_changes.match_pair(state, pair, _meeting_ticks(instrument), events)
+
+
+def _meeting_ticks(instrument: Instrument) -> int:
+    """Return the price nearest to the market that the best orders of a crossed book both accept."""
+    book, played = instrument.book, instrument.played
+    assert played is not None
+    middle = (played.low_ticks + played.high_ticks) // 2 or played.mark_ticks
+    return min(max(middle, book.best_ticks(-1)), book.best_ticks(1))
