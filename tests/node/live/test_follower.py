@@ -369,9 +369,9 @@ async def test_on_a_holiday_users_trades_do_not_set_the_settlement_price(tmp_pat
         await live.node.apply(SettleDay(day_of(live.today)))
         await live.move_to("34:00:00")
         seller = (await live.node.add_trader("bob"))[1]
-        await live.node.apply(PlaceOrder(seller, COPPER, -1, 0, 1, 0, 6_700))
-        await live.ada.submit(NewOrder(live.account, COPPER, "BUY", "OPEN", 1, 67_000))
-        assert not await live.is_alarmed() and live.copper.last_ticks == 6_700
+        await live.node.apply(PlaceOrder(seller, COPPER, -1, 0, 1, 0, 6_990))
+        await live.ada.submit(NewOrder(live.account, COPPER, "BUY", "OPEN", 1, 69_900))
+        assert not await live.is_alarmed() and live.copper.last_ticks == 6_990
         await live.node.apply(SettleDay(day_of(live.today + 1)))
         assert live.copper.pre_settlement_ticks == 7_000
 
