@@ -14,10 +14,12 @@ from node.exchange.types import ORDER_MATCHES_MAX, InstrumentStatus
 from tests.node.exchange.admin.test_contest_market import PlayedCup
 from tests.node.exchange.contracts import test_added_contracts, test_source_limits
 from tests.node.exchange.driver import ALL, BUY, CLOSETODAY, IOC, OPEN, SELL, Driver, copper, index_future
+from tests.node.exchange.funds.test_locked_positions import OTHER_PRODUCT, Trapped
 from tests.node.exchange.funds.test_waiting_hedges import FAR, NEAR, Spread
 from tests.node.exchange.levels.test_broken_invariants import band_outside_the_limits, holiday_during_an_auction
 from tests.node.exchange.markets import test_played_auctions
 from tests.node.exchange.markets.test_pauses import Market
+from tests.node.exchange.markets.test_price_bound import LIMIT, Thin
 from tests.node.exchange.stream.mixed import run_seed
 from tests.node.exchange.stream.runner import Entries
 
@@ -32,7 +34,7 @@ def logs() -> dict[str, Entries]:
     scripts = (
         narrowed_limits, relisting, derived_price, large_book, narrowed_band, auction_holiday, added_contract,
         large_listing, generated_settlement, feed_listing, listing_in_a_contest, thin_auction, source_limits,
-        waiting_hedge,
+        waiting_hedge, price_bound, locked_position,
     )  # fmt: skip
     return found | {f"own-{script.__name__.replace('_', '-')}": script() for script in scripts}
 
@@ -161,6 +163,23 @@ def waiting_hedge() -> Entries:
     spread.quote(NEAR)
     spread.quote(FAR)
     return _entries(spread)
+
+
+def price_bound() -> Entries:
+    """Let an order wait at a live market's bound, and then behind the queue of a locked reopening."""
+    market = Thin(BUY)
+    market.offer(market.bob, 1, 52)
+    market.take(market.ada, 9)
+    market.play([(50, 1)])
+    market.play([])
+    for _ in range(2):
+        market.play([], [(LIMIT, 50)], [(LIMIT, 6, SELL)])
+    return _entries(market)
+
+
+def locked_position() -> Entries:
+    """Liquidate an account whose largest position is locked at a price limit."""
+    return _entries(Trapped(OTHER_PRODUCT))
 
 
 def _entries(exchange: Driver, *batches: list[commands.Command]) -> Entries:
