@@ -78,8 +78,9 @@ def test_the_checker_finds_an_order_that_keeps_waiting():
 
 def test_the_checker_finds_a_wrong_price_in_continuous_trading():
     assert problems(Reopening(every_level=True), against_the_market()) == []
-    (found,) = problems(Reopening(every_level=True), against_the_market(), trades_with(price_ticks=19_003))
+    found, far = problems(Reopening(every_level=True), against_the_market(), trades_with(price_ticks=19_003))
     assert "filled at 19003 against the market" in found
+    assert "outside its bound of 18980 to 19002" in far
 
 
 if __name__ == "__main__":

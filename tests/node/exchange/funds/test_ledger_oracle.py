@@ -15,7 +15,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from node.exchange import commands, invariants
-from node.exchange.events import DaySettled, Event, TradeExecuted
+from node.exchange.contracts.schedule import scheduled_event, values_of
+from node.exchange.events import DaySettled, Event, ProductTermsApplied, TradeExecuted
 from node.exchange.levels.rules import NEWEST
 from node.exchange.machine import Machine
 from node.exchange.queries import account_figures, position_figures
@@ -324,9 +325,17 @@ class WatchedStream(Stream):
     def _entry(self, batch: list[commands.Command], *, time_ns: int = 0) -> list[list[Event]]:
         results = super()._entry(batch, time_ns=time_ns)
         for command, events in zip(batch, results, strict=True):
-            self.books.apply(command, events)
+            self.books.apply(command, [*events, *self._stricter_schedules(events)])
         compare(self.machine, self.books)
         return results
+
+    def _stricter_schedules(self, events: list[Event]) -> Iterator[Event]:
+        """The model learns scheduled terms from events, and a product's change has none where they override it."""
+        for event in events:
+            if isinstance(event, ProductTermsApplied):
+                month = self.machine.instruments[event.instrument_id]
+                if month.schedule is not None and month.schedule.ordinary != values_of(month.terms):
+                    yield scheduled_event(month.terms)
 
 
 @pytest.mark.parametrize("seed", range(2))
