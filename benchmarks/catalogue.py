@@ -32,6 +32,7 @@ BENCHMARKS: Final = {
         _of("headline", "--rounds 1 --seconds 1 --sustained 10", 3_600, _HEADLINE),
         _of("alternatives", "--rounds 1 --seconds 1"),
         _of("failover", "--strikes 1", arguments="--strikes 7 --only SIGKILL --only SIGSTOP --only etcd"),
+        _of("outages", "--strikes 1 --only socket rest listener", 3_600),
         _of("distance", "--rounds 1 --seconds 1 --strikes 1 --only etcd", 1_800),
         _of("hung_disk", "--strikes 1"),
         _of("machine", "--commands 20000", arguments="--workload synth --accounts 100 --commands 300000"),

@@ -88,6 +88,7 @@ class Results:
     def page(self) -> str:
         parts = [
             *section("Beside etcd", self._beside_etcd(), ("", "qaexchange", "etcd", "ratio"), _ETCD),
+            *section("Outages by client", self._all("outages"), _ALL, _OUTAGES),
             *section("Across cities", self._distance(), _ALL, _DISTANCE),
             *self._headline(),
             *section("Overload", self._rows(OVERLOAD), _ALONE, _OVERLOAD),
@@ -265,6 +266,9 @@ _LONGEST_BLOCK: Final = (
     "{longest}. The election timeout is {timeout} ms."
 )
 _RELEASE: Final = re.compile(r"\d+\.\d+\.\d+")  # comparisons with releases stay in the saved runs
+_OUTAGES: Final = """\
+The median time from a pause of the leader to a client's next acknowledged order or quote, on three nodes with about a
+hundred clients. Each release runs with its own clients and [their default settings](../docs/failover.md)."""
 _DISTANCE: Final = "Proxies add these round trips between the nodes. Both systems have the shipped timeouts."
 _WORKERS: Final = "CPU time of the matching thread, as a ratio to that without a worker. Less is better."
 _WORKER_KINDS: Final = ("with an API worker", "with a history worker")

@@ -44,7 +44,7 @@ class Measurements(msgspec.Struct):
 
 @asynccontextmanager
 async def running(
-    build: Build, nodes: int, launch: Launch | None = None, /, **tables: dict[str, Any]
+    build: Build, nodes: int | list[dict[str, str]], launch: Launch | None = None, /, **tables: dict[str, Any]
 ) -> AsyncIterator[LocalCluster]:
     """Run a new cluster, once it has reached its newest rules level. `tables` change the build's default settings."""
     with tempfile.TemporaryDirectory(prefix="qaexchange-bench-") as folder:

@@ -6,7 +6,6 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 import time
 from collections import Counter
 from decimal import Decimal
@@ -16,6 +15,7 @@ from pathlib import Path
 import pytest
 import trio
 
+from benchmarks.quickfix import DICTIONARY, build_initiator, is_installed
 from chaos.workload.fix_initiator import Field, Received, encode, now, take_messages
 from node.cli.trading.fix import settings
 from node.local.cluster import LocalCluster, loopback_nodes
@@ -26,25 +26,17 @@ from tests.raft_timings import RELAXED_TIMINGS
 pytestmark = pytest.mark.integration
 
 
-# `pip install quickfix` puts the dictionary here, and so does `.ci/quickfix`, which also unpacks the library.
-PREFIX = Path(sys.prefix)
-DICTIONARY = Path(os.environ.get("QUICKFIX_DICTIONARY", PREFIX / "share/quickfix/FIX44.xml"))
-UNPACKED = PREFIX / "quickfix"
 ORDERS = 120
 
 
 @pytest.fixture
 def program(tmp_path: Path) -> Path:
     """The compiled initiator."""
-    has_library = any((root / "include/quickfix/Session.h").exists() for root in (UNPACKED, Path("/usr")))
-    if not (shutil.which("g++") and has_library and DICTIONARY.exists()):
+    if not is_installed():
         if os.environ.get("QAEXCHANGE_QUICKFIX") == "required":
             pytest.fail("QuickFIX is missing")
         pytest.skip("needs g++, QuickFIX and its FIX44.xml; `.ci/quickfix` installs the last two")
-    source, made = Path(__file__).with_name("quickfix_initiator.cpp"), tmp_path / "initiator"
-    paths = [f"-I{UNPACKED}/include", f"-L{UNPACKED}/lib", f"-Wl,-rpath,{UNPACKED}/lib"]
-    subprocess.run(["g++", "-std=c++14", "-w", *paths, source, "-o", made, "-lquickfix", "-pthread"], check=True)
-    return made
+    return build_initiator(tmp_path)
 
 
 class QuickFix:

@@ -1,0 +1,1 @@
+"""How long each kind of client cannot trade after the leader is paused."""
