@@ -40,6 +40,7 @@ BENCHMARKS: Final = {
         _of("settlement", "--accounts 500"),
         _of("api_server", "--seconds 1", arguments="--seconds 2 --only rest --only peer --only fan-out --only clients"),
         _of("fix", "--rounds 1 --orders 2000", arguments="--rounds 15 --orders 8000"),
+        _of("async_client", "--rounds 1"),
         _of("storage", "--rows 20000", arguments="--rows 300000"),
         _of("overload", "--seconds 6", arguments="--seconds 30"),
         Benchmark("market", "recorded_market", (), ("--only", "speed", "--seconds", "600"), 900),

@@ -98,7 +98,7 @@ class Results:
             *self._hour(),
             *section("Worker processes", self._workers(), ("", *_WORKER_KINDS), _WORKERS),
             *section("Backtests on bars", self._bars(), _ALONE, _BARS),
-            *section("Other figures", self._others(), _ALL),
+            *section("Other figures", [*self._others(), *self._all("async_client")], _ALL),
             *section("Beside qaexchange-rs", self._beside_claims(), ("", "measured here", "its claim"), _CLAIMS),
         ]
         parts += section("Other missed goals", self._misses_outside("\n".join(parts)), ("run", *_ALONE))

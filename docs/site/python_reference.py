@@ -24,7 +24,7 @@ from qaexchange.calls import Calls
 from qaexchange.operation import Operation
 
 PAGE = "docs/python"
-CLIENTS = (qaexchange.SyncClient, qaexchange.TrioClient)
+CLIENTS = (qaexchange.SyncClient, qaexchange.TrioClient, qaexchange.AsyncClient)
 CALLS = {name: call for base in Calls.__mro__ for name, call in vars(base).items() if isinstance(call, Operation)}
 
 

@@ -1,6 +1,7 @@
 """The Python client for qaexchange. It follows the leader, retries with idempotency keys and returns typed results.
 
 `SyncClient` and `TrioClient` call the REST API, and `TrioClient.open_socket()` opens a `TradingSocket`.
+`AsyncClient` does both under asyncio.
 
 * Public modules: `calls` (every REST call), `models`, `admin` and `bodies` (types), `errors`, `market_file`,
   `strategy`, `backtest`, `live`, `testing` and `vnpy`. `_exports` lists the names of the package itself.

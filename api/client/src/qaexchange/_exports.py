@@ -1,5 +1,8 @@
 """The names that `qaexchange` itself offers. It imports this module when a program first uses one."""
 
+from qaexchange.aio.client import AsyncClient
+from qaexchange.aio.streams import AsyncEvents, AsyncFeed
+from qaexchange.aio.trading import AsyncTicket, AsyncTradingSocket
 from qaexchange.errors import (
     BadRequest,
     ClientError,
@@ -80,6 +83,11 @@ __all__ = [
     "AlertEvent",
     "Amount",
     "AnnouncementEvent",
+    "AsyncClient",
+    "AsyncEvents",
+    "AsyncFeed",
+    "AsyncTicket",
+    "AsyncTradingSocket",
     "BadRequest",
     "BookMirror",
     "Cancel",

@@ -16,12 +16,14 @@ import re
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import chain, repeat
 from typing import Any, Concatenate, Final, Generic, ParamSpec, Protocol, TypeVar, get_type_hints, overload
 from urllib.parse import quote, urlencode
 
 import msgspec
 
 from qaexchange import errors, export_notes
+from qaexchange.arguments import checked
 from qaexchange.codec import decode, encode
 from qaexchange.models import Receipt
 from qaexchange.retry import Done, Flow, Request
@@ -95,7 +97,10 @@ class Operation(Generic[P, T]):
             return self
 
         def call(*args: P.args, **kwargs: P.kwargs) -> Any:
-            return client.carry_out(self.start(client.caller(), *args, **kwargs))
+            names = chain(self.__signature__.parameters, repeat("argument"))
+            values = list(map(checked, args, names))
+            named = {name: checked(value, name) for name, value in kwargs.items()}
+            return client.carry_out(self.start(client.caller(), *values, **named))
 
         call.__doc__, call.__name__, call.__signature__ = self.__doc__, self.__name__, self.__signature__  # type: ignore[attr-defined]
         return call

@@ -12,6 +12,7 @@ from typing import Any, Final, Generic, TypeVar
 from urllib.parse import quote, urlencode
 
 from qaexchange import errors
+from qaexchange.arguments import checked
 from qaexchange.codec import decode
 from qaexchange.models import Order, OrderPage, Trade, TradePage
 from qaexchange.operation import Caller
@@ -58,7 +59,7 @@ class Items(Generic[T]):
 
     def _page(self, caller: Caller, cursor: str) -> Flow[Any]:
         """Fetch one page from the leader, waiting while it still fetches parts of its history from other nodes."""
-        query = {name: value for name, value in self.filters.items() if value is not None}
+        query = {name: checked(value, name) for name, value in self.filters.items() if value is not None}
         query |= {"past": "true", "page_size": PAGE_SIZE, "cursor": cursor}
         request = Request("GET", f"{self.path}?{urlencode(query)}", f"list {self.path}", share=SHARE)
         while (done := (yield from caller.send(request))).gaps and not self.allow_gaps:

@@ -20,7 +20,7 @@ import os
 import random
 import ssl
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from types import TracebackType
@@ -35,6 +35,7 @@ from qaexchange.attempts import tls_problem as tls_problem
 from qaexchange.calls import Calls
 from qaexchange.failover import blocking
 from qaexchange.failover.tasks import Inquiries
+from qaexchange.forks import PerProcess
 from qaexchange.operation import Caller
 from qaexchange.paging import Iterators
 from qaexchange.random_pool import random_id
@@ -73,7 +74,7 @@ def _tls(urls: Sequence[str]) -> ssl.SSLContext:
 
 
 class _Client(Calls, Iterators, Generic[Http]):
-    """The base class with the state and options shared by `SyncClient` and `TrioClient`."""
+    """The base class with the state and options that all clients share."""
 
     _clock: ClassVar[Callable[[], float]]
     _http_class: ClassVar[Any]
@@ -97,10 +98,15 @@ class _Client(Calls, Iterators, Generic[Http]):
         self.ssl_context = ssl_context or _tls(self.route.urls)
         self.local_address = local_address
         self._new_http: Callable[[], Any] = partial(self._create_http, self.ssl_context, local_address)
-        self._http: Http = self._new_http()
+        self._pool: PerProcess[Http] = PerProcess(self._new_http)
+        self._socket_closers: set[Callable[[], Awaitable[None]]] = set()  # used only by `AsyncClient`
         self._inquiries = Inquiries(self.route, self._new_http)  # used only under trio
         self._timeout_s: float | None = None
         self._level: Level = "leader"
+
+    @property
+    def _http(self) -> Http:
+        return self._pool.get()
 
     @classmethod
     def _create_http(cls, context: ssl.SSLContext, local_address: str | None) -> Any:
@@ -147,40 +153,18 @@ class _Client(Calls, Iterators, Generic[Http]):
         return self.route.current
 
 
-class TrioClient(_Client[httpx.AsyncClient]):
-    """An async REST client for trio, which also opens trading sockets. Use it as an async context manager.
+class AwaitedClient(_Client[httpx.AsyncClient]):
+    """The trio code behind `TrioClient` and `AsyncClient`."""
 
-    * `urls`: one or more nodes of the cluster.
-    * `timeout_s`: the time limit for a call, including retries. `with_options` overrides it.
-    * `attempt_timeout_s`: the time limit for one attempt, so that a stalled node cannot use up the whole call.
-      An attempt ends sooner if another node reports that its node has been replaced.
-    * `new_id`: generates idempotency keys; the default is 128 random bits, or a numbered sequence on a socket.
-    * `rng`: the source of retry jitter.
-    * `ssl_context`: the TLS context for https URLs, for example with a private CA.
-    * `local_address`: the IP address to connect from; by default the system chooses it.
-
-    Proxy environment variables are ignored.
-    """
-
-    _clock = trio.current_time
     _http_class = httpx.AsyncClient
     _transport_class = httpx.AsyncHTTPTransport
 
-    async def __aenter__(self) -> TrioClient:
-        await self._http.__aenter__()
+    async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        await self._http.__aexit__(kind, value, trace)
-
     @asynccontextmanager
-    async def open_socket(self, settings: SocketSettings | None = None) -> AsyncIterator[TradingSocket]:
-        """Open a connected and authenticated `TradingSocket` for the logged-in user.
-
-        Raises Unauthenticated without a login, and Unavailable if no leader is found within the client's `timeout_s`.
-        """
+    async def _open_socket(self, settings: SocketSettings | None) -> AsyncIterator[TradingSocket]:
+        self._pool.claim()
         connection = ReconnectingSocket(self, settings or SocketSettings(), self.ssl_context)
         failure: BaseException | None = None
         async with trio.open_nursery() as nursery:
@@ -196,8 +180,8 @@ class TrioClient(_Client[httpx.AsyncClient]):
         if failure is not None:
             raise failure
 
-    async def carry_out(self, flow: Flow[T]) -> T:
-        """Send the requests of one call, and return its result. Every call uses this method."""
+    async def _carry_out(self, flow: Flow[T]) -> T:
+        self._pool.claim()
         outcome: Outcome = None
         while True:
             try:
@@ -215,6 +199,57 @@ class TrioClient(_Client[httpx.AsyncClient]):
         scope = trio.CancelScope()
         with self._inquiries.watching(step.target, lambda _reason: scope.cancel()):
             return await attempts.send(self._http, step, scope)
+
+
+def _trio_time() -> float:
+    try:
+        return trio.current_time()
+    except RuntimeError:
+        raise RuntimeError(
+            "TrioClient works only inside trio.run, and not across a fork; use AsyncClient under asyncio or in a "
+            "notebook, and SyncClient in a script"
+        ) from None
+
+
+class TrioClient(AwaitedClient):
+    """An async REST client for trio, which also opens trading sockets. Use it as an async context manager.
+
+    * `urls`: one or more nodes of the cluster.
+    * `timeout_s`: the time limit for a call, including retries. `with_options` overrides it.
+    * `attempt_timeout_s`: the time limit for one attempt, so that a stalled node cannot use up the whole call.
+      An attempt ends sooner if another node reports that its node has been replaced.
+    * `new_id`: generates idempotency keys; the default is 128 random bits, or a numbered sequence on a socket.
+    * `rng`: the source of retry jitter.
+    * `ssl_context`: the TLS context for https URLs, for example with a private CA.
+    * `local_address`: the IP address to connect from; by default the system chooses it.
+
+    Proxy environment variables are ignored.
+    """
+
+    _clock = _trio_time
+
+    async def __aenter__(self) -> TrioClient:
+        await self._http.__aenter__()
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self._http.__aexit__(kind, value, trace)
+
+    @asynccontextmanager
+    async def open_socket(self, settings: SocketSettings | None = None) -> AsyncIterator[TradingSocket]:
+        """Open a connected and authenticated `TradingSocket` for the logged-in user.
+
+        Raises Unauthenticated without a login, and Unavailable if no leader is found within the client's `timeout_s`.
+        """
+        _trio_time()
+        async with self._open_socket(settings) as socket:
+            yield socket
+
+    async def carry_out(self, flow: Flow[T]) -> T:
+        """Send the requests of one call, and return its result. Every call uses this method."""
+        return await self._carry_out(flow)
 
 
 class SyncClient(_Client[httpx.Client]):

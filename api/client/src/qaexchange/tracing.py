@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import sys
+from contextvars import ContextVar
+
+inherited: ContextVar[str] = ContextVar("traceparent", default="")  # from a caller in another thread
 
 
 def current() -> str:
@@ -14,5 +17,5 @@ def current() -> str:
         return ""
     context = trace.get_current_span().get_span_context()
     if not context.is_valid:
-        return ""
+        return inherited.get()
     return f"00-{context.trace_id:032x}-{context.span_id:016x}-{int(context.trace_flags):02x}"

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import zlib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from decimal import Decimal
 from typing import Final
 
 import trio
 
+from qaexchange import forks
 from qaexchange.models import Level, Orderbook
 from qaexchange.websocket.wire import BookDelta, BookSnapshot
 
@@ -39,6 +40,8 @@ class BookMirror:
         self._bids: dict[Decimal, Level] = {}
         self._asks: dict[Decimal, Level] = {}
         self._changed = trio.Event()
+        self._on_change: Callable[[], None] | None = None
+        self._generation = forks.generation
 
     @property
     def bids(self) -> list[Level]:
@@ -69,6 +72,7 @@ class BookMirror:
 
     async def changed(self) -> None:
         """Wait until the local order book receives its next snapshot or update."""
+        forks.refuse_inherited(self._generation)
         await self._changed.wait()
 
     def snapshot(self, message: BookSnapshot) -> None:
@@ -98,16 +102,16 @@ class BookMirror:
         """Clear the order book after a sequence gap or checksum mismatch, until the next snapshot, and count the
         error.
         """
-        self.ready = False
         self.breaks += 1
-        self._bids.clear()
-        self._asks.clear()
+        self.disconnected()
 
     def disconnected(self) -> None:
         """Clear the book after a disconnect, since it may be stale."""
         self.ready = False
         self._bids.clear()
         self._asks.clear()
+        if self._on_change is not None:
+            self._on_change()
 
     def checksum(self) -> int:
         """Return the CRC-32 of the order book's best ten price levels; see `book_checksum`."""
@@ -126,6 +130,8 @@ class BookMirror:
             )
         done, self._changed = self._changed, trio.Event()
         done.set()
+        if self._on_change is not None:
+            self._on_change()
 
 
 def _change(side: dict[Decimal, Level], levels: list[Level]) -> None:

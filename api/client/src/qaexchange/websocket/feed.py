@@ -51,6 +51,9 @@ class Feed(Inbox[FeedMessage]):
     disconnected are lost on `trades`, `announcements`, `conditional`, `orders`, `risk` and `logins`. If the reader
     falls too far behind, the oldest messages are discarded and counted in `dropped`.
 
+    `kline` delivers every closed bar once and in order, including those that closed while disconnected. If the history
+    cannot supply them, the feed logs a warning, and `dropped` grows.
+
     `notices` starts with the recent notices, and delivers each one once, including those missed while disconnected.
     """
 

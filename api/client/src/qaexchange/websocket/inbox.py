@@ -7,6 +7,8 @@ from typing import Generic, Self, TypeVar
 
 import trio
 
+from qaexchange import forks
+
 T = TypeVar("T")
 
 
@@ -15,6 +17,7 @@ class Inbox(Generic[T]):
 
     def __init__(self) -> None:
         self._buffer: deque[T] = deque()
+        self._generation = forks.generation
         self._wake: trio.Event | None = None  # exists while a reader may be waiting
         self._closed: BaseException | None = None
 
@@ -31,6 +34,7 @@ class Inbox(Generic[T]):
 
     async def __anext__(self) -> T:
         while not self._buffer:
+            forks.refuse_inherited(self._generation)
             if self._closed is not None:
                 raise self._closed
             if self._wake is None:

@@ -12,7 +12,8 @@ from typing import Any, Final
 
 import trio
 
-from qaexchange import errors, reconcile
+from qaexchange import errors, forks, reconcile
+from qaexchange.arguments import checked_items
 from qaexchange.codec import Form
 from qaexchange.models import Cancel, CancelAll, Modify, Order, OrderRequest, OrderResult
 from qaexchange.session import Session
@@ -51,6 +52,7 @@ class PendingRequests:
                 f"and frame_bytes_max must be at least {REQUEST_BYTES_MAX} (got {frame_bytes_max})"
             )
         self._session = session
+        self._generation = forks.generation
         self._in_flight_max = in_flight_max
         self._frame_bytes_max = frame_bytes_max
         self._form = form
@@ -82,6 +84,8 @@ class PendingRequests:
 
         Raises BadRequest if the frame is too large. After the socket has ended, raises the error that ended it.
         """
+        forks.refuse_inherited(self._generation)
+        requests = checked_items(requests, "requests")
         count = len(requests)
         if not 0 < count <= self._in_flight_max:
             raise ValueError(f"cannot send {count} requests in one frame; 1 to {self._in_flight_max} are allowed")
@@ -111,6 +115,8 @@ class PendingRequests:
         names.
         """
         count = max(1, min((self._frame_bytes_max - 2) // (REQUEST_BYTES_MAX + 1), self._in_flight_max))
+        if len(requests) > count:  # `begin` would find a bad number only after the first frames are sent
+            requests = checked_items(requests, "requests")
         return [requests[start : start + count] for start in range(0, len(requests), count)]
 
     def next_number(self, count: int = 1) -> int:

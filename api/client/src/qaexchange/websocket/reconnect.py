@@ -19,10 +19,12 @@ import trio
 from qaexchange import errors
 from qaexchange.codec import JSON, PACKED
 from qaexchange.failover.tasks import Inquiries
+from qaexchange.models import NodeTime
 from qaexchange.retry import Target
 from qaexchange.session import Session
 from qaexchange.shm import ChannelMessage, SharedMemoryReader
 from qaexchange.websocket import deadline_timer, packing, wire
+from qaexchange.websocket.bar_feed import BarFeed, Klines
 from qaexchange.websocket.book import BookBroken, BookMirror
 from qaexchange.websocket.feed import Feed, FeedKey, keys_of
 from qaexchange.websocket.link import Link, LinkLost, open_link
@@ -35,6 +37,7 @@ CLOSE_UNAUTHENTICATED: Final = 4401
 CLOSE_REVOKED: Final = 4403
 CLOSE_TOO_BIG: Final = 1009
 CLOSE_TAKEN_OVER: Final = 4409
+BAR_QUERIES_MAX: Final = 2  # at a time, for the bars that closed during a reconnect
 
 _NUMBERED_EVENTS: Final = frozenset((wire.TradeEvent, wire.OrderEvent, wire.AccountEvent, wire.PackedEvents))
 _LATE_S: Final = 0.1  # if the timer is this late, this process stalled; read pending data before blaming the node
@@ -49,6 +52,12 @@ class _Client(Protocol):
 
     @property
     def relogin(self) -> Callable[[], Awaitable[object]]: ...
+
+    @property
+    def time(self) -> Callable[[], Awaitable[NodeTime]]: ...
+
+    @property
+    def klines(self) -> Klines: ...
 
 
 class ReconnectingSocket:
@@ -93,6 +102,8 @@ class ReconnectingSocket:
         self._is_redirected = False  # a node has just named the one that the socket connects to
         self._failures = 0  # consecutive failed connections
         self._asked: dict[int, Callable[[], None]] = {}  # callbacks that retry a subscription, by message id
+        self._interrupted: dict[int, BarFeed] = {}  # by the message id of their new subscription
+        self._bar_queries = trio.CapacityLimiter(BAR_QUERIES_MAX)
         self._lost: LinkLost | None = None  # the reason for abandoning the current connection
         self._nursery: trio.Nursery  # belongs to the current connection
         self._scope: trio.CancelScope | None = None  # cancels the current connection
@@ -275,6 +286,7 @@ class ReconnectingSocket:
         self.url = url
         self.link = link
         self._asked.clear()
+        self._interrupted.clear()
         self._liveness.begin(url)
         self._route.good()
         self._failures = 0
@@ -413,14 +425,29 @@ class ReconnectingSocket:
     def _renew(self, feed: FeedKey) -> None:
         """Resubscribe to a feed on a new connection."""
         if feed in self.feeds:
-            self._asked[self._send_once("subscribe", **subscription(feed))] = partial(self._renew, feed)
+            number = self._send_once("subscribe", **subscription(feed))
+            self._asked[number] = partial(self._renew, feed)
+            bars = self.feeds[feed]
+            if isinstance(bars, BarFeed):
+                bars.interrupt()
+                self._interrupted[number] = bars
+
+    async def exchange_time_ns(self) -> int | None:
+        """Return the time of the newest log entry, or None if REST does not answer."""
+        try:
+            return (await self._client.time()).state_time_ns
+        except errors.ClientError:
+            return None
 
     def _subscribed(self, reply: wire.SubscribeResponse) -> None:
         """Retry a subscription after a transient error, which is likely when many clients reconnect at once."""
         again = self._asked.pop(reply.id, None) if reply.id is not None else None
+        bars = self._interrupted.pop(reply.id, None) if reply.id is not None else None
         if again is not None and reply.error is not None and reply.error.transient:
             pause_s = self._route.pause_s(reply.error.detail("retry_after_ms"), failures=1)
             self._nursery.start_soon(self._later, pause_s, again)
+        elif bars is not None:
+            self._nursery.start_soon(bars.catch_up, self._client.klines, self._bar_queries)
 
     async def _later(self, pause_s: float, ask: Callable[[], None]) -> None:
         await trio.sleep(pause_s)

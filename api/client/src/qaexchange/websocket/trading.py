@@ -15,6 +15,7 @@ import trio
 from msgspec import UNSET
 
 from qaexchange import errors
+from qaexchange.arguments import checked
 from qaexchange.models import (
     Account,
     Cancel,
@@ -29,6 +30,7 @@ from qaexchange.models import (
     Position,
     TradePage,
 )
+from qaexchange.websocket.bar_feed import BarFeed
 from qaexchange.websocket.book import BookMirror
 from qaexchange.websocket.feed import Channel, Feed, FeedKey
 from qaexchange.websocket.reconnect import ReconnectingSocket, subscription
@@ -189,6 +191,7 @@ class TradingSocket:
         self, instrument_ids: str | Iterable[str], *, depth: int = 10, timeout_s: float | None = None
     ) -> list[BookMirror]:
         """Do the same as `subscribe_orderbook` in one request, for a list of names, or names separated by commas."""
+        depth = checked(depth, "depth")
         books, names = self._connection.books, _names(instrument_ids)
         before = {name: books[name] for name in names if name in books}
         for name in names:
@@ -255,7 +258,9 @@ class TradingSocket:
     async def _subscribe_all(self, channel: Channel, instrument_ids: Sequence[str], period: str) -> list[Feed]:
         keys: list[FeedKey] = [(channel, name, period if channel == "kline" else "") for name in instrument_ids]
         feeds = self._connection.feeds
-        new = {key: Feed(key) for key in keys if key not in feeds}
+        has_new_bars = channel == "kline" and any(key not in feeds for key in keys)
+        now_ns = await self._connection.exchange_time_ns() if has_new_bars else None
+        new = {key: BarFeed(key, now_ns) if channel == "kline" else Feed(key) for key in keys if key not in feeds}
         feeds.update(new)
         found, names = [feeds[key] for key in keys], [key[1] for key in new if key[1]]
         if not new:
@@ -343,6 +348,6 @@ class TradingSocket:
         return result
 
     async def _ask(self, kind: str, model: type[T], timeout_s: float | None, **fields: Any) -> T:
-        query = Query(kind, fields, model)
+        query = Query(kind, checked(fields, kind), model)
         answer: T = await (await self._pending.begin([query], timeout_s, is_array=False)).one()
         return answer

@@ -7,11 +7,11 @@ are spliced in front of the encoded Struct, which avoids building a second objec
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from decimal import Decimal
 from typing import Any, Final
 
 import msgspec
 
+from qaexchange.arguments import checked_items
 from qaexchange.bodies import market
 from qaexchange.bodies.accounts import Account
 from qaexchange.bodies.announcements import Announcement
@@ -39,7 +39,7 @@ from qaexchange.bodies.trades import EntryTrades
 from qaexchange.bodies.trades import PublicTrade as PublicTrade
 from qaexchange.bodies.trades import Trade as Trade
 from qaexchange.codec import JSON, Form, encode, fields
-from qaexchange.errors import BadRequest, ErrorBody
+from qaexchange.errors import ErrorBody
 from qaexchange.requests import Cancel, CancelAll, Modify, NewOrder, OrderRequest
 
 _TYPES: Final[dict[type, bytes]] = {
@@ -66,19 +66,14 @@ def order_message(request: OrderRequest, number: int, new_id: Callable[[], str],
             body["client_order_id"] = new_id()
         return form.encode(body)
     encoded = encode(request)
-    check_finite(encoded, (request,))
     if kind is _SUBMIT and not request.client_order_id:  # type: ignore[union-attr]
         return b'{"type":"%b","id":%d,"client_order_id":"%b",%b' % (kind, number, new_id().encode(), encoded[1:])
     return b'{"type":"%b","id":%d,%b' % (kind, number, encoded[1:])
 
 
 def check_finite(encoded: bytes, requests: Iterable[OrderRequest]) -> None:
-    """Raise BadRequest if the encoded requests hold NaN or infinity, which would make their frame invalid JSON."""
-    if b"NaN" in encoded or b"Infinity" in encoded:
-        for request in requests:
-            for name, value in fields(request).items():
-                if isinstance(value, Decimal) and not value.is_finite():
-                    raise BadRequest(f"{name} is {value}; it must be a finite number", asked=repr(request))
+    """Raise BadRequest if the requests hold NaN or infinity. A released name; the socket checks before encoding."""
+    checked_items(list(requests), "requests")
 
 
 _SUBMIT: Final = _TYPES[NewOrder]

@@ -1,0 +1,81 @@
+"""Prepares a call's values for the exchange: numpy's numbers become Python's, and NaN and infinity are rejected.
+
+JSON has no NaN. It would be written as null, which a node reads as "not given".
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from decimal import Decimal
+from numbers import Integral, Real
+from operator import is_
+from typing import Any, Final
+
+from msgspec import UNSET, Struct, UnsetType, structs
+
+from qaexchange.errors import BadRequest
+from qaexchange.requests import Cancel, NewOrder
+
+_UNCHANGED: Final = frozenset((str, int, bool, type(None), UnsetType, bytes, bytearray, memoryview))
+
+
+def checked(value: Any, name: str) -> Any:
+    """Return `value`, or a copy of it with Python's numbers. Raises BadRequest, which names the field."""
+    if type(value) in _UNCHANGED:
+        return value
+    if type(value).__module__ == "numpy":
+        return checked(_from_numpy(value), name)
+    if isinstance(value, Decimal | float):
+        if not (value.is_finite() if isinstance(value, Decimal) else math.isfinite(value)):
+            raise BadRequest(f"{name} is {value}; it must be a finite number")
+        return value
+    if isinstance(value, Struct):
+        changes = _changes(structs.asdict(value), name)
+        return structs.replace(value, **changes) if changes else value
+    if isinstance(value, Mapping):
+        changes = _changes(value, name)
+        return {**value, **changes} if changes else value
+    if isinstance(value, Sequence) and not isinstance(value, str):
+        return checked_items(value, name)
+    return value
+
+
+def checked_items(items: Sequence[Any], name: str) -> Sequence[Any]:
+    """Do the same as `checked` for a sequence."""
+    if _are_usual_requests(items):
+        return items
+    converted = [checked(item, f"{name}[{index}]") for index, item in enumerate(items)]
+    return items if all(map(is_, converted, items)) else converted
+
+
+def _are_usual_requests(items: Sequence[Any]) -> bool:
+    """Return True for orders and cancels whose numbers need no change. This shortcut keeps batches fast."""
+    for item in items:
+        if type(item) is NewOrder:
+            price = item.price
+            if not (price.is_finite() if type(price) is Decimal else type(price) is int or price is UNSET):
+                return False
+            if type(item.volume) is not int or not (item.min_volume is item.post_only is item.deadline_ns is UNSET):
+                return False
+        elif type(item) is not Cancel:
+            return False
+    return True
+
+
+def _changes(fields: Mapping[Any, Any], name: str) -> dict[Any, Any]:
+    changes = {}
+    for key, value in fields.items():
+        if type(value) not in _UNCHANGED:
+            converted = checked(value, f"{name}.{key}")
+            if converted is not value:
+                changes[key] = converted
+    return changes
+
+
+def _from_numpy(value: Any) -> Any:
+    if isinstance(value, float):
+        return float(value)
+    if isinstance(value, Real) and not isinstance(value, Integral):
+        return float(str(value))  # a float32 of 3800.2 would otherwise become 3800.199951171875
+    return list(value) if getattr(value, "ndim", 0) else value.item()

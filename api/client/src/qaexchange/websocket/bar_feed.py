@@ -1,0 +1,121 @@
+"""The `kline` feed, which fetches the bars that closed while the socket was disconnected."""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from collections.abc import Awaitable, Callable
+from decimal import Decimal
+from typing import Any, Final
+
+import trio
+
+from qaexchange.errors import ClientError
+from qaexchange.models import QueryResult
+from qaexchange.websocket.feed import BUFFER_MAX, Feed, FeedKey
+from qaexchange.websocket.wire import FeedMessage, KlineEvent
+
+log = logging.getLogger("qaexchange.client.bars")
+
+STATE_S: Final = 0.1  # for the open bar to follow the reply to `subscribe`
+CATCH_UP_S: Final = 30.0  # the longest time that new bars wait for missed ones
+PAGE_ROWS: Final = 500
+_UNIT_NS: Final = {"s": 10**9, "m": 60 * 10**9}
+
+Klines = Callable[..., Awaitable[QueryResult]]
+
+
+class BarFeed(Feed):
+    """Delivers every closed bar once and in order, or counts the gap in `dropped`."""
+
+    def __init__(self, key: FeedKey, subscribed_ns: int | None) -> None:
+        super().__init__(key)
+        self._subscribed_ns = subscribed_ns  # the exchange's time before the first subscription
+        self._last: KlineEvent | None = None  # the last update delivered
+        self._held: deque[KlineEvent] | None = None  # new updates, while earlier bars may be missing
+        self._caught_up_to_ns = -1  # the start of the last closed bar when the feed last caught up
+
+    def interrupt(self) -> None:
+        """Hold new updates back until `catch_up`, because the subscription is being renewed."""
+        self._held = deque(maxlen=BUFFER_MAX)
+
+    def take(self, message: FeedMessage) -> None:
+        assert isinstance(message, KlineEvent)
+        if self._held is None:
+            self._deliver(message)
+            return
+        self._held.append(message)
+        last = self._last
+        if last is not None and not last.closed and message.start_ns == last.start_ns:
+            self._release()  # the same bar was open all the time
+
+    async def catch_up(self, klines: Klines, queries: trio.CapacityLimiter) -> None:
+        """Deliver the missed bars, and then the held updates. Call this once the node has renewed the subscription."""
+        held = self._held
+        await trio.sleep(STATE_S)
+        if held is None or self._held is not held:
+            return
+        problem = f"the history did not answer within {CATCH_UP_S:g} s"
+        with trio.move_on_after(CATCH_UP_S):
+            try:
+                async with queries:
+                    problem = await self._fetch(klines, held)
+            except ClientError as error:
+                problem = str(error)
+        if self._held is held:
+            if problem:
+                self._report_gap(problem)
+            self._release()
+
+    async def _fetch(self, klines: Klines, held: deque[KlineEvent]) -> str:
+        """Deliver the closed bars after the last one delivered. Return the reason why some may be missing, if any."""
+        _, instrument_id, period = self.key
+        closed_after_ns = 0
+        if self._last is not None:
+            start_ns = self._last.start_ns + (1 if self._last.closed else 0)
+        elif self._subscribed_ns is None:
+            return "the time of the subscription is not known"
+        else:
+            closed_after_ns = self._subscribed_ns
+            # A daily bar starts with its trading day, which may be any time ago.
+            start_ns = 0 if period == "1d" else max(0, closed_after_ns - int(period[:-1]) * _UNIT_NS[period[-1]])
+        problem = ""
+        while True:
+            page = await klines(instrument_id, period=period, start_ns=start_ns, limit=PAGE_ROWS)
+            if self._held is not held or self._closed is not None:
+                return ""
+            if page.gaps or page.pruned:
+                problem = "the leader's history is incomplete"
+            for values in page.rows:
+                row = dict(zip(page.columns, values, strict=True))
+                start_ns = row["timestamp"] + 1
+                if row["closed_at"] > closed_after_ns:
+                    self._deliver(_closed_bar(row, period))
+            if len(page.rows) < PAGE_ROWS and not (page.truncated and page.rows):
+                return problem
+
+    def _release(self) -> None:
+        held = self._held or ()
+        self._held = None
+        if self._last is not None and self._last.closed:
+            self._caught_up_to_ns = self._last.start_ns
+        for bar in held:
+            self._deliver(bar)
+
+    def _deliver(self, bar: KlineEvent) -> None:
+        if bar.start_ns <= self._caught_up_to_ns:
+            return
+        if self._last is not None and not self._last.closed and bar.start_ns > self._last.start_ns:
+            self._report_gap("a bar's final update is missing")
+        self._last = bar
+        super().take(bar)
+
+    def _report_gap(self, why: str) -> None:
+        self.dropped += 1
+        log.warning("the %s bars of %s may have a gap: %s", self.key[2], self.key[1], why)
+
+
+def _closed_bar(row: dict[str, Any], period: str) -> KlineEvent:
+    fields: dict[str, Any] = {name: Decimal(str(row[name])) for name in ("open", "high", "low", "close", "turnover")}
+    fields |= {name: row[name] for name in ("instrument_id", "volume", "trades", "open_interest")}
+    return KlineEvent(period=period, start_ns=row["timestamp"], closed=True, **fields)

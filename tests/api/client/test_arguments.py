@@ -1,0 +1,97 @@
+"""Every call takes numpy's numbers as it takes Python's, and rejects NaN and infinity before it sends anything."""
+
+import inspect
+import math
+import numbers
+import re
+from decimal import Decimal
+from typing import get_type_hints
+
+import pytest
+from msgspec.structs import replace
+
+from qaexchange import BadRequest, Modify, NewOrder
+from qaexchange.calls import Calls
+from qaexchange.operation import Operation
+from tests.api.client.flow_harness import FlowHarness
+from tests.api.client.websocket.test_socket import buy, socket
+
+try:
+    from numpy import float64, int64
+except ImportError:
+
+    class float64(float):
+        __module__ = "numpy"
+
+    @numbers.Integral.register
+    class int64:
+        __module__ = "numpy"
+
+        def __init__(self, value):
+            self.item = lambda: value
+
+
+NOT_FINITE = [math.nan, -math.inf, float64("nan"), Decimal("Infinity"), Decimal("sNaN")]
+ORDER = NewOrder("ACC_00000001", "cu", "BUY", "OPEN", 1, 70_000)
+MODIFY = Modify("ACC_00000001", "O0000000001")
+NUMERIC = re.compile(r"\b(int|float|Decimal|Amount|Any)\b")
+
+
+def places(parameter):
+    """Yield the name of each place for a number in an argument, and a function that builds the argument."""
+    annotation = str(parameter.annotation)
+    wrap = (lambda value: [value]) if "Sequence" in annotation else (lambda value: value)
+    for sample in (ORDER, MODIFY):
+        if type(sample).__name__ in annotation:
+            for field, kind in get_type_hints(type(sample)).items():
+                if NUMERIC.search(str(kind)):
+                    yield field, lambda number, sample=sample, field=field: wrap(replace(sample, **{field: number}))
+    if "Mapping" in annotation:
+        yield "inner", lambda number: wrap({"inner": number})
+    elif NUMERIC.search(annotation):
+        yield parameter.name, wrap
+
+
+def first_request(name, arguments):
+    harness = FlowHarness()
+    return harness.start(getattr(harness.calls, name)(**arguments))
+
+
+def test_every_number_of_every_call():
+    tried = set()
+    for name, call in inspect.getmembers(Calls, lambda member: isinstance(member, Operation)):
+        parameters = call.__signature__.parameters.values()
+        required = {each.name: "x" for each in parameters if each.default is each.empty}
+        for parameter in parameters:
+            for field, build in places(parameter):
+                tried.add((name, field))
+                for foreign, own in [(int64(7), 7), (float64(2.5), 2.5)]:
+                    sent = [first_request(name, required | {parameter.name: build(n)}) for n in (foreign, own)]
+                    assert sent[0] == sent[1], (name, field)
+                for number in NOT_FINITE:
+                    with pytest.raises(BadRequest, match=rf"{field}(\[0\])? is .*finite"):
+                        first_request(name, required | {parameter.name: build(number)})
+    assert {("submit_bracket", "stop_loss"), ("submit_many", "min_volume"), ("klines", "limit")} <= tried
+
+
+def test_a_positional_argument_is_named_too():
+    with pytest.raises(BadRequest, match="amount is nan"):
+        FlowHarness().calls.deposit("ACC_00000001", math.nan)
+
+
+def test_narrow_floats_booleans_and_arrays():
+    numpy = pytest.importorskip("numpy")
+    values = [numpy.float32(3800.2), numpy.bool_(True), numpy.array(["a"]), numpy.array([0.1], dtype="float32")]
+    assert first_request("query", {"request": {"values": values}}).body == b'{"values":[3800.2,true,["a"],[0.1]]}'
+
+
+@pytest.mark.parametrize("packed", [False, True])
+async def test_a_socket_checks_a_whole_list_before_its_first_frame(node, packed):
+    alice, account = await node.add_trader("alice")
+    async with socket(node, alice, packed=packed) as opened:
+        for count in (0, 40, 300):
+            with pytest.raises(BadRequest, match=rf"\[{count}\].price is nan"):
+                await opened.send_many([*[buy(account)] * count, replace(MODIFY, price=math.nan)])
+        await opened.submit(replace(buy(account), volume=int64(2), price=float64(69_990)))
+        (placed,) = (await opened.query_orders(account, page_size=int64(5))).items
+        assert (placed.volume, placed.price) == (2, 69_990)
