@@ -216,7 +216,7 @@ def _ctp_program(job: Job, front: str) -> None:
         if has_ended and callback.row["OrderSysID"].strip():
             report()
         if callback.name == "OnFrontConnected":
-            program.call("ReqUserLogin", {"UserID": job.user, "Password": job.token})
+            program.call("ReqUserLogin", {"UserID": job.user, "Password": PASSWORD})
         elif has_ended or callback.name in ("OnRspUserLogin", "OnRspOrderInsert"):
             time.sleep(PAUSE_S)
             number += 1
