@@ -21,7 +21,7 @@ from decimal import Decimal
 from api.bodies.orders import Fill
 from api.client.admin import UserRow
 from api.client import TrioClient
-from qaexchange import NewOrder, SyncClient
+from qaexchange import AsyncClient, NewOrder, SyncClient
 from qaexchange.strategy import Bar
 
 
@@ -35,6 +35,14 @@ async def administer(client: TrioClient, fill: Fill) -> float:
     await client.set_settlement_price("cu", 70000)
     await client.set_settlement_price("cu", 70000.5)  # wrong
     return fill.price  # wrong
+
+
+async def listen(client: AsyncClient) -> int:
+    await client.set_settlement_price("cu", 70000.5)  # wrong
+    async with client.open_socket() as socket:
+        result = await socket.cancel("a", "O0000000001", timeout_s=1)
+    await (await client.open_socket()).submit("cu")  # wrong
+    return result.order_id  # wrong
 
 
 def close(bar: Bar) -> str:

@@ -322,7 +322,7 @@ def test_a_batch_can_be_sent_again_after_a_lost_response_without_duplicates(sess
     page.get_by_role("button", name="Preview").click()
     page.route("**/api/order/batch", lose_the_response)
     page.get_by_role("button", name="Send all").click()
-    expect(page.locator("output.wrong")).to_contain_text("No node is reachable")
+    expect(page.locator("output.wrong")).to_contain_text("the outcome is unknown")
     page.unroute("**/api/order/batch")
     page.get_by_role("button", name="Send all").click()
     expect(page.locator("main")).to_contain_text("Sent: 1")

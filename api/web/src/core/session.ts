@@ -69,21 +69,22 @@ export async function call<T>(method: string, path: string, body?: object, beare
   const end = Date.now() + TIMEOUT_MS
   let unknown = false // an attempt may have been executed
   for (let tries = 1; ; tries++) {
+    const isLastAttempt = Date.now() > end // even one that used up all the time gets another
     const target = { url: leader.value, term: term.value, isTermCurrent: repeatable && term.value > 0 }
     const timeout = isOrder && repeatable && !unknown ? FIRST_ORDER_ATTEMPT_MS : TIMEOUT_MS
     const response = await attempt(target, timeout, method, path, body, bearer)
     if (response?.success) return response.data as T
-    const expired = Date.now() > end
     let wait = 0
     if (response === undefined) {
       unknown = !isRead
       nextNode(target.url)
-      if (expired || !repeatable) throw unknown ? unknownOutcome() : new NoResponse(t('unreachableRetry'))
+      if (isLastAttempt || !repeatable) throw unknown ? unknownOutcome() : new NoResponse(t('unreachableRetry'))
     } else {
       const { name, outcome, retry, details } = response.error
       if ((name === 'NOT_AUTHENTICATED' || name === 'TOKEN_REVOKED') && bearer === token.value) clearToken() // a password change may already have replaced the token
       unknown ||= !isRead && outcome === 'unknown'
       wait = Number(details.retry_after_ms ?? 0)
+      const expired = Date.now() > end
       const canRetry = (retry === 'same_id' && repeatable) || (retry === 'after_ms' && outcome === 'not_executed')
       if (expired || !canRetry || wait > TIMEOUT_MS) {
         if (unknown && !isDecision(response.error)) throw unknownOutcome()
