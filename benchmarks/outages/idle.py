@@ -29,6 +29,7 @@ from qaexchange.websocket import wire
 from qaexchange.websocket.deadline_timer import WATCH_S
 
 SOCKETS_PER_USER: Final = 250
+LOGIN_S: Final = 180.0
 SECONDS: Final = 20.0  # four heartbeats
 
 
@@ -70,7 +71,10 @@ class _Crowd:
             idler.flush()
             self.idlers.append(idler)
             self._selector.register(idler.connection, selectors.EVENT_READ, idler)
+        deadline = time.monotonic() + LOGIN_S
         while any(idler.interval_s is None for idler in self.idlers[-count:]):
+            if time.monotonic() > deadline:
+                raise RuntimeError(f"{count} sockets did not log in within {LOGIN_S:g} s")
             self.run(WATCH_S)
 
     def run(self, seconds: float) -> None:

@@ -1,6 +1,6 @@
 """The names that `qaexchange` itself offers. It imports this module when a program first uses one."""
 
-from qaexchange.aio.client import AsyncClient
+from qaexchange.aio.client import AsyncClient, SocketOpener
 from qaexchange.aio.streams import AsyncEvents, AsyncFeed
 from qaexchange.aio.trading import AsyncTicket, AsyncTradingSocket
 from qaexchange.errors import (
@@ -136,6 +136,7 @@ __all__ = [
     "ServerError",
     "Session",
     "SocketClosed",
+    "SocketOpener",
     "SocketSettings",
     "Strategy",
     "SyncClient",

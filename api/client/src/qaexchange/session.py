@@ -6,7 +6,7 @@ Each client owns one `Session` and executes its flows. The session does no I/O a
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 from msgspec.structs import replace
 
@@ -33,6 +33,8 @@ from qaexchange.retry import (
 from qaexchange.route import LAST_CHANCE_S, Route
 
 Renewed = TypeVar("Renewed", RecoveryCodes, OwnFactorEnded)
+
+BALANCED_RETRIES: Final = 2  # few, because the silence may also be that of a busy new leader
 
 
 class Session:
@@ -156,6 +158,8 @@ class Session:
         """Send a request, retrying it until there is a final response or the deadline passes."""
         unknown = False  # True if an attempt may have been executed
         logged_in = False
+        target: Target | None = None
+        lost = 0  # attempts in a row without a response
         reasons: dict[str, str] = {}  # last failure per node
         refusal = errors.ErrorBody(0)
         while (left := deadline - self.clock()) > (
@@ -168,10 +172,13 @@ class Session:
             if (request.authenticated or request.reminds) and self.token is not None:
                 headers["authorization"] = f"Bearer {self.token}"
             timeout_s = min(left, max(self._attempt_timeout_s, request.share * left))
-            target = self._target(url, request)
+            # A load balancer may pick the silent node again. With the old term, such a retry is given up as quickly.
+            if not (target and target.url == url and self.route.forwards and 0 < lost <= BALANCED_RETRIES):
+                target = self._target(url, request)
             sent_at = self.clock()
             outcome = yield Send(request.method, url + request.path, headers, request.body, timeout_s, target)
             assert outcome is not None
+            lost = lost + 1 if isinstance(outcome, Lost) else 0
             if isinstance(outcome, Lost):
                 unknown |= outcome.sent and request.mutating
                 reasons[url] = outcome.reason

@@ -8,6 +8,7 @@ const TOKEN = 'token'
 const TIMEOUT_MS = 10_000
 const FIRST_ORDER_ATTEMPT_MS = 2_500 // leaves time to find out what became of an order whose response is lost
 const RETRY_MS = 200
+const BALANCED_RETRIES = 2 // few, because the silence may also be that of a busy new leader
 const AGAIN_MS = 1_000 // before a read that has given up starts again
 const AGAIN_MS_MAX = 60_000 // a forgotten tab must not keep a slow query running
 const IMPORT_RETRY_MS = 1_000
@@ -67,10 +68,13 @@ export async function call<T>(method: string, path: string, body?: object, beare
   const isOrder = !isRead && path.startsWith('/api/order/')
   const unknownOutcome = () => new NoResponse(t(isOrder ? 'unknownOrderOutcome' : 'unknownOutcome'))
   const end = Date.now() + TIMEOUT_MS
+  const firstTerm = term.value
   let unknown = false // an attempt may have been executed
   for (let tries = 1; ; tries++) {
     const isLastAttempt = Date.now() > end // even one that used up all the time gets another
-    const target = { url: leader.value, term: term.value, isTermCurrent: repeatable && term.value > 0 }
+    // A load balancer may pick the silent node again. With the old term, such a retry is given up as quickly.
+    const known = proxied && repeatable && tries <= 1 + BALANCED_RETRIES ? firstTerm : term.value
+    const target = { url: leader.value, term: known, isTermCurrent: repeatable && known > 0 }
     const timeout = isOrder && repeatable && !unknown ? FIRST_ORDER_ATTEMPT_MS : TIMEOUT_MS
     const response = await attempt(target, timeout, method, path, body, bearer)
     if (response?.success) return response.data as T

@@ -115,3 +115,13 @@ def test_an_opened_account_that_cannot_be_read_is_not_called_unexecuted():
     harness.time.now = 60
     with pytest.raises(OutcomeUnknown):
         harness.give(Lost(False, "refused"))
+
+
+@pytest.mark.parametrize(("forwards", "terms"), [(True, [7, 7, 8]), (False, [8, 8, 8])])
+def test_only_behind_a_balancer_two_retries_keep_the_old_term(forwards, terms):
+    harness = FlowHarness(URLS[:1] if forwards else URLS)
+    harness.route.forwards = forwards
+    harness.route.term = 7
+    harness.start(harness.calls.time())
+    harness.route.term = 8
+    assert [harness.give(Lost(True, "silent")).target.term for _ in terms] == terms

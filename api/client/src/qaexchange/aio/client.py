@@ -44,20 +44,23 @@ class AsyncClient(AwaitedClient):
                 await close()
             await self._http.aclose()
 
-    def open_socket(self, settings: SocketSettings | None = None) -> _Opening:
+    def open_socket(self, settings: SocketSettings | None = None) -> SocketOpener:
         """Open an `AsyncTradingSocket` for the logged-in user, with `async with` or with `await`.
 
         Raises Unauthenticated without a login, and Unavailable if no leader is found within the client's `timeout_s`.
         """
-        return _Opening(self, settings)
+        return SocketOpener(self, settings)
 
     async def carry_out(self, flow: Flow[T]) -> T:
         """Send the requests of one call, and return its result. Every call uses this method."""
         return await bridge.call(partial(self._carry_out, flow))
 
 
-class _Opening:
-    """Holds one socket open in a task of the trio thread, so that it depends on no asyncio task."""
+class SocketOpener:
+    """The result of `AsyncClient.open_socket`. Await it, or use it in `async with`, to get the socket.
+
+    A task of the trio thread holds the socket open, so that it depends on no asyncio task.
+    """
 
     def __init__(self, client: AsyncClient, settings: SocketSettings | None) -> None:
         self._client = client
