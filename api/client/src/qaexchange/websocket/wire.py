@@ -66,14 +66,16 @@ def order_message(request: OrderRequest, number: int, new_id: Callable[[], str],
             body["client_order_id"] = new_id()
         return form.encode(body)
     encoded = encode(request)
+    check_finite(encoded, (request,))
     if kind is _SUBMIT and not request.client_order_id:  # type: ignore[union-attr]
         return b'{"type":"%b","id":%d,"client_order_id":"%b",%b' % (kind, number, new_id().encode(), encoded[1:])
     return b'{"type":"%b","id":%d,%b' % (kind, number, encoded[1:])
 
 
 def check_finite(encoded: bytes, requests: Iterable[OrderRequest]) -> None:
-    """Raise BadRequest if the requests hold NaN or infinity. A released name; the socket checks before encoding."""
-    checked_items(list(requests), "requests")
+    """Raise BadRequest if the encoded requests hold NaN or infinity, which would make their frame invalid JSON."""
+    if b"NaN" in encoded or b"Infinity" in encoded:
+        checked_items(list(requests), "requests")
 
 
 _SUBMIT: Final = _TYPES[NewOrder]
