@@ -266,8 +266,7 @@ class Raft(SyncObj):  # type: ignore[misc]
         """Send a follower as many of its missing entries as its window allows (`send_window`)."""
         window = peer.window
         while peer.known_to_raft and self._SyncObj__raftNextIndex[peer.node] <= self._journal.last_index:
-            room = min(window.room(now), APPEND_BYTES)
-            entries = self._entries_from(self._SyncObj__raftNextIndex[peer.node], room)
+            entries = self._next_frame(peer, now)
             if entries and len(entries[-1][0]) > window.limit and not window.is_accepting:
                 entries = []  # do not occupy the link with an entry that may be rejected
             self._send_entries(peer, entries)
@@ -279,6 +278,18 @@ class Raft(SyncObj):  # type: ignore[misc]
     def send_heartbeat(self, peer: Peer) -> None:
         """Send one follower a heartbeat. It answers without waiting for its disk, which opens its window."""
         self._send_entries(peer, [])
+
+    def _next_frame(self, peer: Peer, now: float) -> list[LogEntry]:
+        """Return all missing entries if they fit into the window, because each frame costs CPU. Otherwise a part."""
+        window = peer.window
+        room = window.room(now)
+        if not room:
+            return []
+        next_index = self._SyncObj__raftNextIndex[peer.node]
+        entries = self._entries_from(next_index, min(window.limit - window.in_flight, APPEND_BYTES))
+        if entries[-1][1] == self._journal.last_index:
+            return entries
+        return self._entries_from(next_index, min(room, APPEND_BYTES))
 
     def _entries_from(self, index: int, size: int) -> list[LogEntry]:
         """Return the entries from `index` up to the one that crosses `size` bytes. Some may be compressed."""
