@@ -40,6 +40,7 @@ class Leadership:
         self.role: Role = status.role
         self.leader: str | None = status.leader
         self.term = status.term
+        self.leader_term = status.term  # a term in which `leader` is known to have led
         self._on_lost: list[Callable[[], None]] = []
         self._elected = trio.Event()  # set and replaced whenever a leader becomes known
         self._waiting = 0
@@ -54,6 +55,9 @@ class Leadership:
 
     def _changed(self, role: Role, leader: str | None, term: int) -> None:
         led, lead_term = self.leads, self.term
+        # A follower that has just voted is in the new term, but still names the old leader.
+        if leader != self.leader or role != "follower":
+            self.leader_term = term
         self.role, self.leader, self.term = role, leader, term
         for place, (scope, target) in enumerate(self._forwarded.items()):
             deadline = trio.current_time() + REPLACED_S + place * REPLACED_GAP_S
@@ -130,7 +134,7 @@ class Leadership:
         self._waiting += 1
         try:
             with trio.move_on_after(wait_s):
-                while self.leader is None or self.term <= after_term:
+                while self.leader is None or self.leader_term <= after_term:
                     await self._elected.wait()
         finally:
             self._waiting -= 1
