@@ -289,7 +289,8 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         self._post(peer, frame)
         if message["type"] == "install_chunk":
             peer.window.sent(self.sequence + 1, len(frame), self._now())
-            self._raft.send_heartbeat(peer)  # its answer shows that the chunk has arrived
+            if not peer.guest:  # PySyncObj forgets a removed member before its link closes
+                self._raft.send_heartbeat(peer)  # its answer shows that the chunk has arrived
         self._wake()
 
     def sends_snapshot_to(self, peer: Peer) -> bool:

@@ -6,6 +6,8 @@ import pytest
 
 from chaos.sim.clock import snapshot_chunks
 from chaos.sim.sites import WRITE_TIMEOUT_S
+from consensus.ports import Changed
+from consensus.snapshotting.snapshot_sender import CHUNK_BYTES
 
 pytestmark = pytest.mark.integration
 
@@ -110,4 +112,21 @@ def test_a_leader_with_poor_links_to_a_minority_lets_its_majority_catch_up(start
         cluster.set_round_trip(cluster.first, name, 0.4)
         cluster.processes[name].hung_until = inf
     cluster.await_commits(BACKLOG / (0.75 * RATE) + 1, "nothing committed")
+    assert cluster.leader().term == cluster.term
+
+
+def test_a_member_can_be_removed_while_it_gets_a_snapshot(start):
+    cluster = start(**SHORT_LOG)
+    far = return_behind(cluster, 50_000, 0.001, backlog=2_000_000, rate=inf)
+    leader = cluster.core(cluster.first)
+    peer = leader.transport.peers[far.name]
+    cluster.processes[cluster.others[1]].sync_s = 0.1  # the link stays open until the removal commits
+    deadline = cluster.elapsed_s + 5
+    while not (leader.sending.occupies(peer) and peer.window.limit > CHUNK_BYTES):
+        assert cluster.elapsed_s < deadline
+        cluster.run(0.001)
+    outcomes = []
+    leader.change_members(lambda members: members.removing(far.name), outcomes.append, 5.0)
+    cluster.run(2.0)
+    assert [type(outcome) for outcome in outcomes] == [Changed]
     assert cluster.leader().term == cluster.term
