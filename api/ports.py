@@ -90,7 +90,8 @@ class BackupsPort(Protocol):
     def open(self, *, record: bool = True) -> AbstractAsyncContextManager[AsyncIterator[bytes]]: ...
 
 
-Form = Literal["rows", "csv", "parquet", "json", "page"]  # "page": see `api.queries.history_pages.page`
+# "page" is for lists (`api.queries.history_pages.page`), and "series" for charts (`api.diff.market_data.history`).
+Form = Literal["rows", "csv", "parquet", "json", "page", "series"]
 Refusal = Literal["bad", "forbidden", "too_much", "failed", "busy", "too_long"]
 
 

@@ -23,7 +23,8 @@ from node.market.quotes import Quotes
 from storage import keys, parquet
 from storage.archive import Day, digest_of
 from storage.history import AUDIT, FILLS, KLINES, ORDERS, TRADES
-from storage.queries.dataframes import MemoryRows, decode_rows
+from storage.queries.dataframes import MemoryRows
+from storage.queries.decoding import decode_rows
 from storage.schema import Table
 
 TRADED = 20  # instruments that trade all year

@@ -58,7 +58,7 @@ def unpack(version: str, into: Path) -> Path:
             (program / "qaexchange").symlink_to(client)
     # Compile once here, or every node would do it at its first start.
     folders = [str(program / package) for package in PACKAGES]
-    subprocess.run([sys.executable, "-m", "compileall", "-q", *folders], check=True)  # noqa: S603 (our own interpreter)
+    subprocess.run([sys.executable, "-P", "-m", "compileall", "-q", *folders], check=True)  # noqa: S603 (our own interpreter)
     return program
 
 

@@ -43,7 +43,7 @@ def command(config: ClusterConfig, name: str) -> list[str]:
     """Return the command line that starts an API worker process. The caller appends the file descriptors of the two
     sockets that connect the worker to its node.
     """
-    return [sys.executable, "-m", "node.api_worker", name, config.log_level, config.log_format]
+    return [sys.executable, "-P", "-m", "node.api_worker", name, config.log_level, config.log_format]
 
 
 def main(node: str, level: str, form: Any, link: str, handoff: str) -> int:

@@ -341,6 +341,7 @@ class Node:
             archive_days=history_config.archive_days,
             waits=self._history_repair.waits,
             table_days=lambda: history_config.retention(self.machine.created_at_level),
+            rules_level=lambda: self.machine.rules.level,
         )
         self._member_versions = MemberVersions(self._others, client_tls.trust(config))
         self._api_handover = ApiHandover(self.replica, partial(api_handover.responds, client_tls.trust(config)))

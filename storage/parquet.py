@@ -20,7 +20,8 @@ from storage.archive import digest_of
 from storage.errors import DamagedHistory
 from storage.files import AppendFile
 from storage.keys import after
-from storage.queries.dataframes import Row, Source, decode_frames, to_frame
+from storage.queries.dataframes import Source
+from storage.queries.decoding import Row, decode_frames, to_frame
 from storage.schema import Table
 
 GROUP_ROWS: Final = 131_072

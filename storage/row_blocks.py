@@ -12,7 +12,7 @@ A block is a MessagePack array:
 The records of `trades` have no instruments or client order ids. The sequence numbers give the order of all rows.
 
 Because records have a fixed size, compiled code writes them without creating Python objects, and
-`storage.queries.dataframes` cuts each column out of many blocks at once.
+`storage.queries.decoding` cuts each column out of many blocks at once.
 """
 
 from __future__ import annotations

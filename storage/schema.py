@@ -16,7 +16,7 @@ defaults. A row with an unknown version is rejected. Because nodes exchange rows
 rules level at which all nodes know it.
 
 **Units.** No floats are stored. Prices and money are integers in 0.0001 currency units (`PRICE`, `MONEY`), times are ns
-since the epoch, and days are YYYYMMDD. `storage.queries.dataframes` converts them for query results.
+since the epoch, and days are YYYYMMDD. `storage.queries.decoding` converts them for query results.
 """
 
 from __future__ import annotations

@@ -91,9 +91,10 @@ class Child:
 class Worker(Child):
     """A forked query process, with the subset of `trio.Process` that `node.history.query_pool` uses."""
 
-    def __init__(self, parent: ForkServer, pid: int, question: int, answer: int) -> None:
+    def __init__(self, parent: ForkServer, pid: int, question: int, answer: int, errors: int) -> None:
         super().__init__(parent, pid, trio.lowlevel.FdStream(question))
         self.stdout = trio.lowlevel.FdStream(answer)
+        self.stderr = trio.lowlevel.FdStream(errors)
 
     def kill(self) -> None:
         self.send_signal(signal.SIGKILL)
@@ -195,14 +196,14 @@ class ForkServerPool:
     async def start_worker(self, limits: QueryLimits) -> query_pool.QueryProcess:
         parent = self.parent("worker", WORKER)
         (asked, question), (answer, told) = os.pipe(), os.pipe()
-        nowhere = os.open(os.devnull, os.O_WRONLY)
+        errors, complained = os.pipe()
         words = ["storage.queries.worker", str(limits.memory_bytes)]
         environ = os.environ | query_pool.worker_environment(limits)
         # Use a thread: the first call imports polars, and in-process exchanges must keep running meanwhile.
-        pid = await trio.to_thread.run_sync(parent.fork, words, environ, (asked, told, nowhere))
-        for descriptor in (asked, told, nowhere):
+        pid = await trio.to_thread.run_sync(parent.fork, words, environ, (asked, told, complained))
+        for descriptor in (asked, told, complained):
             os.close(descriptor)
-        worker: Any = Worker(parent, pid, question, answer)
+        worker: Any = Worker(parent, pid, question, answer, errors)
         return query_pool.QueryProcess(worker)
 
     def close(self) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 import trio
 
@@ -12,14 +12,16 @@ from api.context import ApiContext
 from api.errors import ApiError
 from api.ports import QueryOutput, Scope
 from api.queries import history_lists
-from api.queries.history_pages import run_select
+from api.queries.history_pages import run_select, run_series
 
 SCOPE: Final[Scope] = dict.fromkeys(("klines", "trades", "books", "settlements", "market_corrections"))
 TIMEOUT_S: Final = 25.0  # slightly less than a client waits for its first snapshot
 RETRY_S: Final = 0.2
 
 
-async def rows(context: ApiContext, sql: str, whose: str, charted: str = "") -> QueryOutput:
+async def rows(
+    context: ApiContext, sql: str, whose: str, charted: str = "", series: dict[str, Any] | None = None
+) -> QueryOutput:
     """Run a SQL SELECT on the stored history, retrying while the query pool is busy or this node is repairing its
     history. Raises ApiError.
     """
@@ -30,6 +32,8 @@ async def rows(context: ApiContext, sql: str, whose: str, charted: str = "") -> 
         late = trio.current_time() >= end
         if not context.history_gaps() or late:
             try:
+                if series is not None:
+                    return await run_series(context, {"sql": sql, **series}, SCOPE, whose)
                 return await run_select(context, sql, SCOPE, whose)
             except ApiError as error:
                 if error.body.retry != "after_ms" or late:

@@ -126,7 +126,7 @@ class LocalBackend:
             backend_queries.Arm: self._arm,
             backend_queries.HoldingsOf: self._everything,
             backend_queries.MarketRows: lambda asked: backend_history.rows(
-                context, asked.sql, asked.whose, asked.charted
+                context, asked.sql, asked.whose, asked.charted, asked.series
             ),
             backend_queries.PastStatement: lambda operation: backend_history.statement(context, operation),
             backend_queries.PastClientQuery: self._of_client_from_history,

@@ -7,7 +7,7 @@ A `Query` is answered at once from this node's state. An `Operation` goes throug
 
 from __future__ import annotations
 
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 import msgspec
 
@@ -356,12 +356,14 @@ class HoldingsOf(Operation[Holdings], frozen=True):
 
 class MarketRows(Operation[QueryOutput], frozen=True):
     """Runs a SELECT on the market data history. `whose` is the user or IP address whose query quota is used.
-    `charted` names the instrument whose chart the rows are for, if any.
+    `charted` names the instrument whose chart the rows are for, if any. `series` asks for a part of a series, and has
+    the other fields of a `storage.queries.series.SeriesRequest`.
     """
 
     sql: str
     whose: str
     charted: str = ""
+    series: dict[str, Any] | None = None
 
 
 class PastClientQuery(Operation[QueryResponse], frozen=True):

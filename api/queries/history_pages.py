@@ -133,6 +133,12 @@ async def run_select(
     )
 
 
+async def run_series(context: ApiContext, request: dict[str, Any], scope: Scope, whose: str) -> QueryOutput:
+    """Read the part of a chart that a `storage.queries.series.SeriesRequest` asks for. Raises ApiError."""
+    answer = await run_query(context, msgspec.json.encode(request), scope, "series", routine=True, whose=whose)
+    return _require_complete(answer, "query_rows_max")
+
+
 async def by_account(context: ApiContext, sql: str, scope: Scope) -> dict[str, Row]:
     """Run a SELECT that returns one row per account, and return the rows by account id. Raises ApiError.
 

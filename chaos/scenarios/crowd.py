@@ -72,7 +72,7 @@ async def kill_under_sockets(stage: ScenarioContext) -> None:
         job = crowd.Job(urls, tokens, SOCKETS_PER_USER, instrument.instrument_id)
         nursery = await stack.enter_async_context(trio.open_nursery())
         run = partial(trio.run_process, stdin=subprocess.PIPE, stdout=subprocess.PIPE, check=False)
-        process = await nursery.start(run, [sys.executable, "-m", crowd.__name__])
+        process = await nursery.start(run, [sys.executable, "-P", "-m", crowd.__name__])
         term = (await leader(stage)).term
         await process.stdin.send_all(msgspec.json.encode(job) + b"\n")
         await _require_all_events(process)

@@ -1,6 +1,7 @@
 """Moves the history of settled trading days from the storage engine to Parquet files, and deletes expired files.
 
-The newest `keep_days` settled days stay in the engine. An older day is flushed, exported by a worker process
+The newest `keep_days` settled days stay in the engine, unless they are large: queries read Parquet many times faster.
+Retention counts only the older days, so it keeps as much either way. A day is flushed, exported by a worker process
 (`storage.parquet`, which verifies what it wrote), added to the archive manifest, and only then erased from the engine.
 An erasure that a crash interrupted is completed later. Nothing is archived while rows are missing that a peer may have.
 
@@ -22,7 +23,7 @@ from node.history.store import History
 from node.runtime.logs import fields
 from storage.archive import Day
 from storage.errors import DamagedHistory, TooManyViews, ViewExpired, WriteFailed
-from storage.history import TABLES
+from storage.history import BY_NAME, TABLES
 from storage.keys import after
 from storage.queries.jobs import Export, Header
 from storage.schema import Table, is_import_part
@@ -33,6 +34,9 @@ POLL_INTERVAL_S: Final = 10.0  # each poll also verifies one archived file, to f
 # Small tables that correct others, which may be kept for longer than `archive_days`.
 KEPT: Final = ("kline_corrections", "market_corrections")
 RETRY_S: Final = 60.0
+LARGE_DAY_BYTES: Final = 8 * 1024 * 1024  # of one table's keys and values: about 80,000 rows
+# Releases before this rules level would count a large day for retention, and so delete older days too soon.
+EARLY_ARCHIVE_LEVEL: Final = 12
 
 
 class Archiver:
@@ -48,6 +52,7 @@ class Archiver:
         archive_days_by_table: Mapping[str, int] | None = None,
         waits: Callable[[], bool] = lambda: False,
         table_days: Callable[[], Mapping[str, int]] = dict,
+        rules_level: Callable[[], int] = lambda: EARLY_ARCHIVE_LEVEL,
     ) -> None:
         """Create the archiver.
 
@@ -62,6 +67,7 @@ class Archiver:
         self._retention |= archive_days_by_table or {}
         self._waits = waits
         self._table_days = table_days
+        self._rules_level = rules_level
 
     async def run(self) -> None:
         """Archive old trading days, delete expired files and verify the rest, until cancelled. Raises StorageError."""
@@ -99,10 +105,12 @@ class Archiver:
             for day in present:
                 if day in archived:
                     await self._erase(table, day)
-            stored = sorted({*present, *archived} - {self._history.trading_day})
-            parts = [day for day in stored if is_import_part(day)]
-            settled = [day for day in stored if not is_import_part(day)]
+            parts = sorted(day for day in {*present, *archived} if is_import_part(day))
+            settled = self._settled(table, present)
             finished = [*parts[:-1], *settled[: -self._keep_days]]
+            recent = [day for day in settled[-self._keep_days :] if day and day not in archived]
+            if recent and self._rules_level() >= EARLY_ARCHIVE_LEVEL:
+                finished += await trio.to_thread.run_sync(self._large, table, recent)
             due += [(table, day) for day in finished if day in present and day not in archived]
         if self._waits():
             due = []
@@ -117,8 +125,12 @@ class Archiver:
         """Delete the archived trading days that are older than their table's retention period."""
         archive, expired = self._history.archive, list[tuple[str, int]]()
         for table, count in {**self._retention, **self._table_days()}.items():
-            kept = sorted(day for day, entry in archive.days(table).items() if entry and not is_import_part(day))
-            expired += [(table, day) for day in kept[:-count]] if count else []
+            days = archive.days(table)
+            if 0 < count < len(days):
+                present = await trio.to_thread.run_sync(self._days, BY_NAME[table])
+                older = self._settled(BY_NAME[table], present)[: -self._keep_days]
+                kept = [day for day in older if days.get(day)]
+                expired += [(table, day) for day in kept[:-count]]
         if expired:
             await trio.to_thread.run_sync(archive.prune, expired)
             log.info("pruned archived days", extra=fields(files=len(expired)))
@@ -127,8 +139,21 @@ class Archiver:
         with self._history.lsm.view() as view:
             return list(table.days(view.scan))
 
+    def _settled(self, table: Table, present: list[int]) -> list[int]:
+        """Return the settled days on which a table has or had rows. While a node replays its log, its tables may
+        already have rows of later days than its open one.
+        """
+        days = {*present, *self._history.archive.days(table.name)}
+        return sorted(day for day in days if day < self._history.trading_day and not is_import_part(day))
+
+    def _large(self, table: Table, days: list[int]) -> list[int]:
+        with self._history.lsm.view() as view:
+            parts = view.tables
+            sizes = {day: sum(part.size(table.prefix(day), table.prefix(day + 1)) for part in parts) for day in days}
+        return [day for day in days if sizes[day] >= LARGE_DAY_BYTES]
+
     async def _archive(self, table: Table, day: int, export: Callable[[Export], Awaitable[Header]]) -> None:
-        await self._history.flushed(self._history.index)
+        await self._history.flushed(self._history.applied_index)
         path = await trio.to_thread.run_sync(self._history.archive.path, table.name, day)
         header = await export(Export(table=table.name, trading_day=day, path=str(path)))
         if self._waits():  # damage was found during the export, so the file would lack the repaired rows

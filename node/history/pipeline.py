@@ -332,5 +332,5 @@ def create_row_builder(config: ClusterConfig, name: str, candles: Candles) -> Ro
     if not uses_worker(config, name):
         return InlineRowBuilder(candles)
     return WorkerRowBuilder(
-        candles, [sys.executable, "-m", "node.history.worker", name, config.log_level, config.log_format]
+        candles, [sys.executable, "-P", "-m", "node.history.worker", name, config.log_level, config.log_format]
     )

@@ -7,6 +7,7 @@ the query. A worker that exceeds the time or memory limit is killed, and the nex
 
 from __future__ import annotations
 
+import logging
 import os
 import re
 import subprocess
@@ -14,6 +15,7 @@ import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
@@ -28,6 +30,7 @@ from node.exchange.machine import Machine
 from node.history.query_queue import QueryQueue
 from node.history.query_quota import QuerySlots
 from node.history.store import History
+from node.runtime.logs import fields
 from storage.archive import File
 from storage.engine.view import View
 from storage.errors import StorageError
@@ -36,6 +39,14 @@ from storage.keys import after
 from storage.queries import jobs
 from storage.queries.jobs import Export, Header, Job, RowRange
 
+log = logging.getLogger(__name__)
+
+EXIT_S: Final = 5.0  # the wait for the last output of a worker that has stopped answering
+ERROR_BYTES: Final = 16 * 1024
+# How Python, Rust, C++, zstd and the system report a failed allocation, also of a thread's stack.
+NO_MEMORY: Final = re.compile(
+    rb"(?i)MemoryError|alloc|out of memory|(spawn|start|launch).*thread|failed to map|not enough"
+)
 ROWS_PER_FRAME: Final = 1_000
 RECEIVE_BYTES: Final = 256 * 1024
 PIECE_BYTES_MAX: Final = 16 * 1024 * 1024  # limit for rows read for a peer; the worker stops well before it
@@ -61,6 +72,10 @@ def worker_environment(limits: QueryLimits) -> dict[str, str]:
     """Return the environment variables that polars and pyarrow read at startup."""
     return {
         "POLARS_MAX_THREADS": str(limits.threads),
+        # By default a sort reserves a share of the machine's memory, which counts against the limit.
+        "POLARS_SORT_BUILDER_MEMORY_BYTES": str(limits.memory_bytes // 32),
+        "POLARS_ROW_GROUP_PREFETCH_SIZE": str(limits.threads),
+        "_RJEM_MALLOC_CONF": "retain:false",  # or memory that polars has freed would count too
         "ARROW_DEFAULT_MEMORY_POOL": "system",  # the default pool reserves a gigabyte, which counts against the limit
     }
 
@@ -82,19 +97,42 @@ class QueryProcess:
 
     def __init__(self, process: trio.Process) -> None:
         self._process = process
+        self._errors = b""  # the end of what the current job has written to stderr
 
     @classmethod
     async def start(cls, limits: QueryLimits) -> QueryProcess:
         environment = os.environ | worker_environment(limits)
-        command = [sys.executable, "-m", "storage.queries.worker", str(limits.memory_bytes)]
+        command = [sys.executable, "-P", "-m", "storage.queries.worker", str(limits.memory_bytes)]
         return cls(
             await trio.lowlevel.open_process(
-                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, env=environment
+                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment
             )
         )
 
     async def ask(self, question: list[bytes], body_max: int) -> tuple[Header, list[bytes]]:
         """Send a job to the query worker process, and return the response header and body. Raises QueryProcessDied."""
+        self._errors = b""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._read_errors)
+            answer = await self._exchange(question, body_max)
+            nursery.cancel_scope.relative_deadline = EXIT_S if answer is None else 0
+        if answer is None:
+            await self.kill()
+            lines = self._errors.decode(errors="replace").strip().splitlines()
+            raise QueryProcessDied(": ".join([f"exit status {self._process.returncode}", *lines[-1:]]))
+        return answer
+
+    @property
+    def lacked_memory(self) -> bool:
+        """True if the process has reported a failed allocation."""
+        return NO_MEMORY.search(self._errors) is not None
+
+    async def _read_errors(self) -> None:
+        assert self._process.stderr is not None
+        async for data in self._process.stderr:
+            self._errors = (self._errors + data)[-ERROR_BYTES:]
+
+    async def _exchange(self, question: list[bytes], body_max: int) -> tuple[Header, list[bytes]] | None:
         assert self._process.stdin is not None
         try:
             for piece in question:
@@ -102,8 +140,8 @@ class QueryProcess:
             frames = self._frames(body_max)
             header = jobs.decode_header(await anext(frames))
             return header, [piece async for piece in frames]
-        except (trio.BrokenResourceError, trio.ClosedResourceError, msgspec.MsgspecError) as error:
-            raise QueryProcessDied from error
+        except (trio.BrokenResourceError, trio.ClosedResourceError, msgspec.MsgspecError, QueryProcessDied):
+            return None
 
     async def _frames(self, body_max: int) -> Any:
         """Yield the frames of one response from the query worker process, up to the empty frame that ends it."""
@@ -134,10 +172,9 @@ class QueryProcess:
             if self._process.poll() is None:
                 self._process.kill()
             await self._process.wait()
-            assert self._process.stdin is not None
-            assert self._process.stdout is not None
-            await self._process.stdin.aclose()
-            await self._process.stdout.aclose()
+            for pipe in (self._process.stdin, self._process.stdout, self._process.stderr):
+                assert pipe is not None
+                await pipe.aclose()
 
 
 class QueryPool:
@@ -222,8 +259,8 @@ class QueryPool:
                 )
                 try:
                     header, _ = await process.ask([jobs.frame(jobs.encode(job)), jobs.END], 0)
-                except QueryProcessDied:
-                    raise QueryRefused("failed", f"the process exporting {export.path} died") from None
+                except QueryProcessDied as death:
+                    raise QueryRefused("failed", f"the process exporting {export.path} died: {death}") from None
             return _raise_for_error(header)
 
         try:
@@ -251,7 +288,7 @@ class QueryPool:
     async def _answer(
         self, request: bytes, scope: Scope, form: Form
     ) -> tuple[Header, list[bytes], int, list[tuple[int, int]]]:
-        limits, exported = self.limits, form not in ("rows", "page")
+        limits, exported = self.limits, form not in ("rows", "page", "series")
         rows = limits.export_rows_max if exported else limits.rows_max
         bytes_max = limits.export_bytes_max if exported else limits.bytes_max
         tables = _tables_named(request)
@@ -263,7 +300,7 @@ class QueryPool:
             missing = self._history.missing(view)
             job = Job(
                 request=request,
-                scope={table: _rows_of(accounts) for table, accounts in scope.items()},
+                scope=_scope_for_worker(self._machine, scope, tables),
                 form=form,
                 rows_max=rows,
                 bytes_max=bytes_max,
@@ -300,8 +337,10 @@ class QueryPool:
         process = self._idle.pop() if self._idle else await QueryProcess.start(self.limits)
         try:
             header, body = await process.ask(question, bytes_max)
-        except QueryProcessDied:
-            await process.kill()
+        except QueryProcessDied as death:
+            if not process.lacked_memory:
+                log.error("a query process died", extra=fields(why=death))  # noqa: TRY400 (the traceback is not its own)
+                raise QueryRefused("failed", "the query's process died; the node's log has the reason") from None
             megabytes = self.limits.memory_bytes // 1024 // 1024
             text = f"the query needs more memory than its limit of {megabytes} MiB; request less data"
             raise QueryRefused("too_much", text, ended=True) from None
@@ -339,8 +378,20 @@ class QueryPool:
             raise QueryRefused("busy", str(damage)) from None
 
 
-def _rows_of(accounts: list[str] | SettledScope | None) -> list[str] | jobs.Settled | None:
-    return jobs.Settled(*accounts) if isinstance(accounts, SettledScope) else accounts
+def _scope_for_worker(machine: Machine, scope: Scope, tables: list[Any]) -> dict[str, list[str] | jobs.Settled | None]:
+    converted: dict[str, list[str] | jobs.Settled | None] = {}
+    for name, accounts in scope.items():
+        if not isinstance(accounts, SettledScope):
+            converted[name] = accounts
+        elif name in ("orders", "fills") and BY_NAME[name] in tables:
+            converted[name] = jobs.Settled(*accounts, _live_orders(machine))
+        else:
+            converted[name] = jobs.Settled(*accounts)
+    return converted
+
+
+def _live_orders(machine: Machine) -> list[int]:
+    return list(chain.from_iterable(account.live for account in machine.accounts.values()))
 
 
 def _removals(machine: Machine) -> list[jobs.Removal]:

@@ -163,6 +163,11 @@ class History:
         """The index of the last Raft log entry that history queries can see."""
         return self.lsm.last_index
 
+    @property
+    def applied_index(self) -> int:
+        """The index of the last log entry that the exchange has applied. Its rows may not be stored yet."""
+        return self._machine.index
+
     def open(self) -> None:
         """Open the history. Blocks. Raises StorageError if the directory is in use or has a newer format."""
         try:

@@ -229,7 +229,7 @@ def _read_by_all(config: ClusterConfig) -> list[Path]:
 def _program() -> list[str]:
     """Return the command that runs qaexchange: the script next to this interpreter, or `python -m node`."""
     script = Path(sys.executable).with_name("qaexchange")
-    return [str(script)] if script.exists() else [sys.executable, "-m", "node"]
+    return [str(script)] if script.exists() else [sys.executable, "-P", "-m", "node"]
 
 
 def _check_user(user: str) -> None:

@@ -82,6 +82,12 @@ class Part:
         """
         return chain.from_iterable(self.batches(start, end, reverse=reverse))
 
+    def size(self, start: bytes, end: bytes) -> int:
+        """Estimate the bytes of the rows with keys in [start, end), including erased ones. Raises DamagedHistory."""
+        if start > self.info.max_key or end <= self.info.min_key:
+            return 0
+        return self._tables.reader(self.info).size(start, end)
+
     def batches(self, start: bytes = b"", end: bytes | None = None, *, reverse: bool = False) -> Iterator[Rows]:
         """Yield the SSTable's rows with keys in [start, end), as one list per data block."""
         if not (self._erasures or (end is not None and end <= self.info.min_key) or start > self.info.max_key):

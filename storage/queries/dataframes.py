@@ -3,14 +3,8 @@
 A frame combines three **sources**: the engine's SSTables, its memtable rows, and the Parquet files of archived days.
 The first two hold rows of all tables, sorted by key. Rows are written once, so each is in exactly one source, and an
 archived day is read only from its file. Together the sources form a consistent view at one log index, regardless of
-concurrent flushes, compactions and archiving. Each source is read by table and trading day, so that a query can skip
-the segments that it does not need (`storage.queries.segments`).
-
-Column types in results:
-
-    INT, TIME, DAY  Int64 (ns since the epoch; YYYYMMDD)      TEXT, CODE  String
-    PRICE           Float64, exact up to 900 billion          BOOL        Boolean
-    MONEY           Decimal(38, 4), exact, also in sums       PRICES, INTS  lists
+concurrent flushes, compactions and archiving. Each source is read in segments, so that a query can skip
+those that it does not need (`storage.queries.segments`). Of the others it decodes only its own keys and columns.
 
 Only the query worker (`storage.queries.worker`) imports this module: polars is slow to load, and decoding a million
 rows takes a second of CPU time.
@@ -18,51 +12,47 @@ rows takes a second of CPU time.
 
 from __future__ import annotations
 
-import sys
-from bisect import bisect_left
-from collections import OrderedDict
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
-from itertools import chain, groupby, islice
-from pathlib import Path
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from itertools import chain, groupby, pairwise
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 import polars as pl
-import pyarrow as pa
-import pyarrow.parquet as pq
 
 from storage import history, keys
-from storage.archive import File, matches_digest
-from storage.errors import DamagedHistory
+from storage.archive import File
 from storage.queries.corrections import CORRECTED, drop_removed
+from storage.queries.decoding import DTYPES, Row, decode_frames
+from storage.queries.frame_cache import FrameCache, size_of
 from storage.queries.jobs import Removal, Settled
 from storage.queries.literals import NameResolver
 from storage.queries.omissions import ALL_DAYS, DayRange, Omissions
-from storage.queries.segments import ANY, EMPTY, RANGED, UNBOUNDED, Bounds, Segment, Span, Top, leading, within
-from storage.row_blocks import BLOCK_START, NEW_INSTRUMENT, Block, Layout, decode_block
-from storage.schema import MALFORMED, SCALE, Column, Kind, Table, is_import_part
+from storage.queries.segments import (
+    ALL_KEYS,
+    ANY,
+    DAY,
+    EMPTY,
+    RANGED,
+    UNBOUNDED,
+    Bounds,
+    Keys,
+    Segment,
+    Span,
+    Top,
+    leading,
+    within,
+)
+from storage.schema import Table, is_import_part
 
-CHUNK_ROWS: Final = 32_768  # rows decoded at a time
-# Peak bytes of memory per byte of keys and values decoded, when many rows share a key. A million rows peak at about 150
-# MB in `trades` and 400 MB in `fills`. In `orders` they peak at 280 MB, and take only 39 MB if they are stored in row
-# blocks and have no client order ids.
-MEMORY_PER_BYTE: Final = 6
-_MEMORY_PER_BYTE_OF: Final = {history.ORDERS: 7, history.FILLS: 5, history.TRADES: 5}
+MEMORY_PER_BYTE: Final = 6  # no longer used; a released name
 MEGABYTE: Final = 1024 * 1024
-ENTRY_BYTES: Final = 1024  # estimated overhead of a cache entry, including its key
-Row = tuple[bytes, bytes | None]
+PERIODS_MAX: Final = 8  # a filter with more periods reads all of a contract's bars
+CACHED_PERIOD_MIN: Final = 60  # seconds; a day has few of a contract's bars from this period on
+TIME_ORDER: Final = (DAY, "log_index", "seq")  # the order of the log, after the imported days
 T = TypeVar("T")
-
-DTYPES: Final[dict[Kind, pl.DataType]] = {
-    Kind.INT: pl.Int64(), Kind.TIME: pl.Int64(), Kind.DAY: pl.Int64(), Kind.PRICE: pl.Float64(),
-    Kind.MONEY: pl.Decimal(38, 4), Kind.TEXT: pl.String(), Kind.BOOL: pl.Boolean(), Kind.CODE: pl.String(),
-    Kind.PRICES: pl.List(pl.Float64()), Kind.INTS: pl.List(pl.Int64()),
-}  # fmt: skip
-_RAW: Final[dict[Kind, pl.DataType]] = {  # stored types, except for lists of prices (see `_column`)
-    **{kind: pl.Int64() for kind in Kind},
-    Kind.TEXT: pl.String(), Kind.BOOL: pl.Boolean(), Kind.PRICES: pl.List(pl.Float64()), Kind.INTS: pl.List(pl.Int64()),
-}  # fmt: skip
-_INTEGERS: Final = {1: pl.Int8, 4: pl.Int32, 8: pl.Int64}  # by size in the records of row blocks
-_UNIT: Final = pl.lit(SCALE, dtype=pl.Decimal(38, 0))
+Ranges = Sequence[tuple[bytes, bytes]]  # of keys, each from its start to before its end
 
 MULTI_DAY_CONDITIONS: Final = ("GTC", "GTD")
 ENDED: Final = ("FILLED", "CANCELLED", "EXPIRED", "REJECTED")
@@ -84,132 +74,6 @@ def schema_of(name: str) -> dict[str, pl.DataType]:
     return {column.name: DTYPES[column.kind] for table in tables_of(name) for column in table.columns}
 
 
-def _decimal(units: pl.Expr) -> pl.Expr:
-    return (units.cast(pl.Decimal(38, 4)) / _UNIT).cast(pl.Decimal(38, 4))
-
-
-def display_column(column: Column, *, exact: bool = False) -> pl.Expr:
-    """Return the polars expression that converts a stored column to the type that query results use.
-
-    Prices are converted to floats via decimals. Polars divides by a constant by multiplying with its inverse, which
-    would turn 3800.2 into 3800.2000000000003.
-    """
-    expression = pl.col(column.name)
-    if column.kind is Kind.MONEY or (column.kind is Kind.PRICE and exact):
-        return _decimal(expression).alias(column.name)
-    if column.kind is Kind.PRICE:
-        return _decimal(expression).cast(pl.Float64).alias(column.name)
-    if column.kind is Kind.CODE:
-        return expression.replace_strict(column.codes, default=expression.cast(pl.String()), return_dtype=pl.String())
-    return expression
-
-
-def decode_rows(table: Table, stored: Iterable[Row]) -> Iterator[list[Any]]:
-    """Yield the column values of each stored row of one table, in key order. Raises UnreadableRow."""
-    for _, value in stored:
-        if value is not None:
-            yield from table.decode(value)
-
-
-def to_frame(table: Table, rows: Iterable[list[Any]], *, exact: bool = False) -> pl.DataFrame:
-    """Convert rows of one history table to a polars data frame with the column types of query results. With `exact`,
-    prices are decimals instead of floats.
-    """
-    chunks = []
-    rows = iter(rows)
-    expressions = [display_column(column, exact=exact) for column in table.columns]
-    while values := list(chain.from_iterable(islice(rows, CHUNK_ROWS))):
-        chunks.append(_of_rows(table, values).select(expressions))
-    return pl.concat(chunks, rechunk=False) if chunks else _of_rows(table, []).select(expressions)
-
-
-def decode_frames(table: Table, stored: Iterable[Row], *, exact: bool = False) -> Iterator[pl.DataFrame]:
-    """Yield the stored rows of one table and trading day in key order, as one or more data frames of about `CHUNK_ROWS`
-    rows. The result equals `to_frame` of `decode_rows`, but row blocks are never split into rows. Raises UnreadableRow.
-    """
-    expressions = [display_column(column, exact=exact) for column in table.columns]
-    values = (value for _, value in stored if value is not None)
-    while True:
-        try:
-            frame = _next_chunk(table, values)
-        except MALFORMED as error:
-            raise table.unreadable(error) from error
-        yield frame.select(expressions)
-        if frame.height < CHUNK_ROWS:
-            return
-
-
-def _next_chunk(table: Table, values: Iterator[bytes]) -> pl.DataFrame:
-    """Decode stored values until they end or have given `CHUNK_ROWS` rows. The columns have their stored types."""
-    layout, count = table.layout, 0
-    whole: list[Any] = []  # the column values of the rows that are stored whole, one row after another
-    blocks: list[Block] = []
-    for value in values:
-        if value[:2] == BLOCK_START and layout is not None:
-            blocks.append(block := decode_block(value))
-            count += layout.count(block)
-            rows = block.whole_rows and table.complete(block.whole_rows)
-        else:
-            rows = table.decode(value)
-        for row in rows:
-            whole += row
-        count += len(rows)
-        if count >= CHUNK_ROWS:
-            break
-    if layout is None or not blocks:
-        return _of_rows(table, whole)
-    frame = _of_records(table, layout, blocks)
-    return pl.concat([frame, _of_rows(table, whole)]).sort(*table.key, "log_index", "seq") if whole else frame
-
-
-def _of_rows(table: Table, values: list[Any]) -> pl.DataFrame:
-    """Build a data frame of stored types from `values`, which has the columns of one row after another."""
-    width = len(table.columns)
-    return pl.DataFrame([_column(column, values[index::width]) for index, column in enumerate(table.columns)])
-
-
-def _of_records(table: Table, layout: Layout, blocks: Sequence[Block]) -> pl.DataFrame:
-    """Build a data frame of stored types from the records of row blocks."""
-    data = b"".join([block.records for block in blocks])
-    records = pa.Array.from_buffers(pa.binary(layout.size), len(data) // layout.size, [None, pa.py_buffer(data)])
-    columns: dict[str, pl.Expr] = {}
-    for name, size in layout.fields.items():
-        field = pl.col("record").bin.slice(layout.offsets[name], size)
-        number = field.bin.reinterpret(dtype=_INTEGERS[size], endianness="little").cast(pl.Int64)
-        columns[name] = number.replace(0, None) if name in layout.nullable else number
-    if layout.has_orders:
-        instruments = pl.Series([name for block in blocks for name in block.instruments], dtype=pl.String)
-        columns["instrument_id"] = pl.lit(instruments).gather(columns[NEW_INSTRUMENT].cum_sum() - 1)
-        ids = list(chain.from_iterable([block.client_order_ids for block in blocks]))
-        columns["client_order_id"] = pl.lit(pl.Series(ids, dtype=pl.String))
-    counts = pl.Series([len(block.records) // layout.size for block in blocks])
-    block_of_record = pl.int_range(len(blocks), eager=True).repeat_by(counts).explode()
-    for name, values in (
-        ("trading_day", pl.Series([block.trading_day for block in blocks], dtype=pl.Int64)),
-        ("log_index", pl.Series([block.log_index for block in blocks], dtype=pl.Int64)),
-        ("timestamp", pl.Series([block.timestamp for block in blocks], dtype=pl.Int64)),
-        (layout.name, pl.Series([block.name for block in blocks], dtype=pl.String)),
-    ):
-        columns[name] = pl.lit(values.gather(block_of_record))
-    return pl.DataFrame([pl.Series("record", records)]).select(
-        columns.get(column.name, pl.lit(column.default, _RAW[column.kind])).alias(column.name)
-        for column in table.columns
-    )
-
-
-def _column(column: Column, values: list[Any]) -> pl.Series:
-    """Build one column of a data frame. List columns are converted through Arrow, because polars takes 70 µs per
-    list.
-    """
-    if column.kind not in (Kind.PRICES, Kind.INTS):
-        return pl.Series(column.name, values, dtype=_RAW[column.kind])
-    prices = column.kind is Kind.PRICES
-    if prices:
-        values = [[price / SCALE for price in each] for each in values]
-    dtype = pa.list_(pa.float64() if prices else pa.int64())
-    return pl.Series(column.name, pa.array(values, dtype))
-
-
 class Source(Protocol):
     """The interface through which queries read stored history rows in key order, from an SSTable or from memory."""
 
@@ -221,6 +85,10 @@ class Source(Protocol):
 
     def size(self, start: bytes, end: bytes) -> int:
         """Estimate the total size in bytes of the rows whose keys are in [start, end)."""
+        ...
+
+    def cuts(self) -> Sequence[bytes]:
+        """Return ascending keys that divide the rows into pieces, each of which is quick to decode."""
         ...
 
 
@@ -239,98 +107,12 @@ class MemoryRows:
     def size(self, start: bytes, end: bytes) -> int:
         return sum(len(key) + len(value or b"") for key, value in self.scan(start, end))
 
+    def cuts(self) -> Sequence[bytes]:
+        return ()
+
 
 def _key(row: Row) -> bytes:
     return row[0]
-
-
-class _Lru:
-    """A least-recently-used cache, limited in bytes."""
-
-    def __init__(self, bytes_max: int) -> None:
-        self._bytes_max = bytes_max
-        self._entries: OrderedDict[Any, tuple[Any, int]] = OrderedDict()
-        self.bytes = 0
-
-    def get(self, key: Any) -> Any:
-        found = self._entries.get(key)
-        if found is None:
-            return None
-        self._entries.move_to_end(key)
-        return found[0]
-
-    def clear(self) -> None:
-        self._entries.clear()
-        self.bytes = 0
-
-    def put(self, key: Any, frame: Any) -> None:
-        size = ENTRY_BYTES + _size(frame)
-        if size > self._bytes_max or key in self._entries:
-            return
-        self._entries[key] = (frame, size)
-        self.bytes += size
-        while self.bytes > self._bytes_max:
-            _, (_, gone) = self._entries.popitem(last=False)
-            self.bytes -= gone
-
-
-def _size(value: Any) -> int:
-    if isinstance(value, pl.DataFrame):
-        return int(value.estimated_size()) + ENTRY_BYTES * value.width
-    return sum(map(sys.getsizeof, value)) if isinstance(value, tuple) else sys.getsizeof(value)
-
-
-class _Footer(NamedTuple):
-    """The metadata of a Parquet file: its columns, and the value ranges of those listed in `segments.RANGED`."""
-
-    schema: tuple[tuple[str, pl.DataType], ...]
-    spans: dict[str, Span]
-
-
-class FrameCache(_Lru):
-    """A cache of the data frames built from immutable files. Small per-day results, such as row counts, are cached
-    separately in `summaries`, so that a large scan does not evict them.
-    """
-
-    def __init__(self, bytes_max: int) -> None:
-        super().__init__(bytes_max - bytes_max // 4)
-        self.summaries = _Lru(bytes_max // 4)
-        self._footers: dict[File, _Footer] = {}  # of the archived files that were already verified
-        self._schemas: dict[Any, Any] = {}  # so that footers share equal schemas
-
-    def check(self, file: File) -> _Footer:
-        """Verify an archived Parquet file's checksum on first use, because Parquet readers miss some bit flips. Return
-        its footer.
-
-        Raises DamagedHistory.
-        """
-        footer = self._footers.get(file)
-        if footer is None:
-            path = Path(file.path)
-            if not matches_digest(path, file.digest):
-                raise DamagedHistory(path, 0, "the archived day does not match its checksum")
-            schema = tuple(pl.scan_parquet(path, glob=False, hive_partitioning=False).collect_schema().items())
-            footer = self._footers[file] = _Footer(self._schemas.setdefault(schema, schema), _statistics(path))
-        return footer
-
-
-def _statistics(path: Path) -> dict[str, Span]:
-    """Read the minimum and maximum of a Parquet file's day, time and id columns (`RANGED`) from its statistics. A
-    column without statistics may have any value.
-    """
-    metadata = pq.read_metadata(path)
-    spans: dict[str, Span] = {}
-    for index in range(metadata.num_columns):
-        if (name := metadata.schema.column(index).path) in RANGED:
-            low, high = EMPTY
-            for group in range(metadata.num_row_groups):
-                found = metadata.row_group(group).column(index).statistics
-                if found is not None and found.has_min_max:
-                    low, high = min(low, found.min), max(high, found.max)
-                elif found is None or found.num_values:  # otherwise all values are null
-                    low, high = ANY
-            spans[name] = Span(low, high)
-    return spans
 
 
 class TooLarge(ValueError):
@@ -350,6 +132,10 @@ class TableScan(NamedTuple):
     settled: Settled | None = None
     days: DayRange = ALL_DAYS  # only used to report omissions
     bounds: Bounds = UNBOUNDED  # segments outside them are skipped; the rows of the others are not filtered
+    keys: Keys = ALL_KEYS  # rows with other values may be skipped
+    columns: frozenset[str] | None = None  # other columns may be left out; None for all
+    ordered: bool = False  # the rows must come in `TIME_ORDER`
+    grouped_by: frozenset[str] = frozenset()  # that order matters only among rows that agree in these columns
 
     @property
     def schema(self) -> dict[str, pl.DataType]:
@@ -360,7 +146,28 @@ class TableScan(NamedTuple):
         so that only their key ranges are read. Otherwise return None.
         """
         leading = table.key[0] if table.key else ""
-        return self.only if leading == ("account_id" if self.accounts else "instrument_id") else None
+        asked = self.keys.get(leading)
+        if self.only is None or leading != self.only_column:
+            return asked
+        return self.only if asked is None else self.only & asked
+
+    @property
+    def only_column(self) -> str:
+        return "account_id" if self.accounts else "instrument_id"
+
+    def for_choosing(self, top: Top) -> TableScan:
+        """Return this scan with only the columns that decide which rows come first."""
+        return self if top.filtered_by is None else self._replace(columns=top.filtered_by | {top.column or DAY})
+
+    def key_parts(self, table: Table) -> frozenset[tuple[Any, ...]]:
+        """Return the values with which the keys of the wanted rows begin, such as a contract and a period."""
+        names = self.narrows(table)
+        if names is None:
+            return frozenset([()])
+        periods = self.keys.get("period") if "period" in table.key else None
+        if periods is None or len(periods) > PERIODS_MAX:
+            return frozenset((name,) for name in names)
+        return frozenset((name, period) for name in names for period in periods if 0 <= period < 2**32)
 
 
 class _ArchivedSegment:
@@ -378,61 +185,80 @@ class _ArchivedSegment:
         return self._cache.check(self.id).spans.get(column, ANY)
 
     def frame(self) -> pl.LazyFrame:
-        return _parquet(self.table, [self.id], self._cache.check(self.id).schema)
+        return _parquet(self.table, [self.id], self.verified_schema())
+
+    def verified_schema(self) -> tuple[tuple[str, pl.DataType], ...]:
+        self._cache.verify(self.id)
+        return self._cache.check(self.id).schema
+
+    def bars(self, instrument_id: str, period: int) -> pl.DataFrame:
+        """Return one contract's bars of one period, and cache them. A chart of long bars needs many days' files."""
+        key = self.id, instrument_id, period
+        bars = self._cache.get(key)
+        if bars is None:
+            bars = self.frame().filter(instrument_id=instrument_id, period=period).collect().rechunk()
+            self._cache.put(key, bars)
+        return bars
 
 
 class _StoredSegment:
-    """The history rows of one table and trading day, read from an SSTable or from memory.
-
-    `names`, if set, lists the account or instrument ids to read. Rows with other ids may be included too.
-    """
+    """The rows in some key ranges of one table and trading day, from one piece of an SSTable or from memory."""
 
     def __init__(
-        self, table: Table, day: int, source: Source, names: frozenset[str] | None, history: HistoryFrames
+        self, table: Table, day: int, source: Source, ranges: Ranges, place: Hashable, history: HistoryFrames
     ) -> None:
+        """Create the segment. `place` identifies `ranges` within the table and day."""
         self.table = table
         self.day = day
+        self.id = None if source.id is None else (source.id, table.number, day, place)
         self._source = source
+        self._ranges = ranges
         self._history = history
         self._decoded: pl.DataFrame | None = None  # the rows of a source that must not be cached
-        if names is not None and history.cache.get((source.id, table.number, day, None)) is not None:
-            names = None
-        self.id = None if source.id is None else (source.id, table.number, day, names)
-        prefixes = [table.prefix(day)] if names is None else [table.prefix(day, name) for name in sorted(names)]
-        self._ranges = [(prefix, keys.after(prefix)) for prefix in prefixes]
 
-    def _cached(self) -> pl.DataFrame | None:
-        return self._decoded if self.id is None else self._history.cache.get(self.id)
-
-    def need(self) -> int:
-        """Estimate the bytes of memory needed to decode these history rows into a data frame; 0 if it is already
-        cached.
-        """
-        if self._cached() is not None:
-            return 0
-        per_byte = _MEMORY_PER_BYTE_OF.get(self.table, MEMORY_PER_BYTE)
-        return per_byte * sum(self._source.size(start, end) for start, end in self._ranges)
+    def stored_bytes(self) -> int:
+        return sum(self._source.size(start, end) for start, end in self._ranges)
 
     def span(self, column: str) -> Span:
         return self._history.remember((self,), "spans", self._spans).get(column, ANY)
 
     def _spans(self) -> dict[str, Span]:
         columns = [name for name in RANGED if name in self.table.names]
-        frame = self.frame().select(columns).collect()
+        frame = self.decode(columns)
         ends = zip(columns, frame.min().row(0), frame.max().row(0), strict=True)
         return {name: EMPTY if low is None else Span(low, high) for name, low, high in ends}
 
     def frame(self) -> pl.LazyFrame:
-        frame = self._cached()
-        if frame is None:
-            self._history.check_memory([self])
+        return self.decode(self.table.names).lazy()
+
+    def decode(self, columns: Sequence[str]) -> pl.DataFrame:
+        """Return these columns of the rows. Only those that are not cached yet are decoded."""
+        known = self._decoded if self.id is None else self._history.cache.get(self.id)
+        missing = set(columns).difference(() if known is None else known.columns)
+        if known is None or missing:
             stored = chain.from_iterable(self._source.scan(start, end) for start, end in self._ranges)
-            frame = pl.concat(decode_frames(self.table, stored), rechunk=False)
+            added = pl.concat(decode_frames(self.table, stored, names=missing), rechunk=True)
+            known = added if known is None else known.hstack(added)
             if self.id is None:
-                self._decoded = frame
+                self._decoded = known
             else:
-                self._history.cache.put(self.id, frame)
-        return frame.lazy()
+                self._history.cache.put(self.id, known)
+        return known[list(columns)]
+
+
+def _pieces(table: Table, day: int, source: Source, parts: Collection[tuple[Any, ...]]) -> list[Ranges]:
+    """Return the key ranges of a day in which a source has wanted rows, grouped by the piece that holds them."""
+    cuts = source.cuts()
+    pieces: defaultdict[int, list[tuple[bytes, bytes]]] = defaultdict(list)
+    for start in sorted(table.prefix(day, *values) for values in parts):
+        end = keys.after(start)
+        if next(iter(source.scan(start, end)), None) is None:
+            continue
+        first = bisect_right(cuts, start)
+        edges = [start, *cuts[first : bisect_left(cuts, end)], end]
+        for number, key_range in enumerate(pairwise(edges), first):
+            pieces[number].append(key_range)
+    return list(pieces.values())
 
 
 class HistoryFrames:
@@ -461,16 +287,21 @@ class HistoryFrames:
         self._sources = sources
         self._archived = archived
         self.cache = cache
+        cache.verified.clear()
         self._memory_bytes = memory_bytes
+        self._held_bytes = 0  # of the rows that the current `read` has decoded
 
     def frames(self, asked: Sequence[TableScan]) -> list[pl.LazyFrame]:
         """Return one polars frame for each requested table scan. The rows from each file or memtable are sorted by key.
 
         Raises TooLarge, KeyError, UnreadableRow, DamagedHistory.
         """
-        chosen = [self.segments(one) for one in asked]
-        self.check_memory([segment for segments in chosen for segment in segments])
-        return [self._frame(one, segments) for one, segments in zip(asked, chosen, strict=True)]
+        return self.read([(scan, self.segments(scan)) for scan in asked])
+
+    def read(self, chosen: Sequence[tuple[TableScan, Sequence[Segment]]]) -> list[pl.LazyFrame]:
+        """Return one frame for each scan, from only the given segments. Raises the same errors as `frames`."""
+        self._held_bytes = 0
+        return [self._frame(scan, segments) for scan, segments in chosen]
 
     def top(self, scan: TableScan, top: Top, matching: Callable[[pl.LazyFrame], pl.LazyFrame]) -> pl.LazyFrame:
         """Return a polars frame for a query with a row limit, reading as little of the history as possible.
@@ -478,12 +309,12 @@ class HistoryFrames:
         `top` gives the limit and the sort order. The frame holds at least that many of the first rows that pass the
         filter `matching`. Raises the same errors as `frames`.
         """
+        return self.read([(scan, self.leading(scan, top, matching))])[0]
 
-        def read(segments: list[Segment]) -> pl.LazyFrame:
-            self.check_memory(segments)
-            return self._frame(scan, segments)
-
-        return read(leading(self.segments(scan), top, lambda segments: matching(read(segments))))
+    def leading(self, scan: TableScan, top: Top, matching: Callable[[pl.LazyFrame], pl.LazyFrame]) -> list[Segment]:
+        """Return the segments that `top` reads."""
+        narrow = scan.for_choosing(top)
+        return leading(self.segments(scan), top, lambda segments: matching(self.read([(narrow, segments)])[0]))
 
     def segments(self, scan: TableScan) -> list[Segment]:
         """Return the segments (the rows of one table and trading day) that a table scan may need. Also record notices
@@ -504,9 +335,16 @@ class HistoryFrames:
         found: list[Segment] = [
             _ArchivedSegment(table, day, file, self.cache) for day, file in archived.items() if file
         ]
+        parts = scan.key_parts(table)
+        days = scan.bounds.get(DAY, ANY)
         for source in self._sources:
-            days = [day for day in self._days(table, source) if day not in archived]
-            found += [_StoredSegment(table, day, source, scan.narrows(table), self) for day in days]
+            for day in self._days(table, source):
+                if day in archived or not (is_import_part(day) or days.low <= day <= days.high):
+                    continue
+                key = "pieces", table.number, day, parts
+                pieces = self._of_source(source, key, partial(_pieces, table, day, source, parts))
+                for number, ranges in enumerate(pieces):
+                    found.append(_StoredSegment(table, day, source, ranges, (parts, number), self))
         return found
 
     def remember(self, segments: Iterable[Segment], what: Hashable, compute: Callable[[], T]) -> T:
@@ -525,30 +363,51 @@ class HistoryFrames:
         return found
 
     def _days(self, table: Table, source: Source) -> list[int]:
-        if source.id is None:
-            return list(table.days(source.scan))
-        return self._summary(("days", source.id, table.number), lambda: list(table.days(source.scan)))
+        return self._of_source(source, ("days", table.number), lambda: list(table.days(source.scan)))
+
+    def _of_source(self, source: Source, what: Hashable, compute: Callable[[], T]) -> T:
+        return compute() if source.id is None else self._summary((source.id, what), compute)
 
     def check_memory(self, segments: Sequence[Segment]) -> None:
-        """Check that decoding the given history rows would fit in the query memory limit, clearing caches if needed.
-        Raises TooLarge if it would not.
+        """Raise TooLarge unless all columns of these segments fit in the query's memory."""
+        self.read([(TableScan(segment.table.name), [segment]) for segment in segments])
+
+    def _decode(self, segments: Sequence[_StoredSegment], columns: Sequence[str]) -> list[pl.DataFrame]:
+        """Decode some columns of stored rows. Raises TooLarge as soon as the first segments show that all of them
+        would not fit in the query's memory.
         """
-        stored = [segment for segment in segments if isinstance(segment, _StoredSegment)]
-        room = self._memory_bytes - self.cache.summaries.bytes
-        need = sum(segment.need() for segment in stored)
-        if need > room - self.cache.bytes:
-            self.cache.clear()
-            need = sum(segment.need() for segment in stored)
-        if need > room:
-            self.cache.summaries.clear()
-        if need > self._memory_bytes:
-            names = ", ".join(dict.fromkeys(segment.table.name for segment in stored))
-            raise TooLarge(
-                f"the rows of {names} that the query reads need about {need // MEGABYTE} MiB, and the limit is "
-                f"{self._memory_bytes // MEGABYTE} MiB; filter by account or instrument"
-            )
+        frames = []
+        size = 0
+        checked_at = self._memory_bytes // 16
+        for count, segment in enumerate(segments, 1):
+            frames.append(segment.decode(columns))
+            size += size_of(frames[-1])
+            if size < checked_at:
+                continue
+            checked_at = 2 * size
+            stored = [one.stored_bytes() for one in segments]
+            need = self._held_bytes + size * sum(stored) // max(1, sum(stored[:count]))
+            if need > self._memory_bytes:
+                raise TooLarge(
+                    f"the rows of {segment.table.name} that the query reads need about {need // MEGABYTE} MiB, and the "
+                    f"limit is {self._memory_bytes // MEGABYTE} MiB; ask for fewer columns, days, contracts or accounts"
+                )
+        self._held_bytes += size
+        return frames
 
     def _frame(self, scan: TableScan, segments: Sequence[Segment]) -> pl.LazyFrame:
+        if not scan.ordered or not segments:
+            return self._union(scan, segments)
+        days: defaultdict[int, list[Segment]] = defaultdict(list)
+        for segment in segments:
+            days[-1 if is_import_part(segment.day) else segment.day].append(segment)
+        frames = []
+        for day in sorted(days):
+            frame = self._union(scan, days[day])
+            frames.append(frame if _is_in_order(scan, days[day]) else frame.sort(TIME_ORDER))
+        return pl.concat(frames)
+
+    def _union(self, scan: TableScan, segments: Sequence[Segment]) -> pl.LazyFrame:
         frames = [
             self._corrected(table, scan, [segment for segment in segments if segment.table is table])
             for table in tables_of(scan.name)
@@ -556,34 +415,75 @@ class HistoryFrames:
         return frames[0] if len(frames) == 1 else pl.concat(frames, how="diagonal")
 
     def _corrected(self, table: Table, scan: TableScan, segments: Sequence[Segment]) -> pl.LazyFrame:
-        frame = self._of(table, scan, segments)
-        if (scan.name, table.name) not in CORRECTED:
-            return frame
-        source, apply = CORRECTED[scan.name, table.name]
-        asked = TableScan(source.name, scan.only, scan.accounts)
         days = {segment.day for segment in segments}  # a trade is busted on its own trading day
-        found = [segment for segment in self._segments_of(source, asked) if segment.day in days]
-        corrections = self._of(source, asked, found).collect() if found else None
-        return frame if corrections is None or corrections.is_empty() else apply(frame, corrections)
+        found = [segment for segment in self.corrections(table, scan) if segment.day in days]
+        if not found:
+            return self._of(table, scan, segments)
+        source, apply = CORRECTED[scan.name, table.name]
+        corrections = self._of(source, TableScan(source.name), found).collect()
+        whole = self._of(table, scan._replace(columns=None), segments)
+        return apply(whole, corrections).select(self._columns(table, scan))
+
+    def corrections(self, table: Table, scan: TableScan) -> list[Segment]:
+        """Return the segments with the busts that change a table's rows in this scan."""
+        if (scan.name, table.name) not in CORRECTED:
+            return []
+        source, _ = CORRECTED[scan.name, table.name]
+        return self._segments_of(source, scan)
+
+    def removals(self, segment: Segment) -> tuple[Removal, ...]:
+        """Return the removals of imported history that apply to a segment."""
+        if not is_import_part(segment.day):
+            return ()
+        return tuple(removal for removal in self._removals if segment.day < removal[3])
 
     def _of(self, table: Table, scan: TableScan, segments: Sequence[Segment]) -> pl.LazyFrame:
-        removals = [one for one in self._removals if scan.only is None or one[0] in scan.only]
-
-        def covering(segment: Segment) -> list[Removal]:
-            return [one for one in removals if segment.day < one[3]] if is_import_part(segment.day) else []
-
-        archived = [segment for segment in segments if isinstance(segment, _ArchivedSegment)]
-        alike = groupby(archived, lambda one: (self.cache.check(one.id).schema, covering(one)))
-        parts = [
-            drop_removed(_parquet(table, [one.id for one in group], schema), removed)
-            for (schema, removed), group in alike
-        ]
-        parts += [drop_removed(one.frame(), covering(one)) for one in segments if not isinstance(one, _ArchivedSegment)]
-        present = pl.concat(parts) if parts else pl.LazyFrame(schema=schema_of(table.name))
+        columns = self._columns(table, scan)
+        parts = []
+        for (is_stored, _, removals), group in groupby(segments, self._kind):
+            alike: list[Any] = list(group)
+            if is_stored:
+                frames = [pl.concat(self._decode(alike, columns), rechunk=False).lazy()]
+            else:
+                frames = [frame.select(columns) for frame in _archived_frames(table, scan, alike)]
+            parts += [drop_removed(frame, removals) for frame in frames]
+        present = pl.concat(parts) if parts else pl.LazyFrame(schema=schema_of(table.name)).select(columns)
         if scan.only is not None:
-            column = "account_id" if scan.accounts else "instrument_id"
-            present = present.filter(pl.col(column).is_in(list(scan.only)))
+            present = present.filter(pl.col(scan.only_column).is_in(list(scan.only)))
         return present if scan.settled is None else _settled_only(table, present, scan.settled)
+
+    def _columns(self, table: Table, scan: TableScan) -> Sequence[str]:
+        """Return the columns that the query needs, and those that decide which rows it sees."""
+        if scan.columns is None or scan.settled is not None:
+            return table.names
+        needed = {DAY, *scan.columns}
+        if scan.only is not None:
+            needed.add(scan.only_column)
+        if scan.ordered:
+            needed.update(TIME_ORDER)
+        if self._removals:
+            needed.add("instrument_id")
+        return [name for name in table.names if name in needed]
+
+    def _kind(self, segment: Segment) -> tuple[bool, bool, tuple[Removal, ...]]:
+        """Return what segments must have in common to be read together."""
+        return isinstance(segment, _StoredSegment), is_import_part(segment.day), self.removals(segment)
+
+
+def _is_in_order(scan: TableScan, segments: Sequence[Segment]) -> bool:
+    """Return whether a day's rows need no sort. One segment has the rows of each key in log order."""
+    if len(segments) > 1 or is_import_part(segments[0].day):
+        return False
+    return all(name in scan.grouped_by or len(scan.keys.get(name, ())) == 1 for name in segments[0].table.key)
+
+
+def _archived_frames(table: Table, scan: TableScan, segments: Sequence[_ArchivedSegment]) -> list[pl.LazyFrame]:
+    imported = is_import_part(segments[0].day)  # years of bars would not fit in memory
+    match list(scan.key_parts(table)):
+        case [(instrument_id, period)] if period >= CACHED_PERIOD_MIN and not imported:
+            return [pl.concat([segment.bars(instrument_id, period) for segment in segments], rechunk=False).lazy()]
+    by_schema = groupby(segments, _ArchivedSegment.verified_schema)
+    return [_parquet(table, [segment.id for segment in group], schema) for schema, group in by_schema]
 
 
 def _settled_only(table: Table, frame: pl.LazyFrame, settled: Settled) -> pl.LazyFrame:
@@ -598,6 +498,8 @@ def _settled_only(table: Table, frame: pl.LazyFrame, settled: Settled) -> pl.Laz
     if table not in (history.ORDERS, history.FILLS):
         return frame
     still_open = ~own & pl.col("time_condition").is_in(MULTI_DAY_CONDITIONS) & ~pl.col("state").is_in(ENDED)
+    if settled.live is not None:
+        still_open &= pl.col("order_id").is_in(settled.live)
     if table is history.ORDERS:
         return frame.filter(~still_open)
     return frame.with_columns(pl.when(~still_open).then(pl.col(name)).alias(name) for name in ORDER_INTENT_COLUMNS)

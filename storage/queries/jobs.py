@@ -22,8 +22,8 @@ FRAME_BYTES_MAX: Final = 64 * 1024 * 1024
 PIECE_BYTES: Final = 64 * 1024
 END: Final = LENGTH.pack(0)
 
-Form = Literal["rows", "csv", "parquet", "json", "page"]
-Kind = Literal["", "bad", "forbidden", "too_much", "failed", "damaged"]
+Form = Literal["rows", "csv", "parquet", "json", "page", "series"]
+Kind = Literal["", "bad", "forbidden", "too_much", "failed", "damaged", "busy"]
 # An instrument, a first and a last trading day, and an import part: those rows are removed from all earlier parts.
 Removal = tuple[str, int, int, int]
 
@@ -52,18 +52,19 @@ class Settled(msgspec.Struct, frozen=True):
     to the settled trading day `until`.
 
     `of`, if set, restricts the query to the listed accounts. The prices and sizes of other accounts' live orders are
-    hidden.
+    hidden. `live` has the ids of all live orders; without it, every GTC and GTD order counts as live.
     """
 
     until: int
     own: list[str]
     of: list[str] | None = None
+    live: list[int] | None = None
 
 
 class Job(msgspec.Struct, frozen=True, kw_only=True):
     """A request to the query worker, with the caller's permissions and the list of files that the worker may read."""
 
-    request: bytes  # JSON of a `query.QueryRequest`, or of a `pages.PageRequest` if `form` is "page"
+    request: bytes  # JSON of a `query.QueryRequest`, a `pages.PageRequest` or a `series.SeriesRequest`, by `form`
     scope: dict[str, list[str] | Settled | None]  # `query.Scope`
     form: Form
     rows_max: int
@@ -90,7 +91,7 @@ class Header(msgspec.Struct, frozen=True, kw_only=True):
     dtypes: list[str] = []
     row_count: int = 0
     truncated: bool = False
-    total: int = 0  # length of the list that a page belongs to
+    total: int = 0  # length of the list or series that the rows are a part of
     file_bytes: int = 0  # size of an exported file
     file_digest: str = ""
     first_index: int = 0  # range of log entries that wrote the exported rows

@@ -42,6 +42,7 @@ def confine(memory_bytes: int) -> Callable[[], int]:
     def watch() -> None:
         while used_bytes() <= memory_bytes:
             time.sleep(CHECK_S)
+        os.write(2, b"MemoryError\n")
         os._exit(1)
 
     threading.Thread(target=watch, name="memory", daemon=True).start()

@@ -10,24 +10,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
-import sqlglot
-from sqlglot import exp
-
 from storage.history import FILLS, ORDERS
 from storage.queries.jobs import Settled
-from storage.queries.sql import DIALECT
 from storage.schema import Table
 
 COLUMN: Final = "trading_day"
-_OPERATORS: Final[dict[type, str]] = {
-    exp.In: "In",
-    exp.Between: "In",
-    exp.EQ: "Eq",
-    exp.GT: "Gt",
-    exp.GTE: "Gte",
-    exp.LT: "Lt",
-    exp.LTE: "Lte",
-}
 
 
 class DayRange(NamedTuple):
@@ -47,35 +34,6 @@ class DayRange(NamedTuple):
 
 
 ALL_DAYS: Final = DayRange()
-
-
-def days_of_sql(text: str) -> DayRange:
-    """Return the range of trading days that a validated SQL statement can read. Only AND-ed conditions of a plain
-    single-table SELECT narrow it.
-
-    >>> days_of_sql("SELECT * FROM fills WHERE trading_day > 20261220 AND volume = 1 AND trading_day <= 20261224")
-    DayRange(first=20261221, last=20261224)
-    """
-    try:
-        tree = sqlglot.parse_one(text, dialect=DIALECT)
-    except (sqlglot.errors.SqlglotError, RecursionError):
-        return ALL_DAYS
-    tables = list(tree.find_all(exp.Table))
-    select = tables[0].parent_select if len(tables) == 1 else None
-    where = select.args.get("where") if select is not None else None
-    if where is None or any(alias.columns for alias in tree.find_all(exp.TableAlias)):
-        return ALL_DAYS
-    days, conditions = ALL_DAYS, [where.this]
-    while conditions:
-        condition = conditions.pop().unnest()
-        operands = list(condition.iter_expressions())
-        if isinstance(condition, exp.And):
-            conditions += operands
-        elif type(condition) in _OPERATORS and isinstance(operands[0], exp.Column) and operands[0].name == COLUMN:
-            values = operands[1:]
-            if all(isinstance(value, exp.Literal) and value.is_int for value in values):
-                days = days.narrowed(_OPERATORS[type(condition)], [int(value.name) for value in values])
-    return days
 
 
 class Omissions:

@@ -27,19 +27,20 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from decimal import Decimal
+from functools import partial
 from typing import Annotated, Any, Final, Literal, get_args
 
 import msgspec
 import polars as pl
 from msgspec import Meta
 
-from storage.queries import sql, sql_bounds
+from storage.queries import long_lists, sql, sql_bounds
 from storage.queries.dataframes import NAMES, HistoryFrames, TableScan, schema_of, tables_of
 from storage.queries.jobs import Settled
 from storage.queries.literals import TIMES, NameResolver, parse_int_literal
-from storage.queries.omissions import ALL_DAYS, DayRange, days_of_sql
+from storage.queries.omissions import ALL_DAYS, DayRange
 from storage.queries.polars_sql import to_polars_sql, with_remedy
-from storage.queries.segments import ANY, RANGED, SORTABLE, Bounds, Span, Top
+from storage.queries.segments import ANY, KEYED, RANGED, SORTABLE, Bounds, Span, Top
 from storage.schema import Access
 
 COLUMNS_MAX: Final = 100  # columns in one list of a request
@@ -311,13 +312,11 @@ def table_scan(scope: Scope, where: str, name: str, filters: Sequence[Filter] = 
     if not seen:
         raise Forbidden(f"{where}: your roles do not allow table {name!r}")
     settled = next((rows for table in tables_of(name) if isinstance(rows := scope[table.name], Settled)), None)
-    days = _days(filters)
-    if only is not None:
-        return TableScan(name, only, accounts=True, settled=settled, days=days)
-    if tables_of(name)[0].access is Access.ACCOUNT:
-        return TableScan(name, _key_values(filters, "account_id"), accounts=True, settled=settled, days=days)
-    columns = schema_of(name)
-    return TableScan(name, _key_values(filters, "instrument_id") if "instrument_id" in columns else None, days=days)
+    accounts = only is not None or tables_of(name)[0].access is Access.ACCOUNT
+    keys = {column: values for column in KEYED if (values := _key_values(filters, column)) is not None}
+    if only is None and accounts:
+        only = keys.get("account_id")
+    return TableScan(name, only, accounts, settled, _days(filters), keys=keys)
 
 
 def _days(filters: Iterable[Filter]) -> DayRange:
@@ -354,50 +353,89 @@ def _bounds(request: QueryRequest, name: str) -> Bounds:
 
 def _top(request: QueryRequest, rows: int | None) -> Top | None:
     """Return how many leading rows a structured query needs and in which order, or None if it may need all rows."""
-    if rows is None or request.aggregations:
+    if rows is None:
         return None
     last = request.keep == "Last"
+    filtered_by = frozenset(("timestamp", *(condition.column for condition in request.filters)))
     if not request.order_by:
-        return Top(rows, None, last)
+        return Top(rows, None, last, filtered_by)
     first = request.order_by[0]
-    return Top(rows, first.column, first.descending != last) if first.column in SORTABLE else None
+    return Top(rows, first.column, first.descending != last, filtered_by) if first.column in SORTABLE else None
 
 
-def _key_values(filters: Iterable[Filter], column: str) -> frozenset[str] | None:
+def _key_values(filters: Iterable[Filter], column: str) -> frozenset[Any] | None:
     """Return the values that a query's filters allow for a key column, such as `account_id`, so that only rows with
     those keys are read.
     """
     for condition in filters:
-        if condition.column == column:
-            if condition.op == "Eq" and condition.value.String is not None:
-                return frozenset((condition.value.String,))
-            if condition.op == "In" and condition.value.StringList is not None:
-                return frozenset(condition.value.StringList)
+        if condition.column == column and condition.op in ("Eq", "In"):
+            kind, given = _value(condition.value)
+            values = given if isinstance(given, list) else [given]
+            if KEYED[column] is int and kind.startswith("String"):
+                values = [parse_int_literal(column, text) for text in values]
+            if all(isinstance(value, KEYED[column]) for value in values):
+                return frozenset(values)
     return None
 
 
+class Statement:
+    """A valid SQL statement, with a scan for each table that it reads."""
+
+    def __init__(self, text: str, history: HistoryFrames, scope: Scope) -> None:
+        """Validate the statement. Raises BadQuery."""
+        known = [name for name in NAMES if visible(scope, name)[1]]
+        try:
+            self.tree, used = sql.validated_tree(text, known, history.names)
+            self.text = to_polars_sql(self.tree)
+        except sql.BadSql as error:
+            raise BadQuery(f"query_type.Sql.query: {error}") from None
+        columns = sql_bounds.columns_of(self.tree, self.text, used)
+        ordered = sql.needs_log_order(self.tree)
+        self.scans: list[TableScan] = []
+        for name in used:
+            bounds, keys = sql_bounds.limits_of(self.tree, name)
+            days = sql_bounds.days_of(bounds)
+            scan = table_scan(scope, "FROM", name)._replace(grouped_by=sql_bounds.grouped_by(self.tree))
+            self.scans.append(scan._replace(days=days, bounds=bounds, keys=keys, columns=columns, ordered=ordered))
+
+    def run(self, frames: Sequence[pl.LazyFrame]) -> pl.LazyFrame:
+        """Apply the statement to one frame for each of its scans."""
+        tables = {scan.name: frame for scan, frame in zip(self.scans, frames, strict=True)}
+        return pl.SQLContext(tables).execute(self.text)
+
+
 def _sql(query: SqlQuery, history: HistoryFrames, scope: Scope, rows: int | None) -> pl.LazyFrame:
-    known = [name for name in NAMES if visible(scope, name)[1]]
+    statement = Statement(query.query, history, scope)
     try:
-        tree, used = sql.validated_tree(query.query, known, history.names)
-        text = to_polars_sql(tree)
-    except sql.BadSql as error:
-        raise BadQuery(f"query_type.Sql.query: {error}") from None
-    scans = [table_scan(scope, "FROM", name)._replace(bounds=sql_bounds.bounds_of(tree, name)) for name in used]
-    if history.has_pruned_days or any(one.settled is not None for one in scans):  # saves parsing the text again
-        days = days_of_sql(text)
-        scans = [one._replace(days=days) for one in scans]
-    try:
-        if used and (listing := sql_bounds.top_of(tree, rows)) is not None:
-            top, matching = listing
-            frames = [history.top(scans[0], top, lambda frame: pl.SQLContext({used[0]: frame}).execute(matching))]
-        else:
-            frames = history.frames(scans)
-        if sql.needs_log_order(tree):
-            frames = [frame.sort("log_index", "seq") for frame in frames]
-        return pl.SQLContext(dict(zip(used, frames, strict=True))).execute(text)
+        listing = sql_bounds.top_of(statement.tree, rows) if statement.scans else None
+        if listing is None:
+            return statement.run(history.frames(statement.scans))
+        (scan,) = statement.scans
+        top, filter_text = listing
+
+        def matching(frame: pl.LazyFrame) -> pl.LazyFrame:
+            return pl.SQLContext({scan.name: frame}).execute(filter_text)
+
+        order = sql_bounds.sort_keys(statement.tree)
+        if top.rows < long_lists.ROWS_MIN or not order:
+            return statement.run([history.top(scan, top, matching)])
+        statement.tree.set("order", None)
+        statement.text = to_polars_sql(statement.tree)
+        return statement.run([long_lists.read_sorted(history, scan, top, matching, order)])
     except pl.exceptions.PolarsError as error:
         raise BadQuery(f"query_type.Sql.query: {_first_line(error)}") from None
+
+
+def _scan(request: QueryRequest, scope: Scope, where: str, name: str, results: Sequence[str]) -> TableScan:
+    """Return the scan for a structured or time series query whose results use the columns `results`, or all."""
+    scan = table_scan(scope, where, name, request.filters)
+    columns = {*results, *(part.column for part in (*request.filters, *request.order_by))}
+    if request.time_range is not None:
+        columns.add("timestamp")
+    ordered = any(aggregation.agg_type in ("First", "Last") for aggregation in request.aggregations)
+    return scan._replace(
+        bounds=_bounds(request, name), columns=frozenset(columns) if results else None, ordered=ordered
+    )
 
 
 def _structured(
@@ -405,20 +443,14 @@ def _structured(
 ) -> pl.LazyFrame:
     where = "query_type.Structured"
     name = _folded(query.from_)
-    scan = table_scan(scope, f"{where}.from", name, request.filters)._replace(bounds=_bounds(request, name))
+    results = [*query.select, *query.group_by, *(aggregation.column for aggregation in request.aggregations)]
+    scan = _scan(request, scope, f"{where}.from", name, results)._replace(grouped_by=frozenset(query.group_by))
     schema = schema_of(name)
-    if (top := _top(request, rows)) is not None:
-        frame = history.top(scan, top, lambda frame: _filtered(frame, request, schema))
-    else:
-        (frame,) = history.frames([scan])
-    frame = _filtered(frame, request, schema)
     _check_columns(f"{where}.select", query.select, schema)
     _check_columns(f"{where}.group_by", query.group_by, schema)
     if not request.aggregations:
-        if query.select:
-            frame = _ordered(frame, request.order_by, schema)
-            return frame.select(query.select)
-        return _ordered(frame, request.order_by, schema)
+        return _listed(request, history, scan, rows).select(query.select or list(schema))
+    frame = _filtered(history.frames([scan])[0], request, schema)
     # As in the reference implementation, aggregations can use only the selected columns.
     selected = {name: schema[name] for name in query.select} if query.select else schema
     names = list(query.group_by)
@@ -444,6 +476,19 @@ def _structured(
     return _ordered(frame, request.order_by, dict.fromkeys(names))
 
 
+def _listed(request: QueryRequest, history: HistoryFrames, scan: TableScan, rows: int | None) -> pl.LazyFrame:
+    """Return the filtered and sorted rows of a structured query without aggregations."""
+    schema = scan.schema
+    matching = partial(_filtered, request=request, schema=schema)
+    top = _top(request, rows)
+    if top is None:
+        return _ordered(matching(history.frames([scan])[0]), request.order_by, schema)
+    order = [long_lists.SortKey(key.column, key.descending, nulls_last=True) for key in request.order_by]
+    if top.rows >= long_lists.ROWS_MIN and order and all(key.column in schema for key in order):
+        return long_lists.read_sorted(history, scan, top, matching, order)
+    return _ordered(matching(history.top(scan, top, matching)), request.order_by, schema)
+
+
 def _aggregate(kind: str, name: str) -> pl.Expr:
     column = pl.col(name)
     if kind == "Sum" and name in TIMES:  # a sum of six timestamps overflows 64 bits
@@ -454,7 +499,7 @@ def _aggregate(kind: str, name: str) -> pl.Expr:
 def _time_series(request: QueryRequest, query: TimeSeriesQuery, history: HistoryFrames, scope: Scope) -> pl.LazyFrame:
     where = "query_type.TimeSeries"
     name = _folded(query.from_)
-    scan = table_scan(scope, f"{where}.from", name, request.filters)._replace(bounds=_bounds(request, name))
+    scan = _scan(request, scope, f"{where}.from", name, ["timestamp", *query.metrics, *query.dimensions])
     (frame,) = history.frames([scan])
     schema = schema_of(name)
     _check_columns(f"{where}.metrics", query.metrics, schema)

@@ -7,7 +7,7 @@ memtables. This module knows a segment only by its day and the value ranges of i
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
-from typing import Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 import polars as pl
 
@@ -26,6 +26,13 @@ class Span(NamedTuple):
 
     def meets(self, other: Span) -> bool:
         return max(self.low, other.low) <= min(self.high, other.high)
+
+    def __and__(self, other: Span) -> Span:
+        return Span(max(self.low, other.low), min(self.high, other.high))
+
+    def __or__(self, other: Span) -> Span:
+        """Return the smallest range that covers both."""
+        return Span(min(self.low, other.low), max(self.high, other.high))
 
     def covers(self, other: Span) -> bool:
         return self.low <= other.low and other.high <= self.high
@@ -46,6 +53,9 @@ ANY: Final = Span()
 EMPTY: Final = Span(ANY.high, ANY.low)
 Bounds = Mapping[str, Span]  # column -> the range that holds every wanted row's value
 UNBOUNDED: Final[Bounds] = {}
+KEYED: Final = {"account_id": str, "instrument_id": str, "period": int}  # the columns that tables are sorted by
+Keys = Mapping[str, frozenset[Any]]  # a column of `KEYED` -> the values that wanted rows can have
+ALL_KEYS: Final[Keys] = {}
 
 
 class Segment(Protocol):
@@ -77,6 +87,7 @@ class Top(NamedTuple):
     rows: int
     column: str | None = None
     descending: bool = False
+    filtered_by: frozenset[str] | None = None  # the columns that the query's filter reads, if they are known
 
 
 def span_of(segment: Segment, column: str) -> Span:

@@ -12,6 +12,7 @@ import gc
 import io
 import sys
 from collections.abc import Iterator, Sequence
+from itertools import chain
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 
@@ -25,8 +26,10 @@ from storage.engine.tables import Tables
 from storage.errors import DamagedHistory, StorageError
 from storage.history import BY_NAME, TRADES
 from storage.keys import tail_of
-from storage.queries import jobs, pages, query
-from storage.queries.dataframes import FrameCache, HistoryFrames, MemoryRows, Row, Source, TooLarge, to_frame
+from storage.queries import jobs, pages, query, series
+from storage.queries.dataframes import HistoryFrames, MemoryRows, Source, TooLarge
+from storage.queries.decoding import Row, to_frame
+from storage.queries.frame_cache import FrameCache
 from storage.queries.jobs import Export, Header, Job, RowRange
 from storage.queries.memory import NICENESS as NICENESS
 from storage.queries.memory import confine
@@ -34,6 +37,7 @@ from storage.schema import DAY_BYTES
 
 OPEN_TABLES: Final = 64
 BLOCK_CACHE_BYTES: Final = 1024 * 1024  # small: a scan reads each block once, and frames are cached instead
+SEGMENT_BLOCKS: Final = 256  # about 2 MB of rows, which are decoded and cached together
 ROWS_PER_PIECE: Final = 512
 PIECE_BYTES_MAX: Final = 4 * 1024 * 1024  # keys and values sent to a peer in one response
 PIECE_ROWS_SEEN_MAX: Final = 1_000_000  # rows scanned per response, however few match: about two seconds
@@ -50,9 +54,12 @@ class TableRows:
         self.id = info.number
 
     def scan(self, start: bytes, end: bytes) -> Iterator[Row]:
-        if start <= self._info.max_key and end > self._info.min_key:
-            for rows in self._tables.reader(self._info).scan(start, end):
-                yield from rows
+        if start > self._info.max_key or end <= self._info.min_key:
+            return iter(())
+        return chain.from_iterable(self._tables.reader(self._info).scan(start, end))
+
+    def cuts(self) -> Sequence[bytes]:
+        return self._tables.reader(self._info).cuts(SEGMENT_BLOCKS)
 
     def size(self, start: bytes, end: bytes) -> int:
         if start > self._info.max_key or end <= self._info.min_key:
@@ -84,6 +91,9 @@ class JobRunner:
             if job.form == "page":
                 frame, total = pages.read_page(job.request, history, scope)
                 truncated = False
+            elif job.form == "series":
+                frame, total = series.read_series(job.request, history, scope)
+                truncated = False
             else:
                 request = query.parse(job.request)
                 frame, truncated = query.run(request, history, scope, job.rows_max)
@@ -96,6 +106,10 @@ class JobRunner:
             return Header(refusal="bad", text=str(error)), []
         except TooLarge as error:
             return Header(refusal="too_much", text=str(error)), []
+        except series.Unfinished:
+            return Header(refusal="busy", text="the chart's earlier days are still being counted; try again"), []
+        except pl.exceptions.PanicException as error:
+            return Header(refusal="bad", text=f"the query engine cannot run this query: {error}"), []
         except query.Forbidden as error:
             return Header(refusal="forbidden", text=str(error)), []
         except MemoryError:
@@ -249,7 +263,14 @@ def _written(write: Any, frame: pl.DataFrame, bytes_max: int) -> tuple[list[byte
     return [data[first : first + jobs.PIECE_BYTES] for first in range(0, len(data), jobs.PIECE_BYTES)], frame.height
 
 
-_BODIES: Final = {"rows": _as_rows, "page": _as_rows, "json": _as_json, "csv": _as_csv, "parquet": _as_parquet}
+_BODIES: Final = {
+    "rows": _as_rows,
+    "page": _as_rows,
+    "series": _as_rows,
+    "json": _as_json,
+    "csv": _as_csv,
+    "parquet": _as_parquet,
+}
 
 
 def _frames(pipe: BinaryIO) -> Iterator[bytes]:

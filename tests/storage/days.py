@@ -29,13 +29,16 @@ class Immutable(MemoryRows):
         super().__init__(sorted(rows))
         self.id: Any = number
 
+    def cuts(self) -> list[bytes]:
+        return [key for key, _ in self._rows[25::25]]
+
 
 class Days:
     """Each day has `steps` entries that place, fill or cancel orders. Orders with `lasting` outlive their day."""
 
     def __init__(self, directory: Path, days: int, steps: int = 40, *, lasting: bool = True) -> None:
         self._rng = random.Random(days)
-        self._rows: list[tuple[bytes, bytes]] = []
+        self.rows: list[tuple[bytes, bytes]] = []
         self._live: dict[int, dict[str, Any]] = {}
         self._index = self._orders = self._seq = 0
         self.days = list(range(FIRST_DAY, FIRST_DAY + days))
@@ -46,15 +49,15 @@ class Days:
             for number in [number for number in self._live if not lasting or number % 3]:
                 self._put(ORDERS, **self._live.pop(number) | {"state": 4}, event=2, reason=10)
         self.archived: dict[str, dict[int, File | None]] = {}
-        everything = MemoryRows(sorted(self._rows))
+        everything = MemoryRows(sorted(self.rows))
         for table in (ORDERS, FILLS, TRADES, AUDIT):
             for day in self.days[:-STORED_DAYS]:
                 path = directory / f"{table.name}-{day}.parquet"
                 written = parquet.write(table, day, [everything], path)
                 self.archived.setdefault(table.name, {})[day] = File(str(path), written.digest)
         # The SSTables overlap in time, as after a compaction, and still hold the archived days.
-        flushed = sorted(row for row in self._rows if keys.tail_of(row[0])[0] < self._index - steps // 2)
-        memory = MemoryRows(sorted(set(self._rows) - set(flushed)))
+        flushed = sorted(row for row in self.rows if keys.tail_of(row[0])[0] < self._index - steps // 2)
+        memory = MemoryRows(sorted(set(self.rows) - set(flushed)))
         self._sources = [Immutable(1, flushed[::2]), Immutable(2, flushed[1::2]), memory]
         self._cache = FrameCache(10**8)
 
@@ -94,7 +97,7 @@ class Days:
         values = {"direction": 1, "detail": None, "origin": ""} | values
         row = [values.get(column.name, None if column.null else 0) for column in table.columns]
         key = table.prefix(self._day, *(values[name] for name in table.key)) + keys.tail(self._index, self._seq)
-        self._rows.append((key, table.encode(row)))
+        self.rows.append((key, table.encode(row)))
 
 
 @contextmanager

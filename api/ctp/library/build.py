@@ -26,7 +26,7 @@ COMPILE_TIMEOUT_S: Final = 900  # zig first builds its own C runtime
 _STAMP: Final = struct.Struct("24s32s16s16s")  # `stamp` in library.c
 _VERSION: Final = re.compile(rb"(?<![0-9.])([0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4})_")
 _NICE: Final = ("nice",) if shutil.which("nice") else ()  # zig takes minutes, perhaps beside a node
-_ZIG: Final = (*_NICE, sys.executable, "-m", "ziglang", "cc")
+_ZIG: Final = (*_NICE, sys.executable, "-P", "-m", "ziglang", "cc")
 _LINUX_OPTIONS: Final = ["-fPIC", "-pthread", "-Wl,-z,nodelete"]
 
 

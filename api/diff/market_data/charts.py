@@ -96,6 +96,8 @@ class Chart:
             await feed.ready.wait()
             if feed.refusal is not None:
                 raise feed.refusal
+        if self.closed:
+            return
         await self._place(feeds[0])
         if self._live:
             self._left = max(0, feeds[0].series.last_id - self._width + 1)
@@ -143,7 +145,7 @@ class Chart:
 
     def _offset(self, name: str) -> int:
         key = name, self.asked.duration
-        return self._numbering.offset(key, self.editions[key])
+        return self._numbering.offset(key, self.editions[key]) + self.feeds[self._names.index(name)].id_offset
 
     def _subscribe(self, instrument_id: str, source: Continuous | None) -> ChartFeed:
         market = self._shared.services.market
@@ -203,7 +205,10 @@ class Chart:
         count = min(feed.series.first_id - self._left, self._width)
         if count <= 0:
             return {}
-        return await feed.page(self._left, count)
+        pruned = await feed.pruned_rows()
+        first = max(self._left, pruned)
+        items = await feed.page(first - pruned, max(0, self._left + count - first))
+        return {number + pruned: item for number, item in items.items()}
 
     # Updates to the client
 
@@ -238,9 +243,10 @@ class Chart:
         for name, feed, own in zip(self._names[1:], self.feeds[1:], offsets[1:], strict=True):
             binding, series[name] = self._align(feed, begin, end, offset, own)
             main.setdefault("binding", {})[name] = binding
-        for name, own in zip(self._names, offsets, strict=True):
+        for name, feed, own in zip(self._names, self.feeds, offsets, strict=True):
             key = name, self.asked.duration
-            self._numbering.record(key, self.editions[key], own, series[name]["last_id"])
+            last_sent = series[name]["last_id"] - feed.id_offset
+            self._numbering.record(key, self.editions[key], own - feed.id_offset, last_sent)
         self._last_sent_id = max(self._last_sent_id, end)
         self._older.clear()
         charts = {self.asked.chart_id: chart}
@@ -279,4 +285,6 @@ class Chart:
 async def _begun_until(feed: ChartFeed, moment_ns: int) -> int:
     """Count a chart's bars that start at or before `moment_ns`, in memory or else in the history. Raises ApiError."""
     held = feed.series.begun_until(moment_ns)
-    return await feed.count_until(moment_ns) if held is None else held
+    if held is not None:
+        return held
+    return await feed.pruned_rows() + await feed.count_until(moment_ns)

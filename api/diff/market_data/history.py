@@ -1,4 +1,4 @@
-"""SQL queries that load a chart's bars from the node's history."""
+"""SQL queries that load a chart's bars from the node's history. Each runs on one trading day at a time."""
 
 from __future__ import annotations
 
@@ -14,9 +14,13 @@ from api.diff.market_data.continuous import Continuous, Source
 from api.limits import request_cost
 from api.limits.chunking import render_in_chunks
 from api.queries.history_pages import rows_of
+from node.exchange.trading_day.calendar import day_number
 from node.exchange.types import MONEY_SCALE
 from node.market.candles import CLOCK_PERIODS, DAY, Bar
 
+IDS_PER_DAY: Final = 10**7  # more than a series has rows in a day
+_BAR_COLUMNS: Final = "begun, newest, open, high, low, close, volume, open_interest"
+_PART_COLUMNS: Final = "trading_day, place, timestamp, open, high, low, close, volume, open_interest"
 _PRICES: Final = {"open": "FIRST", "high": "MAX", "low": "MIN", "close": "LAST"}
 _TOTALS: Final = "SUM(volume) AS volume, LAST(open_interest) AS open_interest, MAX(place) AS newest"
 _PARTS: Final = ", ".join([*(f"{pick}({name}) AS {name}" for name, pick in _PRICES.items()), _TOTALS])
@@ -41,31 +45,41 @@ class BarRange(NamedTuple):
     newest_part: int
 
 
+class Part(NamedTuple):
+    """Some rows of a series, oldest first."""
+
+    rows: list[dict[str, Any]]
+    total: int  # the rows of the whole series
+    id_offset: int  # see `SeriesFeed.id_offset`
+
+
+async def read_part(backend: Backend, source: Source, sql: str, **request: Any) -> Part:
+    """Read a part of a series. The keywords are those of `storage.queries.series.SeriesRequest`. Raises ApiError."""
+    charted = source.main if isinstance(source, Continuous) else source
+    answer = await backend.do(MarketRows(sql, request_cost.payer(), charted, request))
+    pruned_days = sum(day_number(last) for _, last in answer.pruned.values() if last)
+    return Part(await rows_of(answer), answer.total, pruned_days * IDS_PER_DAY)
+
+
 async def newest(backend: Backend, source: Source, windows: BarWindows, count: int) -> BarRange:
     """Load a chart's most recent `count` bars from the node's history. Raises ApiError."""
-    rows = await select(
-        backend,
-        f"{_bars(backend, source, windows)} SELECT *, COUNT(*) OVER () AS total FROM bars ORDER BY begun DESC "
-        f"LIMIT {count + 1}",
-        source,
-    )
-    rows.reverse()
-    total = rows[0]["total"] if rows else 0
+    return (await newest_with_offset(backend, source, windows, count))[0]
+
+
+async def newest_with_offset(backend: Backend, source: Source, windows: BarWindows, count: int) -> tuple[BarRange, int]:
+    """Return the result of `newest`, and the offset of its ids. Raises ApiError."""
+    rows, total, id_offset = await _read_bars(backend, source, windows, count=count + 1)
     bars = await render_in_chunks(rows, partial(_bar, windows))
     interest = 0
     if len(bars) > count:  # the extra bar supplies the starting open interest
         interest = bars.pop(0).open_interest
-    return BarRange(total - len(bars), bars, interest, rows[-1]["newest"] if rows else -1)
+    return BarRange(total - len(bars), bars, interest, rows[-1]["newest"] if rows else -1), id_offset
 
 
 async def page(backend: Backend, source: Source, windows: BarWindows, first_id: int, count: int) -> BarRange:
     """Load `count` chart bars from the node's history, starting at the bar with id `first_id`. Raises ApiError."""
     before = min(first_id, 1)
-    rows = await select(
-        backend,
-        f"{_bars(backend, source, windows)} SELECT * FROM bars ORDER BY begun LIMIT {count + before} "
-        f"OFFSET {first_id - before}",
-    )
+    rows, _, _ = await _read_bars(backend, source, windows, first=first_id - before, count=count + before)
     bars = await render_in_chunks(rows, partial(_bar, windows))
     interest = bars.pop(0).open_interest if before and bars else 0
     return BarRange(first_id, bars, interest, rows[-1]["newest"] if rows else -1)
@@ -77,13 +91,22 @@ async def count_until(backend: Backend, source: Source, windows: BarWindows, mom
     The query knows only when each bar's data begins, which may be after the bar's start. It therefore also counts the
     bar around `moment_ns`, which is subtracted again if it starts too late.
     """
-    (row,) = await select(
-        backend,
-        f"{_bars(backend, source, windows)} SELECT COUNT(*) AS n, MAX(begun) AS newest FROM bars "
-        f"WHERE begun < {windows.end(moment_ns)}",
-    )
-    later = row["newest"] is not None and windows.start(row["newest"]) > moment_ns
-    return int(row["n"]) - later
+    rows, total, _ = await _read_bars(backend, source, windows, count=1, before_ns=windows.end(moment_ns))
+    return total - any(windows.start(row["begun"]) > moment_ns for row in rows)
+
+
+async def _read_bars(backend: Backend, source: Source, windows: BarWindows, **request: Any) -> Part:
+    if windows.seconds > DAY:
+        request["merge_sql"] = (
+            f"SELECT MIN(begun) AS begun, {_UNBUSTED_PARTS} "
+            f"FROM (SELECT *, newest AS place, {_window(windows, 'begun')} AS bar FROM days) AS parts GROUP BY bar"
+        )
+    sql = f"{_bars(backend, source, windows)} SELECT {_BAR_COLUMNS} FROM bars"
+    return await read_part(backend, source, sql, order=["begun"], **request)
+
+
+def _window(windows: BarWindows, time: str) -> str:
+    return f"{time} - ({time} + {windows.offset_ns}) % {windows.length_ns}"
 
 
 def _bars(backend: Backend, source: Source, windows: BarWindows) -> str:
@@ -105,29 +128,36 @@ def _bars(backend: Backend, source: Source, windows: BarWindows) -> str:
         parts = _trades(backend, source, windows, "points")
         if (period := base_of(windows.seconds)) and backend.ask(ImportVersion(source.product.contracts)):
             before += f"past AS ({index.imported_bars(backend, source, period)}), present AS ({parts}), "
-            parts = "SELECT * FROM past UNION ALL SELECT * FROM present"
+            parts = f"SELECT {_PART_COLUMNS} FROM past UNION ALL SELECT {_PART_COLUMNS} FROM present"
     else:
         own = f"(SELECT * FROM {continuous.rows_of(source, 'trades')}) AS own"
-        parts = _trades(backend, source, windows, _without_volume_of_busts(own) if busted else own)
-    window = f"FLOOR((timestamp + {windows.offset_ns}) / {windows.length_ns})"
+        parts = _trades(backend, source, windows, _without_volume_of_busts(source, own) if busted else own)
+    window = _window(windows, "timestamp")
     groups = window if windows.of_days else f"trading_day, {window}"
     return f"WITH {before}bars AS (SELECT MIN(timestamp) AS begun, {columns} FROM ({parts}) AS parts GROUP BY {groups})"
 
 
-def _without_volume_of_busts(trades: str) -> str:
+def _without_volume_of_busts(source: Source, trades: str) -> str:
     """Return a subquery in which each busted trade has no volume and the price of the last trade that counts.
 
     It is not left out, because that could remove a bar, and TqSdk crashes if the id of a chart's last bar decreases.
+    Before the day's first such trade, the price is the previous close.
     """
+    names = [source] if isinstance(source, str) else source.product.contracts
+    busts = f"""SELECT instrument_id, trade_id, MAX(log_index) AS busted_at,
+            LAST(closed) FILTER (WHERE settled_day < trading_day) AS previous
+        FROM (SELECT * FROM market_corrections LEFT JOIN (
+                SELECT instrument_id, trading_day AS settled_day, close AS closed FROM settlements
+                WHERE {continuous.one_of(names)} AND close IS NOT NULL) AS closes USING (instrument_id)
+            WHERE kind = 'TRADE_BUST' ORDER BY settled_day) AS dated
+        GROUP BY instrument_id, trade_id"""
     return f"""(SELECT trading_day, log_index, seq, timestamp, open_interest, volume,
-            COALESCE(MAX(valid_price) OVER (PARTITION BY valid_count), price) AS price
+            COALESCE(MAX(valid_price) OVER (PARTITION BY valid_count), previous, price) AS price
         FROM (SELECT *, SUM(CASE WHEN volume > 0 THEN 1 ELSE 0 END) OVER (ORDER BY log_index, seq) AS valid_count
-            FROM (SELECT trading_day, log_index, seq, timestamp, open_interest, price,
+            FROM (SELECT trading_day, log_index, seq, timestamp, open_interest, price, previous,
                     CASE WHEN busted_at IS NULL THEN volume ELSE 0 END AS volume,
                     CASE WHEN busted_at IS NULL THEN price END AS valid_price
-                FROM {trades} LEFT JOIN (
-                    SELECT instrument_id, trade_id, log_index AS busted_at FROM market_corrections
-                    WHERE kind = 'TRADE_BUST') AS busts USING (instrument_id, trade_id)
+                FROM {trades} LEFT JOIN ({busts}) AS busts USING (instrument_id, trade_id)
                 ORDER BY log_index, seq) AS marked) AS counted) AS own"""
 
 

@@ -14,7 +14,7 @@ from api.backend.values import BookUpdate, MarketSnapshot
 from api.diff.market_data import index
 from api.diff.market_data.bars import HELD_MAX, TRADES, BarWindows, midnight
 from api.diff.market_data.continuous import Continuous
-from api.diff.market_data.history import select
+from api.diff.market_data.history import Part, read_part
 from api.diff.market_data.klines import BarSeriesFeed
 from api.diff.market_data.quotes import QuoteFeed
 from api.diff.market_data.series import Series, SeriesFeed
@@ -96,11 +96,8 @@ class IndexTickFeed(IndexPoints):
         self._early: list[MarketSnapshot] = []  # points that arrived while history was loading
 
     async def read(self) -> None:
-        rows = await self._select(
-            f"*, COUNT(*) OVER () AS total FROM points ORDER BY log_index DESC LIMIT {self.count}"
-        )
-        rows.reverse()
-        series = self.series = Series(rows[0]["total"] - len(rows) if rows else 0)
+        rows, total, self.id_offset = await self._read(count=self.count)
+        series = self.series = Series(total - len(rows))
         await render_in_chunks(rows, lambda row: series.append(row["timestamp"], self._line(row)))
         early, self._early = self._early, []
         for now in early:
@@ -108,12 +105,11 @@ class IndexTickFeed(IndexPoints):
                 self._append(now)
 
     async def page(self, first_id: int, count: int) -> dict[int, msgspec.Raw]:
-        rows = await self._select(f"* FROM points ORDER BY log_index LIMIT {count} OFFSET {first_id}")
+        rows, _, _ = await self._read(first=first_id, count=count)
         return dict(enumerate(await render_in_chunks(rows, self._line), first_id))
 
     async def count_until(self, moment_ns: int) -> int:
-        (row,) = await self._select(f"COUNT(*) AS n FROM points WHERE timestamp <= {moment_ns}")
-        return int(row["n"])
+        return (await self._read(count=0, before_ns=moment_ns + 1)).total
 
     def _point(self, now: MarketSnapshot, volume: int) -> None:
         if self.ready.is_set():
@@ -127,10 +123,12 @@ class IndexTickFeed(IndexPoints):
         self.series.append(now.time_ns, line)
         self.series.trim(HELD_MAX)
 
-    async def _select(self, clauses: str) -> list[dict[str, Any]]:
-        rows = await select(self.backend, f"WITH {index.points(self.backend, self._index)} SELECT {clauses}")
-        request_cost.count(request_cost.TICK * len(rows))
-        return rows
+    async def _read(self, **request: int) -> Part:
+        columns = "timestamp, log_index, price, day_volume, day_turnover, open_interest"
+        sql = f"WITH {index.points(self.backend, self._index)} SELECT {columns} FROM points"  # noqa: S608
+        part = await read_part(self.backend, self._index, sql, order=["timestamp", "log_index"], **request)
+        request_cost.count(request_cost.TICK * len(part.rows))
+        return part
 
     def _line(self, row: dict[str, Any]) -> msgspec.Raw:
         contract = self.contract

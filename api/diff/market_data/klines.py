@@ -33,7 +33,10 @@ class BarSeriesFeed(SeriesFeed):
         self._early: list[tuple[Bar, int]] = []  # parts that arrived while history was loading, with their sort keys
 
     async def read(self) -> None:
-        await self.series.load(*await diff_history.newest(self.backend, self.source, self._windows, self.count))
+        bars, self.id_offset = await diff_history.newest_with_offset(
+            self.backend, self.source, self._windows, self.count
+        )
+        await self.series.load(*bars)
         early, self._early = self._early, []
         self._add(early)
         self._move()

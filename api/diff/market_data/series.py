@@ -85,6 +85,9 @@ class SeriesFeed:
     key: FeedKey
     source: Source
     series: Series
+    # Added to the ids that clients see. It grows by more than the rows of each pruned day, because TqSdk crashes if a
+    # series comes back with lower ids after a reconnect.
+    id_offset = 0
 
     def begin(self, contract: Contract, scheduler: PushScheduler, count: int) -> None:
         """Initialize the chart feed. `count` is the number of past bars or ticks to load from the history."""
@@ -129,6 +132,14 @@ class SeriesFeed:
             subscriber.left_out(self)  # type: ignore[arg-type]
             clients.append(subscriber)  # type: ignore[arg-type]
         return clients
+
+    async def pruned_rows(self) -> int:
+        """Count the rows that the history has lost since this feed numbered them. Raises ApiError."""
+        start_ns = self.series.start_of(self.series.first_id)
+        held = None if start_ns is None else self.series.begun_until(start_ns)
+        if start_ns is None or held is None:
+            return 0
+        return max(0, held - await self.count_until(start_ns))
 
     async def read(self) -> None:
         """Load the most recent bars or ticks from the node's history into `series`. Raises ApiError."""

@@ -13,7 +13,7 @@ from api.backend.interface import Backend
 from api.backend.values import BookUpdate, Contract
 from api.diff.market_data.bars import HELD_MAX
 from api.diff.market_data.continuous import rows_of
-from api.diff.market_data.history import select
+from api.diff.market_data.history import Part, read_part
 from api.diff.market_data.quotes import DEPTH, NONE
 from api.diff.market_data.series import Series, SeriesFeed
 from api.diff.push_scheduler import PushScheduler
@@ -26,6 +26,10 @@ from node.exchange.types import MONEY_SCALE
 from node.market.quotes import Day
 
 KEY: Final[FeedKey] = ("diff.tick", 0)
+_COLUMNS: Final = (
+    "timestamp, log_index, seq, bid_prices, bid_volumes, ask_prices, ask_volumes, last_price, high, low, volume, "
+    "turnover, open_interest"
+)
 Side = list[tuple[int, int]]  # (price in ticks, lots) per level
 
 
@@ -91,24 +95,19 @@ class TickFeed(SeriesFeed, Feed):
         self._early: list[tuple[int, msgspec.Raw]] = []  # ticks that arrived while history was loading
 
     async def read(self) -> None:
-        rows = await self._rows(f"{self._source()}, COUNT(*) OVER () AS total", f"DESC LIMIT {self.count}")
-        rows.reverse()
-        series = self.series = Series(rows[0]["total"] - len(rows) if rows else 0)
+        rows, total, self.id_offset = await self._read(count=self.count)
+        series = self.series = Series(total - len(rows))
         await render_in_chunks(rows, lambda row: series.append(row["timestamp"], self._line(row)))
         early, self._early = self._early, []
         for start_ns, line in early:
             self._take(start_ns, line)
 
     async def page(self, first_id: int, count: int) -> dict[int, msgspec.Raw]:
-        rows = await self._rows(self._source(), f"LIMIT {count} OFFSET {first_id}")
+        rows, _, _ = await self._read(first=first_id, count=count)
         return dict(enumerate(await render_in_chunks(rows, self._line), first_id))
 
     async def count_until(self, moment_ns: int) -> int:
-        (row,) = await select(
-            self.backend,
-            f"SELECT COUNT(*) AS n FROM {rows_of(self.source, 'books', f'timestamp <= {moment_ns}')}",
-        )
-        return int(row["n"])
+        return (await self._read(count=0, before_ns=moment_ns + 1)).total
 
     def touched(self, news: BookUpdate) -> None:
         if not news.recorded:
@@ -136,17 +135,14 @@ class TickFeed(SeriesFeed, Feed):
             self.series.append(start_ns, line)
             self.series.trim(HELD_MAX)
 
-    def _source(self) -> str:
-        return (
-            "SELECT timestamp, bid_prices, bid_volumes, ask_prices, ask_volumes, last_price, high, low, volume, "
-            "turnover, open_interest"
-        )
-
-    async def _rows(self, columns: str, order: str) -> list[dict[str, Any]]:
-        sql = f"{columns} FROM {rows_of(self.source, 'books')} ORDER BY timestamp {order}"
-        rows = await select(self.backend, sql, self.source)
-        request_cost.count(request_cost.TICK * len(rows))
-        return rows
+    async def _read(self, **request: int) -> Part:
+        books = rows_of(self.source, "books")
+        sql = f"SELECT {_COLUMNS} FROM {books}"
+        times_sql = f"SELECT timestamp FROM {books}"
+        order = ["timestamp", "log_index", "seq"]
+        part = await read_part(self.backend, self.source, sql, order=order, times_sql=times_sql, **request)
+        request_cost.count(request_cost.TICK * len(part.rows))
+        return part
 
     def _line(self, row: dict[str, Any]) -> msgspec.Raw:
         instrument = self.contract

@@ -12,6 +12,7 @@ from unittest import mock
 
 import duckdb
 import msgspec
+import polars as pl
 import pyarrow.parquet as pq
 import pytest
 import trio
@@ -26,10 +27,14 @@ from node.history.store import History
 from node.market.candles import Candles
 from node.market.quotes import Quotes
 from storage import files
-from storage.archive import Archive, Day
+from storage.archive import Archive, Day, digest_of
 from storage.engine.options import Options
 from storage.errors import DamagedHistory, StorageError, ViewExpired, WriteFailed
 from storage.history import BY_NAME, TABLES
+from storage.parquet import GROUP_ROWS
+from storage.queries.decoding import to_frame
+from storage.schema import Kind
+from tests.fork_server import start_worker
 from tests.node.exchange.stream import Entries, Stream
 
 ALL: dict[str, Any] = dict.fromkeys(BY_NAME)
@@ -332,8 +337,58 @@ def test_an_unreadable_manifest_is_read_from_its_copy(tmp_path: Path, monkeypatc
 
 
 async def test_corrections_are_kept_for_the_tables_that_they_correct() -> None:
-    history = mock.Mock()
-    history.archive.days.return_value = dict.fromkeys((20261123, 20261124), "a file")
+    history = mock.MagicMock(trading_day=20261126)
+    history.archive.days.return_value = dict.fromkeys((20261123, 20261124, 20261125), "a file")
     await Archiver(history, mock.Mock(), keep_days=1, archive_days=1, archive_days_by_table={"klines": 0})._drop()
     pruned = {table for table, _ in history.archive.prune.call_args.args[0]}
     assert "trades" in pruned and pruned.isdisjoint(("klines", "kline_corrections", "market_corrections"))
+
+
+@pytest.mark.integration
+async def test_a_large_day_is_archived_at_once_and_kept_as_long(tmp_path, log, monkeypatch) -> None:
+    monkeypatch.setattr("node.history.archiver.LARGE_DAY_BYTES", 1)
+    async with site(tmp_path, log) as built:
+        built.history.lsm.flush()
+        before = await built.rows("orders")
+        settled = [day for day in built.days_in_engine()["orders"] if 0 < day < built.history.trading_day]
+        options = {"keep_days": 100, "archive_days": 1}
+        assert await Archiver(built.history, built.queries, **options, rules_level=lambda: 11).once() == 0
+        await Archiver(built.history, built.queries, **options).once()
+        assert sorted(built.history.archive.days("orders")) == settled
+        assert await built.rows("orders") == before
+        await built.archivist(keep_days=1, archive_days=1).once()
+        assert [day for day, entry in built.history.archive.days("orders").items() if entry] == settled[-2:]
+
+
+async def test_a_killed_worker_is_not_blamed_on_memory(tmp_path) -> None:
+    async with site(tmp_path) as built:
+        await built.rows("trades")
+        built.queries._idle[0]._process.kill()
+        with pytest.raises(QueryRefused, match="process died") as refused:
+            await built.rows("trades")
+        assert refused.value.kind == "failed"
+
+
+@pytest.mark.integration
+async def test_a_worker_imports_nothing_from_the_working_directory(tmp_path, monkeypatch) -> None:
+    (tmp_path / "storage.py").write_text("raise SystemExit")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("node.history.query_pool.QueryProcess.start", start_worker)
+    async with site(tmp_path) as built:
+        assert await built.rows("trades") == []
+
+
+@pytest.mark.integration
+async def test_a_million_fills_are_exported_within_the_shipped_memory(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr("node.history.query_pool.QueryProcess.start", start_worker)
+    fills = BY_NAME["fills"]
+    one = to_frame(fills, [["text" if column.kind is Kind.TEXT else 1 for column in fills.columns]], exact=True)
+    numbers = pl.int_range(1_200_000, eager=True)
+    async with site(tmp_path) as built:
+        path = built.history.archive.path("fills", 20270104)
+        one[numbers * 0].with_columns(timestamp=numbers.reverse()).write_parquet(path, row_group_size=GROUP_ROWS)
+        built.history.archive.add("fills", 20270104, Day(len(numbers), 1, digest_of(path), 1, 1))
+        request = {"query_type": {"Structured": {"from": "fills"}}, "order_by": [{"column": "timestamp"}]}
+        answer = await built.queries.ask(msgspec.json.encode(request), ALL, "parquet")
+    assert answer.truncated
+    assert pl.read_parquet(b"".join(answer.body), columns=["timestamp"])["timestamp"].equals(numbers[:1_000_000])

@@ -18,8 +18,9 @@ from node.history.row_writer import ROWS_PER_KEY_MAX
 from node.history.rows import Stored
 from storage import keys, parquet
 from storage.history import FILLS, ORDERS, TRADES
-from storage.queries import dataframes
-from storage.queries.dataframes import MemoryRows, decode_frames, decode_rows, to_frame
+from storage.queries import decoding
+from storage.queries.dataframes import MemoryRows
+from storage.queries.decoding import decode_frames, decode_rows, to_frame
 from storage.row_blocks import BLOCK_START, decode_block
 from storage.schema import DAY_BYTES, Table, UnreadableRow
 from tests.node.exchange.stream import Entries, Stream
@@ -163,12 +164,12 @@ def test_a_large_entry_is_split_into_keys_in_row_order(recording: Recording) -> 
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("chunk_rows", [300, dataframes.CHUNK_ROWS])
+@pytest.mark.parametrize("chunk_rows", [300, decoding.CHUNK_ROWS])
 @pytest.mark.parametrize("table", TABLES, ids=str)
 def test_columns_cut_from_blocks_equal_their_rows(
     recording: Recording, table: Table, chunk_rows: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(dataframes, "CHUNK_ROWS", chunk_rows)
+    monkeypatch.setattr(decoding, "CHUNK_ROWS", chunk_rows)
     for day in (*days_of(recording, table), []):
         found, expected = pl.concat(decode_frames(table, day)), to_frame(table, decode_rows(table, day))
         assert found.schema == expected.schema
@@ -178,7 +179,7 @@ def test_columns_cut_from_blocks_equal_their_rows(
 def test_an_archived_day_has_the_rows_of_its_blocks_in_full_row_groups(
     recording: Recording, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(dataframes, "CHUNK_ROWS", 70)
+    monkeypatch.setattr(decoding, "CHUNK_ROWS", 70)
     monkeypatch.setattr(parquet, "GROUP_ROWS", 100)
     day, path = max(days_of(recording, ORDERS), key=len), tmp_path / "day.parquet"
     rows = list(decode_rows(ORDERS, day))

@@ -2,7 +2,8 @@
 
 import pytest
 
-from storage.queries.omissions import ALL_DAYS, days_of_sql
+from storage.queries.omissions import ALL_DAYS
+from storage.queries.sql_bounds import days_of_sql
 
 
 @pytest.mark.parametrize(

@@ -150,7 +150,8 @@ def test_aggregates_are_computed_per_group(rows: list[Any], wanted: list[tuple[s
         "aggregations": [{"agg_type": kind, "column": column} for kind, column in wanted],
     }
     groups: dict[Any, list[dict[str, Any]]] = {}
-    for row in sorted(plain(rows), key=lambda row: (row["instrument_id"].encode(), row["log_index"])):
+    in_key_order = sorted(plain(rows), key=lambda row: (row["instrument_id"].encode(), row["log_index"]))
+    for row in plain(rows) if any(kind in ("First", "Last") for kind, _ in wanted) else in_key_order:
         groups.setdefault(tuple(row[name] for name in group_by), []).append(row)
     answer = ask(view(*rows), request)
     if not rows:
@@ -408,7 +409,8 @@ def test_a_price_is_the_float_nearest_to_its_decimal(units: list[int]) -> None:
 
 def test_an_oversized_query_is_rejected_and_a_narrower_one_succeeds() -> None:
     source = view(*(trade(n, "ab"[n % 1_000 == 0], 10_000, 1) for n in range(12_000)), memory_bytes=2**20)
-    text = {"Sql": {"query": "SELECT COUNT(*) AS n FROM trades"}}
+    assert ask(source, {"query_type": {"Sql": {"query": "SELECT COUNT(*) AS n FROM trades"}}}) == [{"n": 12_000}]
+    text = {"Sql": {"query": "SELECT DISTINCT * FROM trades"}}
     with pytest.raises(TooLarge, match=r"the rows of trades .* need about \d+ MiB, and the limit is 1 MiB"):
         ask(source, {"query_type": text})
     one = [{"column": "instrument_id", "op": "Eq", "value": {"String": "b"}}]

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from api.diff.market_data import charts
-from node.exchange.commands import AdvanceClock
+from node.exchange.commands import AdvanceClock, SettleDay
 from tests.api.diff.client import Client
 from tests.api.diff.market import INDEX, SECOND, Traders, newest_exchange
 from tests.api.exchange import COPPER, Node
@@ -210,3 +210,25 @@ async def test_the_last_trade_of_a_burst_becomes_a_tick_without_another_order(
         await client.until(lambda: len(client.at("ticks", COPPER, "data")) == 2)
         assert [tick["last_price"] for tick in client.at("ticks", COPPER, "data").values()] == [70_000, 70_050]
         assert node.applied.quotes.due_ns == 0
+
+
+@pytest.mark.integration
+async def test_pruning_a_day_neither_lowers_ids_nor_shifts_older_pages(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(charts, "LOADED_MIN", 1)
+    async with newest_exchange(tmp_path) as cluster:
+        node = await cluster.leader()
+        market = await Traders.on(node)
+        first_day = node.machine.trading_day
+        for number in range(8):
+            await market.trade(10, volume=number + 1)
+            if number == 2:
+                await node.apply(SettleDay(first_day))
+                while node.machine.trading_day == first_day:
+                    await node.apply(AdvanceClock())
+        async with Client.trader(node, "alice") as client:
+            assert (await chart(client, duration=5 * SECOND, view_width=2))["right_id"] == 7
+            node.context.queries._history.archive.prune([("trades", first_day)])
+            await chart(client, "older", duration=5 * SECOND, view_width=3, left_kline_id=2)
+            volumes = {number: bar["volume"] for number, bar in shown(client, 5)["data"].items()}
+            assert volumes == {"3": 4, "4": 5, "6": 7, "7": 8}
+            assert (await chart(client, "later", duration=7 * SECOND))["left_id"] > 7 + charts.HELD_MAX

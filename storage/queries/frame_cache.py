@@ -1,0 +1,115 @@
+"""What a query process remembers between queries: decoded rows, small results, and the footers of Parquet files."""
+
+from __future__ import annotations
+
+import sys
+from collections import OrderedDict
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+import polars as pl
+import pyarrow.parquet as pq
+
+from storage.archive import File, matches_digest
+from storage.errors import DamagedHistory
+from storage.queries.segments import ANY, EMPTY, RANGED, Span
+
+ENTRY_BYTES: Final = 1024  # estimated overhead of a cache entry, including its key
+TEXT_BYTES: Final = 16  # overhead of a string in a frame, which polars leaves out of its estimate
+
+
+class _Lru:
+    """A least-recently-used cache, limited in bytes."""
+
+    def __init__(self, bytes_max: int) -> None:
+        self._bytes_max = bytes_max
+        self._entries: OrderedDict[Any, tuple[Any, int]] = OrderedDict()
+        self.bytes = 0
+
+    def get(self, key: Any) -> Any:
+        found = self._entries.get(key)
+        if found is None:
+            return None
+        self._entries.move_to_end(key)
+        return found[0]
+
+    def clear(self) -> None:
+        self._entries.clear()
+        self.bytes = 0
+
+    def put(self, key: Any, frame: Any) -> None:
+        size = ENTRY_BYTES + size_of(frame)
+        if size > self._bytes_max:
+            return
+        _, replaced = self._entries.pop(key, (None, 0))
+        self.bytes -= replaced
+        self._entries[key] = (frame, size)
+        self.bytes += size
+        while self.bytes > self._bytes_max:
+            _, (_, gone) = self._entries.popitem(last=False)
+            self.bytes -= gone
+
+
+def size_of(value: Any) -> int:
+    """Estimate the bytes of memory that a data frame or a small result takes."""
+    if isinstance(value, pl.DataFrame):
+        texts = value.dtypes.count(pl.String()) * value.height
+        return int(value.estimated_size()) + TEXT_BYTES * texts + ENTRY_BYTES * value.width
+    return sum(map(sys.getsizeof, value)) if isinstance(value, tuple) else sys.getsizeof(value)
+
+
+class _Footer(NamedTuple):
+    """The metadata of a Parquet file: its columns, and the value ranges of those listed in `segments.RANGED`."""
+
+    schema: tuple[tuple[str, pl.DataType], ...]
+    spans: dict[str, Span]
+
+
+class FrameCache(_Lru):
+    """A cache of the data frames built from immutable files. Small per-day results, such as row counts, are cached
+    separately in `summaries`, so that a large scan does not evict them.
+    """
+
+    def __init__(self, bytes_max: int) -> None:
+        super().__init__(bytes_max - bytes_max // 4)
+        self.summaries = _Lru(bytes_max // 4)
+        self._footers: dict[File, _Footer] = {}
+        self._schemas: dict[Any, Any] = {}  # so that footers share equal schemas
+        self.verified: set[File] = set()  # during the current query
+
+    def verify(self, file: File) -> None:
+        """Verify the checksum of a file that is about to be read, once per query. Parquet readers miss most flipped
+        bits. Raises DamagedHistory.
+        """
+        if file not in self.verified and not matches_digest(Path(file.path), file.digest):
+            raise DamagedHistory(Path(file.path), 0, "the archived day does not match its checksum")
+        self.verified.add(file)
+
+    def check(self, file: File) -> _Footer:
+        """Return the footer of an archived Parquet file. Raises DamagedHistory."""
+        footer = self._footers.get(file)
+        if footer is None:
+            path = Path(file.path)
+            self.verify(file)
+            schema = tuple(pl.scan_parquet(path, glob=False, hive_partitioning=False).collect_schema().items())
+            footer = self._footers[file] = _Footer(self._schemas.setdefault(schema, schema), _statistics(path))
+        return footer
+
+
+def _statistics(path: Path) -> dict[str, Span]:
+    """Read the minimum and maximum of a Parquet file's day, time and id columns (`RANGED`) from its statistics. A
+    column without statistics may have any value.
+    """
+    metadata = pq.read_metadata(path)
+    spans: dict[str, Span] = {}
+    for index in range(metadata.num_columns):
+        if (name := metadata.schema.column(index).path) in RANGED:
+            low, high = EMPTY
+            for group in range(metadata.num_row_groups):
+                found = metadata.row_group(group).column(index).statistics
+                if found is not None and found.has_min_max:
+                    low, high = min(low, found.min), max(high, found.max)
+                elif found is None or found.num_values:  # otherwise all values are null
+                    low, high = ANY
+            spans[name] = Span(low, high)
+    return spans
