@@ -85,11 +85,11 @@ def _trade(node: Rebuilt, minutes: int) -> None:
         if snapshots := market.step(machine, now_ns):
             apply(snapshots)
         for _ in range(config.demo.orders_per_second * STEP_NS // 10**9):
-            if request := _request(machine, rng):
+            if request := demo_request(machine, rng):
                 apply([request])
 
 
-def _request(machine: Machine, rng: random.Random) -> commands.Command | None:
+def demo_request(machine: Machine, rng: random.Random) -> commands.Command | None:
     live = machine.accounts[ACCOUNT].live
     if len(live) >= demo.ORDERS_LIVE_MAX:
         return commands.CancelOrder(ACCOUNT, next(iter(live)))
