@@ -12,11 +12,12 @@ from collections.abc import Sequence
 
 from chaos.checkers.base import Checker
 from chaos.checkers.market_prices import MarketPrices
-from chaos.checkers.played_fills import PlayedFills
+from chaos.checkers.played_fills import PlayedFills, limits_of
 from chaos.checkers.private_fills import quotes_of
 from chaos.evidence import Begin, Step
 from node.exchange import commands, events
 from node.exchange.commands import PlaySnapshot
+from node.exchange.contracts.instruments import Instrument
 from node.exchange.machine import Machine
 from node.exchange.types import MARKET_ACCOUNT, ConditionalState, OrderSource, Phase
 
@@ -45,6 +46,7 @@ class Reopening(Checker):
         self._live: set[str] = set()
         self._traded_today: set[str] = set()  # by the market with itself
         self._prices: dict[str, list[int]] = defaultdict(list)  # at which stops may have fired, oldest first
+        self._source_prices: dict[str, int] = {}  # of each source's latest trade
         self._placed: dict[int, int] = {}  # stop → its first place in `_prices`
         self._snapshot_places: dict[str, int] = {}  # instrument → the place of its latest snapshot's prices
 
@@ -166,10 +168,25 @@ class Reopening(Checker):
             return None
         self._snapshot_places[name] = len(self._prices[name])
         self._prices[name] += min(prices), max(prices)
+        self._follow_mark(snapshot, instrument)
         was_quoting = name in self._quoting
         self._quoting.add(name)
         has_auction = name not in self._traded_today and (name in self._recorded or not self._is_generating)
         return None if was_quoting else quotes.union(traded[:1] if has_auction else ())
+
+    def _follow_mark(self, snapshot: PlaySnapshot, instrument: Instrument) -> None:
+        """Add a contest's mark to the prices that trigger stops (RULES.md, contest-markets). It lies outside the
+        snapshot's prices if a side is empty and the source's last trade is older.
+        """
+        name = snapshot.instrument_id
+        lower, upper = limits_of(instrument)
+        for price, _, _ in snapshot.trades:
+            if lower <= price <= upper:
+                self._source_prices[name] = price
+        if instrument.contested and name in self._source_prices:
+            bid = snapshot.bids[0][0] if snapshot.bids else lower
+            ask = snapshot.asks[0][0] if snapshot.asks else upper
+            self._prices[name].append(min(max(self._source_prices[name], bid), ask))
 
     def _trade(self, trade: events.TradeExecuted, first_prices: set[int] | None, step: Step) -> None:
         name = trade.instrument_id

@@ -62,6 +62,11 @@ def test_the_checker_finds_the_far_trades_of_rules_level_11(seed):
     assert "outside its bound" in " ".join(check_seed(seed, ELEVEN.level)[0])
 
 
+@pytest.mark.integration
+def test_a_contests_mark_may_fire_a_stop_beyond_a_one_sided_book():
+    assert check_seed(18_101)[0] == []
+
+
 def test_the_checker_finds_an_order_that_keeps_waiting():
     def hide_cancel(event):
         return replace(event, order_id=0) if isinstance(event, OrderCancelled) else event
