@@ -9,6 +9,7 @@ import pytest
 import trio
 from websockets.trio.client import connect
 
+from consensus.errors import Overloaded
 from node.exchange.commands import AdvanceClock, PlaceOrder, SettleDay
 from node.exchange.events import OrderAccepted, OrderCancelled
 from node.exchange.types import TimeCondition
@@ -152,6 +153,42 @@ async def test_requests_take_effect_in_their_order(desk, protocol, settles, monk
             await send(*request)
         await until(lambda: len(effects) >= len(requests))
     assert effects == requests
+
+
+async def test_ctp_retries_no_request_behind_a_later_one(desk, monkeypatch):
+    machine, rng = desk.node.machine, random.Random(1)
+    for _ in range(RESTING):
+        await desk.node.apply(PlaceOrder(desk.account, COPPER, BUY, OPEN, 1, 0, 6_900))
+    requests = [(OrderAccepted, number) for number in range(RESTING + 1, 30)]
+    for number in range(1, RESTING + 1):
+        requests.insert(4 * number, (OrderCancelled, number))
+    effects, apply = [], Applied.apply
+
+    def observe(*entry):
+        results = apply(*entry)
+        for event, *_ in results:
+            if isinstance(event, OrderAccepted):
+                effects.append((OrderAccepted, machine.orders[event.order_id].volume))
+            elif isinstance(event, OrderCancelled):
+                effects.append((OrderCancelled, event.order_id))
+        return results
+
+    def check_admission(count=1, *, relief=False, insists=False):
+        return Overloaded(500, 64, 20) if not relief and rng.random() < 0.4 else None
+
+    async with ctp(desk) as send:
+        (client,) = desk.clients
+        monkeypatch.setattr(Applied, "apply", observe)
+        monkeypatch.setattr(desk.node.replica, "check_admission", check_admission)
+        for request in requests:
+            await send(*request)
+            await trio.sleep(0.003)
+        await client.until(lambda: len(effects) + len(client.all("OnRspOrderInsert")) >= len(requests))
+    rejections = client.all("OnRspOrderInsert")
+    rejected = [(OrderAccepted, one.row["VolumeTotalOriginal"]) for one in rejections]
+    assert effects == [request for request in requests if request not in rejected]
+    assert all(one.error == 78 for one in rejections)
+    assert requests[-1] in effects
 
 
 async def test_a_cancel_from_another_connection_reaches_a_held_order(desk):

@@ -162,7 +162,7 @@ class TraderSession(Session):
         }
 
     async def _hold_socket(self, resume_from: int | None, task_status: trio.TaskStatus[TradingSocket]) -> None:
-        async with self._client.open_socket(SocketSettings(resume_from=resume_from)) as socket:
+        async with self._client.open_socket(SocketSettings(resume_from=resume_from, keep_order=True)) as socket:
             task_status.started(socket)
             await trio.sleep_forever()
 

@@ -45,6 +45,7 @@ class PendingRequests:
         frame_bytes_max: int,
         form: Form,
         leave: Callable[[LinkLost], None],
+        keep_order: bool = False,
     ) -> None:
         if in_flight_max < 1 or frame_bytes_max < REQUEST_BYTES_MAX:
             raise ValueError(
@@ -57,6 +58,9 @@ class PendingRequests:
         self._frame_bytes_max = frame_bytes_max
         self._form = form
         self._leave = leave
+        self._keep_order = keep_order
+        self._newest: Ticket | None = None  # with `keep_order`: the latest ticket that is not a query
+        self._is_newest_refused = False  # a busy node has rejected it at least once
         self._nursery: trio.Nursery | None = None
         self._link: Link | None = None
         self._merger: FrameMerger | None = None  # set if the current connection reads packed frames
@@ -102,6 +106,12 @@ class PendingRequests:
             for request in requests:
                 for withdrawn in self._backlog.withdraw(request) if type(request) is CancelAll else ():
                     self._finish(withdrawn)
+        if self._keep_order and not isinstance(requests[0], Query):
+            if self._newest is not None and self._is_newest_refused:
+                self._drop_retry(self._newest)
+            ticket.paced = True  # otherwise a cancel would pass the orders in the backlog
+            self._newest = ticket
+            self._is_newest_refused = False
         self._tickets[ticket.number] = ticket
         self.load += count
         if self._link is None or self._backlog.held or self._window.is_limited:
@@ -215,7 +225,7 @@ class PendingRequests:
         _check_count(responses, count)
         again: list[int] = []
         pause_s: float | None = 0.0
-        overloaded = too_much = False
+        is_busy = overloaded = too_much = False
         sent_at, ticket.sent_at = ticket.sent_at, None
         for index, response in ticket.resolve_packed(responses):
             if not isinstance(response, wire.Response):
@@ -229,6 +239,7 @@ class PendingRequests:
             body = response.error or errors.ErrorBody(0, "", "rejected without an error object")
             if body.transient:
                 again.append(index)
+                is_busy = True
                 overloaded = overloaded or body.code == errors.OVERLOADED
                 too_much = too_much or body.code == errors.TOO_MUCH_AT_ONCE
                 wait_s = self._on_transient_error(ticket, index, body)
@@ -258,6 +269,16 @@ class PendingRequests:
                 self._backlog.hold(ticket)
             else:
                 self._start(self._post_later, ticket, pause_s)
+            if ticket is self._newest:
+                self._is_newest_refused = is_busy
+            elif self._keep_order and is_busy and not isinstance(ticket.requests[0], Query):
+                self._drop_retry(ticket)
+
+    def _drop_retry(self, ticket: Ticket) -> None:
+        """Fail a ticket that waits for its retry, unless an earlier attempt may have been executed."""
+        if ticket.sent_at is None and not (ticket.finished or ticket.unknown):
+            why = "not executed: the node was busy, and later requests went ahead"
+            self._resolve_all(ticket, lambda index: ticket.failure(index, errors.Unavailable, why))
 
     def _answered_merged(self, tickets: list[Ticket], responses: Sequence[wire.Incoming]) -> None:
         """Pass the replies to requests that were merged into one WebSocket frame to each request's future

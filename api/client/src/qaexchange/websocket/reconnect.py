@@ -74,6 +74,7 @@ class ReconnectingSocket:
             frame_bytes_max=settings.frame_bytes_max,
             form=self._form,
             leave=self._leave,
+            keep_order=settings.keep_order,
         )
         self.books: dict[str, BookMirror] = {}
         self.feeds: dict[FeedKey, Feed] = {}

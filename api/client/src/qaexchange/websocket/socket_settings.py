@@ -33,6 +33,8 @@ class SocketSettings:
     * `connect_timeout_s`, `auth_timeout_s`: the time limits for the handshake and for authentication.
     * `shared_memory`: read market data from a node on this machine instead of the socket. Give the node's `[api]
       shared_memory` directory, or one file in it.
+    * `keep_order`: if a busy node rejects a frame, retry it only until you send a later order, cancel or modification.
+      It then fails with Unavailable. A frame whose outcome is unknown is still retried.
     """
 
     events: bool = True
@@ -50,3 +52,4 @@ class SocketSettings:
     connect_timeout_s: float = 1.0
     auth_timeout_s: float = 2.0
     shared_memory: str | None = None
+    keep_order: bool = False
