@@ -461,5 +461,6 @@ def _tables_named(request: bytes) -> list[Any]:
     """
     words = {word.decode() for word in WORD.findall(_unescaped(request).lower())}
     words |= {"trades"} if "timeseries" in words else set()
+    words |= {"settlements"} if b'"index":{' in request else set()  # the weights of a chart's index
     names = {name for word in words for name in UNIONS.get(word, (word,))}
     return [table for name, table in BY_NAME.items() if name in names]

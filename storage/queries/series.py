@@ -17,6 +17,7 @@ import msgspec
 import polars as pl
 
 from storage.queries.dataframes import HistoryFrames, TableScan, tables_of
+from storage.queries.index_points import TRADE_COLUMNS, Index, Weights
 from storage.queries.query import BadQuery, Scope, Statement
 from storage.queries.segments import ANY, DAY, EMPTY, Segment, Span, within
 from storage.schema import is_import_part
@@ -35,6 +36,7 @@ class SeriesRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     before_ns: int = ANY.high  # ends the series before this time
     times_sql: str = ""  # if the rows are stored ones: selects only their `timestamp`, which is cheaper to read
     merge_sql: str = ""  # for rows of several days: computes them from the table `days`, which has the rows of `sql`
+    index: Index | None = None  # if set, the table `trades` has the points of this index instead
 
 
 class Unfinished(Exception):
@@ -66,6 +68,8 @@ def _first_row(request: SeriesRequest, total: int) -> int:
 
 
 def _merged(request: SeriesRequest, days: _Days) -> tuple[pl.DataFrame, int]:
+    for day in days.spans:
+        days.count(day)  # in turns
     parts = pl.concat([days.result(day) for day in days.spans], how="vertical_relaxed")
     rows = pl.SQLContext(days=parts).execute(request.merge_sql).collect(engine="in-memory")
     rows = rows.filter(pl.col(request.order[0]) < request.before_ns).sort(request.order)
@@ -112,6 +116,13 @@ class _Days:
         self.spans = _spans(sorted(self._segments), [span for _, span in imported if span != EMPTY])
         for day, span in self.spans.items():
             self._segments[day] += [segment for segment, days in imported if days.meets(span)]
+        self._weights = {} if request.index is None else self._weights_of(request.index)
+
+    def _weights_of(self, index: Index) -> dict[int, Weights]:
+        (frame,) = self._history.frames([TableScan("settlements", frozenset(index.contracts))])
+        columns = frame.select(DAY, "instrument_id", "open_interest", "settlement_price")
+        settlements = columns.collect().sort(DAY).to_dicts()
+        return {day: index.weights(settlements, day) for day in self.spans}
 
     def _imported_days(self, scan: TableScan, segment: Segment) -> Span:
         def compute() -> Span:
@@ -165,7 +176,7 @@ class _Days:
         """Identify all that a day's result depends on, other than its segments."""
         earlier = None if self._cumulative is None else self._until(day).hash_rows().sum()
         removals = frozenset(map(self._history.removals, self._segments[day]))
-        return sys.intern(self._statement.text), self.spans[day], earlier, removals
+        return sys.intern(self._statement.text), self.spans[day], earlier, removals, self._weights.get(day)
 
     def _until(self, day: int) -> pl.DataFrame:
         assert self._cumulative is not None
@@ -179,13 +190,21 @@ class _Days:
             wanted &= pl.col("timestamp").is_between(*times)
         frames = []
         for scan in statement.scans:
+            own = [segment for segment in segments if segment.table.name == scan.name]
             if scan.name == CUMULATIVE:
                 frames.append(self._until(day).lazy())
+            elif scan.name == "trades" and self._request.index is not None:
+                by_contract = scan._replace(
+                    columns=TRADE_COLUMNS, ordered=True, grouped_by=frozenset(["instrument_id"])
+                )
+                (trades,) = self._history.read([(by_contract, own)])
+                frames.append(self._request.index.points(trades.filter(wanted), self._weights[day]))
             else:
-                own = [segment for segment in segments if segment.table.name == scan.name]
                 frames.append(self._history.read([(scan, own)])[0].filter(wanted))
         rows = statement.run(frames).collect()
-        return rows.sort([name for name in self._request.order if name in rows])
+        order = [name for name in self._request.order if name in rows]
+        is_sorted = rows[order[0]].diff().gt(0).all()
+        return rows if is_sorted else rows.sort(order)
 
 
 def _spans(own: Sequence[int], imported: Sequence[Span]) -> dict[int, Span]:

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import sys
 from pathlib import Path
+from types import SimpleNamespace
+from unittest import mock
 
 import httpx
 import pytest
 import trio
 
+from api.diff.market_data import index
+from api.diff.market_data.continuous import Continuous
 from benchmarks.old_exchange.clients import Running, chart, running
 from node.config import default as config_default
 from node.config.loader import tables_of
@@ -27,6 +31,20 @@ async def check_charts(node: Running, name: str) -> None:
     oldest = await chart(node, name, 0, left_kline_id=0)
     stored = await node.admin.sql(f"SELECT timestamp FROM books WHERE instrument_id = '{name}' ORDER BY 1 LIMIT 200")
     assert [[tick["datetime"]] for tick in oldest.values()] == stored.rows
+
+
+async def check_index(node: Running, main: str) -> None:
+    """The ticks of an index are the points that its SQL defines."""
+    listed = await node.admin.sql("SELECT DISTINCT instrument_id FROM settlements WHERE instrument_id LIKE 'SHFE.cu%'")
+    names = [name for (name,) in listed.rows]
+    product = SimpleNamespace(contracts=names, listed=names, trading_day=20261202, rolls=[(0, main)])
+    backend = mock.Mock(**{"ask.return_value.terms.tick_units": 100_000})
+    points = index.points(backend, Continuous("KQ.i@SHFE.cu", product))
+    columns = "timestamp, price, day_volume, open_interest"
+    expected = await node.admin.sql(f"WITH {points} SELECT {columns} FROM points ORDER BY log_index LIMIT 8000")
+    ticks = await chart(node, "KQ.i@SHFE.cu", 0, 8_000, left_kline_id=0)
+    fields = ("datetime", "last_price", "volume", "open_interest")
+    assert [[tick[name] for name in fields] for tick in ticks.values()] == expected.rows
 
 
 async def failed_routes(node: Running, values: dict[str, object]) -> dict[str, str]:
@@ -69,5 +87,6 @@ async def test_everything_that_reads_works_after_twelve_hours(tmp_path):
         copper = await node.admin.sql("SELECT MAX(instrument_id), COUNT(*) AS n FROM books WHERE instrument_id = 'cu'")
         assert copper.rows[0][1] > 50_000
         await check_charts(node, copper.rows[0][0])
+        await check_index(node, copper.rows[0][0])
         values = {"instrument_id": name, "account_id": "ACC_00000002", "user_id": "U00000002", "trading_day": 20261201}
         assert await failed_routes(node, values) == {}

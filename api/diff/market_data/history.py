@@ -101,6 +101,8 @@ async def _read_bars(backend: Backend, source: Source, windows: BarWindows, **re
             f"SELECT MIN(begun) AS begun, {_UNBUSTED_PARTS} "
             f"FROM (SELECT *, newest AS place, {_window(windows, 'begun')} AS bar FROM days) AS parts GROUP BY bar"
         )
+    if isinstance(source, Continuous) and source.is_index:
+        request["index"] = index.definition(backend, source)
     sql = f"{_bars(backend, source, windows)} SELECT {_BAR_COLUMNS} FROM bars"
     return await read_part(backend, source, sql, order=["begun"], **request)
 
@@ -124,7 +126,7 @@ def _bars(backend: Backend, source: Source, windows: BarWindows) -> str:
     if windows.base != TRADES:
         parts = f"SELECT *, timestamp AS place FROM {klines} ORDER BY timestamp"
     elif isinstance(source, Continuous) and source.is_index:
-        before = f"{index.points(backend, source)}, "
+        before = f"points AS (SELECT * FROM {index.trades_of(source)}), "
         parts = _trades(backend, source, windows, "points")
         if (period := base_of(windows.seconds)) and backend.ask(ImportVersion(source.product.contracts)):
             before += f"past AS ({index.imported_bars(backend, source, period)}), present AS ({parts}), "

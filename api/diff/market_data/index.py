@@ -3,7 +3,8 @@ previous settlement.
 
 The index has one value after each log entry with a trade, rounded to the tick size of the main (most active) contract.
 On a day that began without open interest, it equals that contract's price. `snapshot` computes the current value and
-`points` the past ones; the two must agree. `imported_bars` covers days that have only imported history.
+`points` defines the past ones, which `storage.queries.index_points` computes faster. All three must agree.
+`imported_bars` covers days that have only imported history.
 """
 
 # ruff: noqa: S608 (instrument ids are quoted by `text`, and all other values are integers)
@@ -11,6 +12,7 @@ On a day that began without open interest, it equals that contract's price. `sna
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -51,6 +53,23 @@ def snapshot(backend: Backend, source: Continuous) -> MarketSnapshot:
         day_volume=sum(month.day_volume for month in months),
         day_turnover_ticks=sum(month.day_turnover_units for month in months) // main.tick_value,
     )
+
+
+def definition(backend: Backend, source: Continuous) -> dict[str, Any]:
+    """Return the fields of a `storage.queries.index_points.Index`."""
+    product = source.product
+    return {
+        "contracts": product.contracts,
+        "listed": product.listed,
+        "today": product.trading_day,
+        "rolls": product.rolls,
+        "tick_units": backend.ask(MarketSnapshotOf(source.main, 0)).terms.tick_units,
+    }
+
+
+def trades_of(source: Continuous) -> str:
+    """Return the FROM and WHERE parts of a query whose `trades` become the points of an index."""
+    return f"trades WHERE {one_of(source.product.contracts)} AND trading_day <= {source.product.trading_day}"
 
 
 def points(backend: Backend, source: Continuous) -> str:

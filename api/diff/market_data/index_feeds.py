@@ -124,9 +124,11 @@ class IndexTickFeed(IndexPoints):
         self.series.trim(HELD_MAX)
 
     async def _read(self, **request: int) -> Part:
-        columns = "timestamp, log_index, price, day_volume, day_turnover, open_interest"
-        sql = f"WITH {index.points(self.backend, self._index)} SELECT {columns} FROM points"  # noqa: S608
-        part = await read_part(self.backend, self._index, sql, order=["timestamp", "log_index"], **request)
+        columns = "timestamp, log_index, price, volume AS day_volume, turnover AS day_turnover, open_interest"
+        sql = f"SELECT {columns} FROM {index.trades_of(self._index)}"  # noqa: S608
+        definition = index.definition(self.backend, self._index) | {"running_totals": True}
+        order = ["timestamp", "log_index"]
+        part = await read_part(self.backend, self._index, sql, order=order, index=definition, **request)
         request_cost.count(request_cost.TICK * len(part.rows))
         return part
 

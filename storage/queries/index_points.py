@@ -1,0 +1,77 @@
+"""Computes one trading day of a product's price index, as `api.diff.market_data.index.points` defines it in SQL.
+
+A chart needs every day that is kept, and that SQL takes several times as long.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final, NamedTuple
+
+import msgspec
+import polars as pl
+
+from storage.queries.decoding import display_column
+from storage.schema import SCALE, Column, Kind
+
+TRADE_COLUMNS: Final = frozenset(
+    ("instrument_id", "log_index", "timestamp", "price", "volume", "turnover", "open_interest", "imported")
+)
+
+
+class Weights(NamedTuple):
+    """All that a day's index depends on, other than its trades."""
+
+    months: tuple[tuple[str, int, int], ...]  # contract, open interest and price in units at the previous settlement
+    main: str
+    tick_units: int
+
+
+class Index(msgspec.Struct, frozen=True):
+    contracts: list[str]
+    listed: list[str]  # today
+    today: int
+    rolls: list[tuple[int, str]]  # the main contract after each of these days
+    tick_units: int
+    running_totals: bool = False  # a point's volume and turnover are those of the day so far
+
+    def weights(self, settlements: list[dict[str, Any]], day: int) -> Weights:
+        """Return the weights of a day. `settlements` has the contracts' rows, oldest first."""
+        previous = {row["instrument_id"]: row for row in settlements if row["trading_day"] < day}
+        settled = [row["instrument_id"] for row in settlements if row["trading_day"] == day]
+        names = sorted(previous.keys() & (self.listed if day == self.today else settled))
+        months = [
+            (name, previous[name]["open_interest"], round(previous[name]["settlement_price"] * SCALE)) for name in names
+        ]
+        main = next((name for after, name in reversed(self.rolls) if day > after), self.rolls[0][1])
+        return Weights(tuple(months), main, self.tick_units)
+
+    def points(self, trades: pl.LazyFrame, weights: Weights) -> pl.LazyFrame:
+        """Return one row like a trade for each log entry of a day that has trades. Each contract's must be in order."""
+        held = sum(lots for _, lots, _ in weights.months)
+        trades = trades.filter(pl.col("instrument_id").is_in(self.contracts if held else [weights.main]))
+        units = (pl.col("price") * SCALE).round().cast(pl.Int64)
+        rows = trades.filter(pl.col("imported").is_null()).with_columns(price=units).drop("imported").collect()
+        starts = {name: (lots, price) for name, lots, price in weights.months if held}
+        moves = []
+        for (name,), own in (rows.partition_by("instrument_id", as_dict=True) or {("",): rows}).items():
+            lots, price = starts.get(str(name), (0, 0))
+            moved = _change("price", price) * (lots if held else 1)
+            moves.append(own.drop("instrument_id").with_columns(moved, _change("open_interest", lots)))
+        index = pl.col("log_index")
+        totals = pl.col("price", "open_interest", "volume", "turnover").cum_sum()
+        points = pl.concat(moves).sort(index).with_columns(totals).filter(index.ne_missing(index.shift(-1)))
+        base = sum(lots * price for _, lots, price in weights.months)
+        step = max(held, 1) * weights.tick_units
+        points = points.with_columns(
+            price=(2 * (pl.col("price") + base) + step) // (2 * step) * weights.tick_units,
+            open_interest=pl.col("open_interest") + held,
+            instrument_id=pl.lit(weights.main),
+            seq=pl.lit(0, pl.Int64),
+        ).lazy()
+        if not self.running_totals:
+            points = points.with_columns(_change("volume", 0), _change("turnover", 0))
+        return points.with_columns(display_column(Column("price", Kind.PRICE)))
+
+
+def _change(name: str, start: int) -> pl.Expr:
+    return pl.col(name) - pl.col(name).shift(1, fill_value=start)
