@@ -69,6 +69,7 @@ def _of_archive(directory: Path, settings: HistoryConfig) -> list[Growth]:
         table: {day: entry.bytes for day, entry in days.items() if entry and not is_import_part(day)}
         for table, days in archive.load(directory / ARCHIVE / archive.NAME).items()
     }
+    sizes = _without_early_days(sizes, settings.keep_days)
     week = sorted({day for days in sizes.values() for day in days})[-WEEK:]
     growth, retention = [], settings.retention(_in_snapshot(directory, "state").get("created_at_level", 0))
     for table, days in sizes.items():
@@ -77,6 +78,18 @@ def _of_archive(directory: Path, settings: HistoryConfig) -> list[Growth]:
             remaining = max(0, kept - len(days)) * 7 / WEEK if kept else DAYS_MAX
             growth.append(Growth(recent / len(week) * WEEK / 7, remaining))
     return growth
+
+
+def _without_early_days(sizes: dict[str, dict[int, int]], keep_days: int) -> dict[str, dict[int, int]]:
+    """Leave out the newest days, which only large tables have archived, and which retention does not count yet.
+    `settlements` is never large, so it shows where they begin.
+    """
+    if not sizes.get("settlements"):
+        return sizes
+    complete_until = max(sizes["settlements"])
+    later = {day for days in sizes.values() for day in days if day > complete_until}
+    early = set(sorted(later)[-keep_days:])
+    return {table: {day: size for day, size in days.items() if day not in early} for table, days in sizes.items()}
 
 
 def _of_tables(directory: Path, now_ns: int) -> list[Growth]:

@@ -53,6 +53,18 @@ def test_the_estimate_follows_the_archive_and_its_retention(tmp_path, settings, 
     assert found == [Forecast(("n1", "n2"), 3_000 * MB, megabytes * MB, days)]
 
 
+@pytest.mark.parametrize("settings", ["", "archive_days_by_table = { books = 10 }"])
+def test_days_that_were_archived_early_do_not_change_the_estimate(tmp_path, settings):
+    config = archived(tmp_path, settings)
+    archive = Archive(config.node_dir("n1") / "archive")
+    for day in DAYS:
+        archive.add("settlements", day, Day(1, 700, "", 1, 1))
+    expected = growth.forecasts(config, ["n1"], 0)
+    for day in DAYS:
+        archive.add("books", day + 7, Day(1, 70 * MB, "", 1, 1))
+    assert growth.forecasts(config, ["n1"], 0) == expected
+
+
 @pytest.mark.parametrize(("level", "megabytes"), [(7, 50), (8, 0)])
 def test_only_an_exchange_that_began_at_level_8_limits_its_tick_data(tmp_path, level, megabytes):
     begin, upgrade = [RaiseRules(n) for n in range(2, level + 1)], [RaiseRules(n) for n in range(level + 1, 9)]
