@@ -174,6 +174,8 @@ def _needs_all_columns(star: exp.Star) -> bool:
     """Return False if a `*` only counts rows, or hands the columns to an outer SELECT that chooses among them."""
     if isinstance(star.parent, exp.Count):
         return False
+    if star.args.get("except_") or star.args.get("ilike"):  # a frame that is left with no columns has no rows
+        return True
     select = star.parent.parent if isinstance(star.parent, exp.Column) else star.parent
     if not isinstance(select, exp.Select) or select.args.get("distinct") or select.args.get("group"):
         return True

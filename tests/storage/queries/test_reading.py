@@ -80,6 +80,13 @@ def test_random_filters_lose_no_row(days, oracle, shape):
         assert sorted(run(days, text), key=repr) == sorted(oracle(text), key=repr), text
 
 
+@pytest.mark.parametrize("columns", ["* EXCLUDE (trading_day)", "* ILIKE '%vol%'"])
+def test_a_star_that_leaves_columns_out_keeps_its_rows(days, oracle, columns):
+    assert run(days, f"SELECT COUNT(*) FROM (SELECT {columns} FROM trades) AS t") == oracle(
+        "SELECT COUNT(*) FROM trades"
+    )
+
+
 def test_a_join_decodes_only_its_contract_day_and_columns(tmp_path):
     days = Days(tmp_path, 4)
     decoded = []
