@@ -8,6 +8,7 @@ Building the exchanges takes a quarter of an hour and 12 GB. With `--directory`,
 from __future__ import annotations
 
 import argparse
+import os
 import statistics
 import tempfile
 import time
@@ -112,7 +113,9 @@ def main() -> None:
         directory = arguments.directory or Path(folder)
         for name, hours in (("young", 4), ("old", arguments.days * 24)):
             if not (directory / name).exists():
-                build(directory / name, time.time_ns(), hours)
+                unfinished = directory / f"{name}.{os.getpid()}"
+                build(unfinished, time.time_ns(), hours)
+                unfinished.rename(directory / name)
         figures = trio.run(measure, directory / "young", directory / "old")
     show("CPU time of queries on an old exchange", figures, arguments.json)
 

@@ -21,6 +21,7 @@ from storage.queries.sql_types import (
     Type,
     common_type,
     constant,
+    is_nanosecond_cast,
     result_bound,
     type_of,
 )
@@ -135,7 +136,7 @@ def cast(writer: Generator, node: exp.Cast) -> str:
     name = writer.sql(node.to).replace("TIMESTAMPTZ", "TIMESTAMP")
     if target in TEMPORAL and source.is_day:
         value = f"DATE(CAST(CASE WHEN {value} > 0 THEN CAST({value} AS BIGINT) END AS TEXT), '%Y%m%d')"
-    elif target in TEMPORAL and source.unit_ns == 1:
+    elif target in TEMPORAL and source.unit_ns == 1 and not is_nanosecond_cast(node):
         value = _instant(value)
     elif target in MOMENTS and _is_day_as_text(node.this):
         value = f"DATE(NULLIF({value}, '0'), '%Y%m%d')"

@@ -41,7 +41,7 @@ _NUMBER: Final = re.compile(r"-?[0-9]{1,19}(\.[0-9]{1,18})?")
 _TRUTH: Final = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
 _SECONDS: Final = {"SECOND": 1, "MINUTE": 60, "HOUR": 3_600, "DAY": 86_400, "WEEK": 604_800}
 _WHOLE_DAYS: Final = re.compile(r"(\s*[0-9]+\s*(d|day|w|week|mo|mon|month|quarter|y|year)s?,?)+\s*", re.IGNORECASE)
-_PRECISION_NS: Final = {"3": 10**6, "6": 10**3}
+_PRECISION_NS: Final = {"3": 10**6, "6": 10**3, "9": 1}
 _A_TIME: Final = "write a day like '2026-12-21' or a time like '2026-12-21 09:30:00'"
 
 
@@ -298,7 +298,10 @@ def _check_cast(node: exp.Cast, names: NameResolver) -> None:
         raise refusal(node, "a number has no unit; multiply it by an interval such as INTERVAL '1 second'")
     elif source.base in NUMBERS and target.base in TEMPORAL:
         if source.unit_ns == _polars_unit_ns(node):
-            names.add_note("a cast of a divided time counts in UTC; CAST(timestamp AS TIMESTAMP) gives Shanghai time")
+            names.add_note(
+                "a cast to TIMESTAMP(9) or of a divided time counts in UTC; "
+                "CAST(timestamp AS TIMESTAMP) gives Shanghai time"
+            )
         else:
             _require_stored_moment(node.this)
     elif source.base in (Base.DATE, Base.TIMESTAMP) and target.base in NUMBERS:

@@ -261,7 +261,9 @@ def _cast(node: exp.Cast) -> Type:
     if isinstance(node.this, exp.IntDiv):  # sqlglot wraps DIV() in a cast, which does not reach polars
         return source
     target = CASTS.get(_CAST_SYNONYMS.get(node.to.this, node.to.this), UNKNOWN)
-    if target.base is Base.TIMESTAMP and (source.unit_ns == 1 or source.base is Base.INSTANT):
+    if target.base is Base.TIMESTAMP and (
+        (source.unit_ns == 1 and not is_nanosecond_cast(node)) or source.base is Base.INSTANT
+    ):
         return Type(Base.INSTANT)
     if target.base is Base.INTEGER and source.base is Base.INSTANT:
         return _STORED[Kind.TIME]
@@ -354,3 +356,8 @@ def _unit_ns(node: exp.Binary, left: Fraction | int, right: Fraction | int) -> F
     if not factor:
         return 0
     return (left or right) / factor if isinstance(node, exp.Mul) else left * factor
+
+
+def is_nanosecond_cast(node: exp.Cast) -> bool:
+    """Return whether this is a cast to TIMESTAMP(9). It gives UTC, to which users' queries add eight hours."""
+    return node.to.is_type("timestamp") and [part.name for part in node.to.expressions] == ["9"]

@@ -50,6 +50,7 @@ async def check_index(node: Running, main: str) -> None:
 async def failed_routes(node: Running, values: dict[str, object]) -> dict[str, str]:
     """Request each GET route whose required parameters are among `values`."""
     failed = {}
+    served = 0
     headers = {"Authorization": f"Bearer {node.admin.token}"}
     async with httpx.AsyncClient(base_url=node.url, headers=headers, timeout=120, trust_env=False) as http:
         for path, methods in (await http.get("/openapi.json")).json()["paths"].items():
@@ -58,8 +59,10 @@ async def failed_routes(node: Running, values: dict[str, object]) -> dict[str, s
                 continue
             query = {one["name"]: values[one["name"]] for one in required if one["in"] == "query"}
             response = await http.get(path.format(**values), params=query)
+            served += response.is_success
             if response.status_code >= 500 or "MiB" in response.text[:500] or "narrow" in response.text[:500]:
                 failed[path] = response.text
+    assert served >= 60
     return failed
 
 

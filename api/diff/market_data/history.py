@@ -14,9 +14,8 @@ from api.diff.market_data.continuous import Continuous, Source
 from api.limits import request_cost
 from api.limits.chunking import render_in_chunks
 from api.queries.history_pages import rows_of
-from node.exchange.trading_day.calendar import day_number
 from node.exchange.types import MONEY_SCALE
-from node.market.candles import CLOCK_PERIODS, DAY, Bar
+from node.market.candles import CLOCK_PERIODS, DAY, SECOND_NS, Bar
 
 IDS_PER_DAY: Final = 10**7  # more than a series has rows in a day
 _BAR_COLUMNS: Final = "begun, newest, open, high, low, close, volume, open_interest"
@@ -57,7 +56,7 @@ async def read_part(backend: Backend, source: Source, sql: str, **request: Any) 
     """Read a part of a series. The keywords are those of `storage.queries.series.SeriesRequest`. Raises ApiError."""
     charted = source.main if isinstance(source, Continuous) else source
     answer = await backend.do(MarketRows(sql, request_cost.payer(), charted, request))
-    pruned_days = sum(day_number(last) for _, last in answer.pruned.values() if last)
+    pruned_days = sum(midnight(last) // (DAY * SECOND_NS) for _, last in answer.pruned.values())
     return Part(await rows_of(answer), answer.total, pruned_days * IDS_PER_DAY)
 
 
@@ -98,13 +97,17 @@ async def count_until(backend: Backend, source: Source, windows: BarWindows, mom
 async def _read_bars(backend: Backend, source: Source, windows: BarWindows, **request: Any) -> Part:
     if windows.seconds > DAY:
         request["merge_sql"] = (
-            f"SELECT MIN(begun) AS begun, {_UNBUSTED_PARTS} "
+            f"SELECT MIN(begun) AS begun, {_UNBUSTED_PARTS if _has_busts(backend, source) else _PARTS} "
             f"FROM (SELECT *, newest AS place, {_window(windows, 'begun')} AS bar FROM days) AS parts GROUP BY bar"
         )
     if isinstance(source, Continuous) and source.is_index:
         request["index"] = index.definition(backend, source)
     sql = f"{_bars(backend, source, windows)} SELECT {_BAR_COLUMNS} FROM bars"
     return await read_part(backend, source, sql, order=["begun"], **request)
+
+
+def _has_busts(backend: Backend, source: Source) -> bool:
+    return bool(backend.ask(BustVersion())) and not (isinstance(source, Continuous) and source.is_index)
 
 
 def _window(windows: BarWindows, time: str) -> str:
@@ -120,7 +123,7 @@ def _bars(backend: Backend, source: Source, windows: BarWindows) -> str:
             f"open_interest FROM {klines})"
         )
     columns = _PARTS
-    busted = backend.ask(BustVersion()) and not (isinstance(source, Continuous) and source.is_index)
+    busted = _has_busts(backend, source)
     if busted:  # never, on most exchanges
         columns = _UNBUSTED_PARTS
     if windows.base != TRADES:

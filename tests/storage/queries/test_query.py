@@ -423,3 +423,16 @@ def test_the_error_for_an_unknown_column_lists_every_column(table: str) -> None:
     with pytest.raises(BadQuery) as refused:
         ask(view(), {"query_type": {"Sql": {"query": f"SELECT nope FROM {table}"}}})
     assert [name for name in history.BY_NAME[table].names if f'"{name}"' not in str(refused.value)] == []
+
+
+@pytest.mark.parametrize(
+    "shanghai",
+    [
+        "CAST(timestamp AS TIMESTAMP)",
+        "CAST(timestamp AS TIMESTAMP(9)) + INTERVAL '8 hours'",
+        "CAST(timestamp + 28800000000000 AS TIMESTAMP(9))",
+    ],
+)
+def test_a_query_that_adds_eight_hours_itself_keeps_its_answer(shanghai: str) -> None:
+    text = f"SELECT EXTRACT(HOUR FROM {shanghai}) AS hour FROM trades"
+    assert ask(view(trade(0, "a", 1, 1)), {"query_type": {"Sql": {"query": text}}}) == [{"hour": 8}]
