@@ -456,6 +456,7 @@ class Node:
             hub.market.subscribed,
             config.standing_months,
             partial(first_bar_ns, self.context, candles),
+            partial(demo_lock.is_kept, config.data_dir),
         )
         self.replica.before_proposal = self._supervisor.guard("generator", self._generator.before_proposal)
         self._role_changed = trio.Event()

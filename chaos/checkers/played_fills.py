@@ -48,6 +48,7 @@ class _Source:
 
     prices: list[int]
     is_certain: bool = True  # otherwise `prices` also has those of snapshots that the instrument may have ignored
+    went_on: bool = False  # after the previous entry; snapshots can also come without a known source
     snapshot: PlaySnapshot | None = None  # if it was played in continuous trading
     new_quotes: dict[int, list[tuple[int, int]]] = field(default_factory=dict)  # of which nobody had taken a lot
     taken: dict[int, int] = field(default_factory=lambda: {1: 0, -1: 0})  # from the market, since that snapshot
@@ -66,6 +67,8 @@ class PlayedFills:
         self._limits: dict[str, Range] = {}  # before the current entry
         self._terms: dict[str, Terms] = {}  # likewise
         self._passed: dict[str, list[int]] = {}  # the prices from which the current command's snapshots have moved
+        # The sources that the current entry has ended, with their prices and the orders that it has not cancelled.
+        self._ended: list[tuple[str, list[int], dict[int, tuple[int, int]]]] = []
         self._knows_phases = False  # no later command of the entry can have changed one
         self._result: Sequence[events.Event] = ()
 
@@ -110,6 +113,8 @@ class PlayedFills:
                 orders[event.order_id] = orders[event.order_id][0], event.price_ticks
             case events.OrderCancelled():
                 self._orders[event.instrument_id].pop(event.order_id, None)
+                for _, _, remaining in self._ended:
+                    remaining.pop(event.order_id, None)
             case events.TradeExecuted():
                 return self._check_trade(event, machine)
             case events.MarketOrdersCleared():
@@ -135,8 +140,17 @@ class PlayedFills:
 
     def _forget_ended(self, names: list[str]) -> None:
         for name in names:
-            if not self._goes_on(name):
-                self._sources.pop(name, None)
+            source = None if self._goes_on(name) else self._sources.pop(name, None)
+            if source is not None and source.went_on:
+                self._ended.append((name, source.prices, dict(self._orders[name])))
+
+    def _check_ended(self, machine: Machine) -> Iterator[str]:
+        """Yield a text for each order beyond the bound that its source's end has not cancelled."""
+        for name, prices, orders in self._ended:
+            edges = (*bound_of(prices, self._limits[name]), *bound_of(prices, limits_of(machine.instruments[name])))
+            for direction, limit in orders.values():
+                if all(direction * limit > direction * edge for edge in edges):
+                    yield f"in {name}, an order at {limit} was released when its source ended"
 
     def _check_trade(self, trade: events.TradeExecuted, machine: Machine) -> str:
         name, accounts = trade.instrument_id, (trade.buy_account_id, trade.sell_account_id)
@@ -160,14 +174,16 @@ class PlayedFills:
         return f"{name} traded at {trade.price_ticks}, outside its bound of {min(edges)} to {max(edges)}"
 
     def end_entry(self, machine: Machine) -> list[str]:
-        """Return a text for each order that waits although it could trade."""
-        wrong: list[str] = []
+        """Return a text for each order that waits although it could trade, or that has outlived its bound."""
+        wrong = list(self._check_ended(machine))
+        self._ended.clear()
         for name, source in self._sources.items():
             instrument = machine.instruments[name]
             if self._limits.get(name) != limits_of(instrument):
                 source.new_quotes = {}
             self._limits[name] = limits_of(instrument)
             self._terms[name] = instrument.terms
+            source.went_on = self._goes_on(name)
             if instrument.phase == Phase.CONTINUOUS and source.is_certain:
                 wrong += self._check_waiting(name, source)
         return wrong

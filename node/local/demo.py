@@ -36,6 +36,7 @@ from qaexchange import (
     Conflict,
     Direction,
     Instrument,
+    Level,
     NewOrder,
     NotFound,
     Offset,
@@ -59,6 +60,7 @@ LOTS_HELD_MAX: Final = 4  # closable lots per instrument and side, above which a
 LOTS_PER_ORDER_MAX: Final = 3
 TICKS_AROUND: Final = 6  # maximum distance of a quote from the trader's fair price
 TICKS_OF_DRIFT: Final = 40  # maximum distance of the fair price from the reference price
+TICKS_FAR: Final = 100  # traders neither take nor join a quote that is further from the last price
 LOG_IN_S: Final = 60.0  # all traders hash their passwords at once, which is slow on a busy machine
 LATENCIES_KEPT: Final = 2_048
 RATE_WINDOW_S: Final = 10.0
@@ -233,6 +235,13 @@ class _Market:
     drift: int = 0  # offset of the trader's fair price from the reference price, in ticks
     live: dict[str, None] = field(default_factory=dict)  # ids of its live orders, oldest first
     held: Position | None = None
+
+    def near(self, level: Level | None) -> Level | None:
+        """Return a level of the book, unless it is far from the last price."""
+        last_price = self.book.last_price or self.reference
+        if level is None or abs(level.price - last_price) > TICKS_FAR * self.instrument.price_tick:
+            return None
+        return level
 
 
 class _Trader:
@@ -426,8 +435,8 @@ class _Trader:
             closable, closing = long if side == "SELL" else short
             if closable > LOTS_HELD_MAX or (closable and rng.random() < CLOSE_SHARE):
                 lots, offset = min(lots, closable), closing
-        book = market.book
-        own, other = (book.best_bid, book.best_ask) if side == "BUY" else (book.best_ask, book.best_bid)
+        bid, ask = market.near(market.book.best_bid), market.near(market.book.best_ask)
+        own, other = (bid, ask) if side == "BUY" else (ask, bid)
         if market.instrument.simulated and (best := own or other) is not None:
             if other is not None and rng.random() < GENERATED_TAKE_SHARE:
                 return self._order(market, side, offset, other.price, 1, "IOC")

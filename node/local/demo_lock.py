@@ -15,6 +15,7 @@ from node.runtime import entropy
 from storage import system
 
 FILE: Final = "demo.lock"
+KEEP_FILE: Final = "demo-keep.lock"
 RUN_BYTES: Final = 8
 
 
@@ -23,6 +24,19 @@ def hold(data_dir: Path) -> Iterator[None]:
     """Hold the lock file that tells the local nodes to run the simulated market, until the `with` block ends."""
     with hold_file(data_dir / FILE, entropy.random_bytes(RUN_BYTES).hex()):
         yield
+
+
+@contextmanager
+def keep(data_dir: Path) -> Iterator[None]:
+    """Tell the local nodes not to stop a running simulated market, so that it keeps its price bound while `up` starts
+    and stops them.
+    """
+    with hold_file(data_dir / KEEP_FILE, "yes"):
+        yield
+
+
+def is_kept(data_dir: Path) -> bool:
+    return bool(read_held(data_dir / KEEP_FILE))
 
 
 @contextmanager

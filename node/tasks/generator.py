@@ -115,6 +115,7 @@ class MarketGenerator:
         subscribed: Callable[[], Collection[str]] = tuple,
         standing_counts: StandingCounts | None = None,
         first_bar_ns: Callable[[str], Awaitable[int | None]] | None = None,
+        is_kept: Callable[[], bool] = bool,
     ) -> None:
         """Create the task that runs the simulated market.
 
@@ -124,6 +125,7 @@ class MarketGenerator:
         * `subscribed` returns the ids of the instruments whose market data has subscribers.
         * `standing_counts` is described at `node.generator.months.Listing`.
         * `first_bar_ns` returns the start of a contract's first real bar, or raises ApiError.
+        * `is_kept` returns True while `qaexchange up` wants a running simulation to go on, as during its start.
         """
         self._replica = replica
         self._machine = machine
@@ -134,6 +136,7 @@ class MarketGenerator:
         self._subscribed = subscribed
         self._standing_counts = standing_counts
         self._first_bar_ns = first_bar_ns
+        self._is_kept = is_kept
         self._market: GeneratedMarket | None = None
         self._read: dict[str, float] = {}  # until when each instrument counts as followed, on trio's clock
         self._applied = trio.Event()  # set and replaced whenever snapshots have an outcome
@@ -327,7 +330,7 @@ class MarketGenerator:
                 self._overruled = run
             else:
                 await self._submit([SetGenerator(True, self._demo.seed, self._demo.history_days, run)])
-        elif settings.running and not run:
+        elif settings.running and not run and not (self._machine.rules.bounds_prices and self._is_kept()):
             await self._submit([SetGenerator(False)])
 
     def _withdrawals(self) -> list[PlaySnapshot]:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from chaos.checkers.book import Book
 from chaos.checkers.reopening import Reopening
-from node.exchange.commands import CancelAll
+from node.exchange.commands import CancelAll, SetLive
 from node.exchange.events import OrderCancelled
 from node.exchange.levels.rules import ELEVEN, NEWEST, TEN
 from tests.chaos.test_feature_checkers import against_the_market, problems, trades_with
@@ -79,6 +79,15 @@ def test_the_checker_finds_an_order_that_keeps_waiting():
     assert problems(Reopening(), market) == []
     found = " ".join(problems(Reopening(), market, hide_cancel))
     assert "although the market has quoted" in found and "although the bound is" in found
+
+
+@pytest.mark.parametrize("level", [ELEVEN.level, NEWEST.level])
+def test_the_checker_finds_an_order_that_outlives_its_bound(level):
+    market = Thin(BUY, level=level)
+    market.take(market.ada, 5)
+    market.do(SetLive([market.cu.instrument_id], False))
+    found = " ".join(problems(Reopening(every_level=True), market))
+    assert ("was released" in found) == (level == ELEVEN.level)
 
 
 def test_the_checker_finds_a_wrong_price_in_continuous_trading():

@@ -83,7 +83,12 @@ def run(
         for node in config.nodes:
             certificates.load(config, node.name)
             api_tls.load(config, node.name)
-        return trio.run(_run, config, console, screen, demo, seconds)
+        with demo_lock.keep(config.data_dir) if _wants_demo(config, demo) and seconds != 0 else nullcontext():
+            return trio.run(_run, config, console, screen, demo, seconds)
+
+
+def _wants_demo(config: ClusterConfig, demo: bool) -> bool:
+    return demo and config.demo.traders > 0 and not opening.is_requested(config)
 
 
 @contextmanager
@@ -243,8 +248,7 @@ async def _trade_and_show(
                 say(console, f"Open {screen.address} in a browser: it always reaches the leader.")
             ctp_port = await nursery.start(partial(ctp_front.run, cluster.config, host))
             say(console, f"CTP programs: the front is tcp://{urlsplit(screen.address).hostname}:{ctp_port}.")
-            wanted = demo and cluster.config.demo.traders > 0 and not opening.is_requested(cluster.config)
-            wanted = wanted and await _may_simulate(poller, console)
+            wanted = _wants_demo(cluster.config, demo) and await _may_simulate(poller, console)
             generated = wanted and seconds != 0 and await _start_market(cluster.config, poller, console, nursery)
             can_log_in = cluster.config.api.second_factor is not SecondFactor.EVERYBODY  # demo traders have no 2FA
             if opening.is_requested(cluster.config):

@@ -47,7 +47,7 @@ class Closing(NamedTuple):
 class Holding:
     """A long or short position in one instrument that a forced liquidation can close now."""
 
-    __slots__ = ("closing_ticks", "instrument", "lots", "opposite_ticks", "side")
+    __slots__ = ("closing_ticks", "in_contest", "instrument", "lots", "opposite_ticks", "side")
 
     def __init__(self, instrument: Instrument, side: PositionSide, own: Counter[Level] | None = None) -> None:
         """`own` counts the liquidation's resting orders per price level. They are not counterparties."""
@@ -60,6 +60,7 @@ class Holding:
         price = 0 if best is None else side.direction * min(best.key, opposite.edge_key)
         self.opposite_ticks = price if instrument.book.allows(price) else 0  # 0: there is no counterparty
         self.closing_ticks = 0  # the price at which an entrant's copy of the market takes any number of lots
+        self.in_contest = False  # an entrant does not compete with other users for the market's lots
 
     def after(self, lots: int) -> tuple[int, int]:
         """Return the margin that this position side would need, and the change in the account's balance, if `lots` were
@@ -289,6 +290,7 @@ def _groups(account: Account, paused: Collection[Instrument]) -> tuple[list[Grou
             if group is None:
                 group = groups[key] = Group(totals)
             holding = Holding(instrument, side, own)
+            holding.in_contest = account.entrant is not None
             if private_orders.applies(account, instrument):
                 holding.opposite_ticks = private_orders.best_ticks(account, instrument, -side.direction, True)
                 holding.closing_ticks = private_orders.closing_ticks(instrument, -side.direction)
@@ -330,6 +332,12 @@ def _needed(parameters: RiskParameters, account: Account, groups: list[Group]) -
     return needed, True
 
 
+def _has_queue(instrument: Instrument, direction: int, limit_ticks: int) -> bool:
+    """Return True if orders of this direction wait beyond the price bound, or at the day's limit."""
+    side = instrument.book.side(direction)
+    return bool(side.keys) and (side.keys[-1] > side.edge_key or side.keys[-1] == direction * limit_ticks)
+
+
 def _orders(holding: Holding, lots: int, towards_limit_ticks: int) -> list[Closing]:
     """Return the orders that close `lots` of a long or short position. Today's lots get a separate CLOSETODAY order on
     exchanges that require one.
@@ -342,6 +350,8 @@ def _orders(holding: Holding, lots: int, towards_limit_ticks: int) -> list[Closi
     if played is not None and played.mark_ticks and not holding.opposite_ticks:
         # The returning market would fill the order at any worse price.
         price = played.mark_ticks if played.bid_ticks or played.ask_ticks else instrument.mark_ticks
+        if played.high_ticks and not holding.in_contest and _has_queue(instrument, direction, limit):
+            price = limit  # for its rank; the bound keeps its fills near the market
     price = max(instrument.lower_limit_ticks, min(price, instrument.upper_limit_ticks))
     reach = instrument.reach(direction)
     price = min(price, reach) if direction > 0 else max(price, reach)

@@ -75,6 +75,8 @@ def set_generator(state: State, command: SetGenerator, raw: bytes, events: list[
     if command.running:
         state.market.has_real_prices = False
         generator.seed, generator.history_days = command.seed, command.history_days
+        if state.rules.bounds_prices and command.demo_run not in ("", generator.demo_run):
+            generator.scenarios.clear()  # a restart of `up` ends them, although the generator has not stopped
         generator.demo_run = command.demo_run or generator.demo_run
     else:
         generator.scenarios.clear()

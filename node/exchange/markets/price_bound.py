@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from node.exchange.codes import AUCTION_MATCH, AUCTION_NO_CANCEL, AUCTION_ORDER, CONTINUOUS
+from node.exchange.codes import AUCTION_MATCH, AUCTION_NO_CANCEL, AUCTION_ORDER, CONTINUOUS, OUTSIDE_LIMITS
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import Event, MarketOrdersCleared
 from node.exchange.execution import auction
@@ -26,11 +26,24 @@ def follow_limits(state: State, instrument: Instrument, events: list[Event]) -> 
 
 
 def lift_ended(state: State, instruments: Iterable[Instrument], events: list[Event]) -> None:
-    """Remove the bound of each of these instruments whose source has ended."""
+    """Remove the bound of each of these instruments whose source has ended, and cancel the orders it held back."""
     most = state.rules.order_matches_max
     for instrument in instruments:
         if instrument.played is not None and instrument.played.high_ticks and not goes_on(state, instrument):
+            _cancel_beyond(state, instrument, events)
             most = _move(state, instrument, 0, 0, most, events)
+
+
+def _cancel_beyond(state: State, instrument: Instrument, events: list[Event]) -> None:
+    """Cancel the users' buys above the bound and their sells below it."""
+    for side in (instrument.book.bids, instrument.book.asks):
+        if not side.keys or side.keys[-1] <= side.edge_key:
+            continue
+        for order in list(side.orders()):
+            if order.order_id > 0 and side.direction * order.price_ticks > side.edge_key:
+                state.matcher.cancel(order, OUTSIDE_LIMITS, state.time_ns, events)
+                if order.account.liquidating:  # an order at a price limit has no retry time
+                    state.liquidations.agenda.set(order.account.account_id, state.time_ns)
 
 
 def _move(state: State, instrument: Instrument, low_ticks: int, high_ticks: int, most: int, events: list[Event]) -> int:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 import stat
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -39,6 +40,15 @@ def test_an_unreadable_secret_names_its_file(tmp_path, content):
     path.write_bytes(content)
     with pytest.raises(SecretsError, match=str(path)):
         demo_secret(path)
+
+
+@pytest.mark.parametrize("simulated", [True, False])
+def test_traders_ignore_far_orders_that_a_stopped_market_leaves_behind(simulated):
+    terms = SimpleNamespace(instrument_id=CU, simulated=simulated, price_tick=1, lower_limit=6_300, upper_limit=7_700)
+    bid, ask = SimpleNamespace(price=6_300), SimpleNamespace(price=7_700)
+    market = demo._Market(terms, 7_000, SimpleNamespace(best_bid=bid, best_ask=ask, last_price=7_000))
+    trader = demo._Trader([], "demo1", "", 1.0, DemoStats(), random.Random(1), None)
+    assert all(6_900 < trader._decide(market).price < 7_100 for _ in range(200))
 
 
 def test_statistics_are_bounded_and_report_rate_and_latency():

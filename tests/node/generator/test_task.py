@@ -430,6 +430,24 @@ def test_up_draws_a_seed_unless_the_file_has_one(line: str, classroom: bool, kep
     assert len(seeds) == 2 if kept is None else seeds == {kept}
 
 
+async def test_a_restart_of_up_keeps_the_price_bound(tmp_path: Any) -> None:
+    exchange = Exchange(level=12)
+    exchange.task._is_kept = lambda: demo_lock.is_kept(tmp_path)
+    book = exchange.machine.instruments[NEAR].book
+    with demo_lock.keep(tmp_path):
+        exchange.run = "first"
+        await exchange.play(1)
+        exchange.do(SetScenario("", VOLATILITY, SCALE, 60))
+        for run in ("", "second"):
+            exchange.run = run
+            await exchange.play(1)
+            assert not book.allows(7_500)
+    assert not exchange.machine.generator.scenarios
+    exchange.run = ""
+    await exchange.play(1)
+    assert book.allows(7_500)
+
+
 def test_the_demo_lock_names_each_run_while_it_is_held(tmp_path: Any) -> None:
     assert demo_lock.current_run(tmp_path) == ""
     runs = set()

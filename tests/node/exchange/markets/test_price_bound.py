@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from node.exchange import commands
-from node.exchange.events import MarketOrdersCleared, OrderCancelled
+from node.exchange.events import OrderCancelled
 from node.exchange.levels.rules import ELEVEN, NEWEST
 from node.exchange.machine import Machine
 from node.exchange.markets.snapshot_orders import next_number
@@ -172,9 +172,50 @@ def test_a_pause_keeps_the_bound_and_the_sources_end_lifts_it(side, source, end)
     market.play([])
     market.settle()
     assert not market.offer(market.bob, 1, 300)
+    market.take(market.ada, 1, 10)
     events = market.do(end)
-    assert market.filled(events) == [(300, 1)]
-    assert market.shown() == [(LIMIT, 2)] and of(MarketOrdersCleared, events)
+    assert not fills(events)
+    assert [event.reason for event in of(OrderCancelled, events)] == [CancelReason.OUTSIDE_LIMITS]
+    assert market.shown() == [(10, 1)]
+    assert market.take(market.ada, 1) == [(300, 1)]
+
+
+def test_a_restart_of_the_generator_trades_nothing_outside_the_bound(side):
+    market = Thin(side, "generated")
+    market.offer(market.bob, 1, 300)
+    market.take(market.ada, 9)
+    events = market.do(commands.SetGenerator(False))
+    events += market.do(commands.SetGenerator(True, demo_run="next"))
+    assert not fills(events)
+    assert market.cu.last_ticks == market.ticks(0)
+
+
+def liquidate_behind_a_large_order(market):
+    market.take(market.bob, 5, -1)
+    market.offer(market.ada, 5, -1)
+    market.take(market.bob, 20)
+    market.do(commands.ForceLiquidate(market.ada, "test"))
+    market.let_pass(3)
+
+
+def test_a_liquidation_takes_its_turn_among_orders_beyond_the_bound(market):
+    liquidate_behind_a_large_order(market)
+    market.take(market.bob, 30)
+    for _ in range(market.machine.risk.liquidation_retries_max + 2):
+        market.let_pass(3)
+    assert market.play([(1, 21)]) == [(1, 18), (1, 3)]
+    market.let_pass(3)
+    assert market.play([(2, 2)]) == [(2, 2)]
+    assert market.waiting(market.bob) == [30]
+    market.let_pass()
+    assert not market.machine.accounts[market.ada].liquidating
+
+
+def test_a_liquidation_returns_to_the_last_price_when_the_source_ends(market):
+    liquidate_behind_a_large_order(market)
+    market.do(commands.SetLive([CU], False))
+    market.let_pass(3)
+    assert market.shown() == [(0, 5)]
 
 
 def test_the_bound_stays_within_changed_limits(market):
