@@ -355,8 +355,9 @@ class TableReader:
         first, last = bisect_left(self._lasts, start), min(bisect_left(self._lasts, end), len(self._lasts) - 1)
         return self.info.raw_bytes * max(0, last + 1 - first) // len(self._lasts)
 
-    def cuts(self, blocks: int) -> list[bytes]:
-        """Return the keys that divide the table into pieces of so many blocks."""
+    def cuts(self, piece_bytes: int) -> list[bytes]:
+        """Return the keys that divide the table into pieces of about so many uncompressed bytes."""
+        blocks = max(1, piece_bytes * len(self._lasts) // max(1, self.info.raw_bytes))
         return [last + b"\0" for last in self._lasts[blocks - 1 : -1 : blocks]]
 
     def rows(self, number: int) -> Rows:

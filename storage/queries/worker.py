@@ -37,7 +37,7 @@ from storage.schema import DAY_BYTES
 
 OPEN_TABLES: Final = 64
 BLOCK_CACHE_BYTES: Final = 1024 * 1024  # small: a scan reads each block once, and frames are cached instead
-SEGMENT_BLOCKS: Final = 256  # about 2 MB of rows, which are decoded and cached together
+SEGMENT_BYTES: Final = 2 * 1024 * 1024  # of stored rows that are decoded and cached together
 ROWS_PER_PIECE: Final = 512
 PIECE_BYTES_MAX: Final = 4 * 1024 * 1024  # keys and values sent to a peer in one response
 PIECE_ROWS_SEEN_MAX: Final = 1_000_000  # rows scanned per response, however few match: about two seconds
@@ -59,7 +59,7 @@ class TableRows:
         return chain.from_iterable(self._tables.reader(self._info).scan(start, end))
 
     def cuts(self) -> Sequence[bytes]:
-        return self._tables.reader(self._info).cuts(SEGMENT_BLOCKS)
+        return self._tables.reader(self._info).cuts(SEGMENT_BYTES)
 
     def size(self, start: bytes, end: bytes) -> int:
         if start > self._info.max_key or end <= self._info.min_key:

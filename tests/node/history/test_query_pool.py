@@ -113,15 +113,17 @@ async def test_a_query_over_the_memory_limit_is_killed_and_the_next_one_succeeds
         assert await built.count() == (40_000, 4_000)
 
 
-async def test_a_query_estimated_over_the_memory_limit_is_not_started(tmp_path: Path) -> None:
+async def test_a_query_estimated_over_the_memory_limit_is_refused_early(tmp_path: Path) -> None:
     async with site(tmp_path, memory_bytes=300 * 1024 * 1024) as built:
-        for index in range(1, 101):
+        for index in range(1, 251):
             row = ANNOUNCEMENTS.encode((DAY, index, 0, index, index, 0, "long", "x" * 1_000_000, 0, 0, "U1", None))
             built.history.lsm.apply(index, [(ANNOUNCEMENTS.prefix(DAY) + keys.tail(index, 0), row)])
         built.history.lsm.flush()
         with pytest.raises(QueryRefused, match=r"need about \d+ MiB, and the limit is \d+ MiB") as refused:
-            await built.queries.ask(sql("SELECT COUNT(*) AS n FROM announcements"), ALL)
+            await built.queries.ask(sql("SELECT MAX(content) FROM announcements"), ALL)
         assert refused.value.kind == "too_much"
+        counted = await built.queries.ask(sql("SELECT COUNT(*) AS n FROM announcements"), ALL)
+        assert b"".join(counted.body) == b"[[250]]"
 
 
 async def test_concurrent_queries_are_limited(tmp_path: Path) -> None:
