@@ -16,6 +16,7 @@ from api.queries.history_pages import run_select, run_series
 
 SCOPE: Final[Scope] = dict.fromkeys(("klines", "trades", "books", "settlements", "market_corrections"))
 TIMEOUT_S: Final = 25.0  # slightly less than a client waits for its first snapshot
+CHART_TIMEOUT_S: Final = 300.0  # after a reconnect, TqSdk waits for ever for a chart that was refused
 RETRY_S: Final = 0.2
 
 
@@ -26,6 +27,7 @@ async def rows(
     history. Raises ApiError.
     """
     end = trio.current_time() + TIMEOUT_S
+    last_try = end if series is None else trio.current_time() + CHART_TIMEOUT_S
     while charted and not await context.prepare_chart(charted) and trio.current_time() < end:  # noqa: ASYNC110
         await trio.sleep(RETRY_S)
     while True:
@@ -36,7 +38,7 @@ async def rows(
                     return await run_series(context, {"sql": sql, **series}, SCOPE, whose)
                 return await run_select(context, sql, SCOPE, whose)
             except ApiError as error:
-                if error.body.retry != "after_ms" or late:
+                if error.body.retry != "after_ms" or trio.current_time() >= last_try:
                     raise
         await trio.sleep(RETRY_S)
 

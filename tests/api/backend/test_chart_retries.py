@@ -1,0 +1,22 @@
+"""A chart waits for a busy history, because TqSdk never asks for it again."""
+
+from unittest import mock
+
+import pytest
+import trio
+
+from api.backend import history
+from api.errors import SERVICE_UNAVAILABLE, ApiError
+
+
+async def test_a_chart_is_retried_for_five_minutes(autojump_clock, monkeypatch):
+    async def run_series(context, request, scope, whose):
+        if trio.current_time() < request["busy_until"]:
+            raise ApiError(SERVICE_UNAVAILABLE, "busy", retry="after_ms")
+        return "rows"
+
+    monkeypatch.setattr(history, "run_series", run_series)
+    context = mock.Mock(history_gaps=list)
+    assert await history.rows(context, "", "ada", series={"busy_until": 120}) == "rows"
+    with pytest.raises(ApiError):
+        await history.rows(context, "", "ada", series={"busy_until": 1_000})
