@@ -151,7 +151,8 @@ def test_aggregates_are_computed_per_group(rows: list[Any], wanted: list[tuple[s
     }
     groups: dict[Any, list[dict[str, Any]]] = {}
     in_key_order = sorted(plain(rows), key=lambda row: (row["instrument_id"].encode(), row["log_index"]))
-    for row in plain(rows) if any(kind in ("First", "Last") for kind, _ in wanted) else in_key_order:
+    is_sorted = any(kind in ("First", "Last") for kind, _ in wanted) and "instrument_id" not in group_by
+    for row in plain(rows) if is_sorted else in_key_order:
         groups.setdefault(tuple(row[name] for name in group_by), []).append(row)
     answer = ask(view(*rows), request)
     if not rows:
