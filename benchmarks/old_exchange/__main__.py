@@ -28,7 +28,7 @@ from storage.archive import Archive, digest_of
 from storage.schema import is_import_part
 
 REPEATS: Final = 5
-SUM: Final = "SELECT instrument_id, SUM(volume) AS lots FROM trades WHERE trading_day <= {day} GROUP BY instrument_id"
+SUM: Final = "SELECT instrument_id, SUM(volume) AS lots FROM trades WHERE trading_day BETWEEN {} AND {} GROUP BY 1"
 SPREAD: Final = (
     "SELECT AVG(ask_prices[1] - bid_prices[1]) FROM books WHERE trading_day = {day} AND instrument_id = '{name}'"
 )
@@ -97,7 +97,7 @@ async def measure(young: Path, old: Path) -> list[Figure]:
         files = Archive(old / "data/n1/archive").files()
         trades = {day: file.path for day, file in files["trades"].items() if file and not is_import_part(day)}
         day = max(trades)
-        figures += await scan(node, "sum by contract", SUM.format(day=day), "trades", list(trades.values()))
+        figures += await scan(node, "sum by contract", SUM.format(min(trades), day), "trades", list(trades.values()))
         text = SPREAD.format(day=day, name=await copper(node))
         figures += await scan(node, "mean spread of a day", text, "books", [files["books"][day].path])
     return figures
