@@ -184,7 +184,7 @@ held = b"x" * {megabytes} * 2**20
 time.sleep({0.2 if survives else 60})
 """
     done = subprocess.run([sys.executable, "-c", code], input=b"", capture_output=True)
-    assert (done.stdout.strip(), done.stderr) == (b"confined", b"")
+    assert (done.stdout.strip(), done.stderr.strip()) == (b"confined", b"" if survives else b"MemoryError")
     assert (done.returncode == 0) is survives
 
 
