@@ -12,6 +12,8 @@ from tests.install.pythons import ENVIRON, ROOT, run
 
 # Wine 8 lacks CopyFile2, and its WMI takes a minute to fail. Python can do without both.
 REPAIRS = "import _winapi, sys; vars(_winapi).pop('CopyFile2', None); sys.modules['_wmi'] = None"
+# With random addresses, Linux sometimes puts the heap where Wine must map a page, and that process fails to start.
+WINE = ("setarch", "--addr-no-randomize", "wine")
 
 
 def windows_python():
@@ -19,6 +21,8 @@ def windows_python():
     folder = Path(os.environ.get("QAEXCHANGE_WINDOWS_PYTHON", ""))
     if not (shutil.which("wine") and shutil.which("ld") and (folder / "python.exe").exists()):
         raise NotHere("needs wine, ld and QAEXCHANGE_WINDOWS_PYTHON; see .ci/wine")
+    if subprocess.run((*WINE, "--version"), capture_output=True, check=False).returncode:
+        raise NotHere("needs to turn off address randomisation, which some containers forbid")
     return folder.absolute()
 
 
@@ -45,8 +49,8 @@ class Windows:
         # Wine's services start now and stay. They would keep the pipe of a later command open.
         for command in (
             ("wineserver", "--persistent"),
-            ("wine", "wineboot", "--init"),
-            ("wine", "winecfg", "-v", "win10"),
+            (*WINE, "wineboot", "--init"),
+            (*WINE, "winecfg", "-v", "win10"),
         ):
             subprocess.run(command, env=self.environ, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=True)
         (self.drive / "python").symlink_to(self._python)
@@ -70,7 +74,7 @@ class Windows:
         directory = self.drive / folder
         directory.mkdir(parents=True, exist_ok=True)
         # Python under Wine starts only with pipes.
-        done = subprocess.run(("wine", *words), cwd=directory, env=self.environ, input=b"", capture_output=True)
+        done = subprocess.run((*WINE, *words), cwd=directory, env=self.environ, input=b"", capture_output=True)
         text = (done.stdout + done.stderr).decode(errors="replace")
         assert done.returncode == 0, text[-20_000:]
         return text
