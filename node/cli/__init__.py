@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import gc
 import os
+import signal
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -37,6 +38,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     # Block httpx's optional CLI module, which would import click, pygments and rich.
     sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]
     make_streams_tolerant()
+    if arguments is None and words[:1] in (["backup"], ["restore"]):
+        signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that they delete their unfinished files
     try:
         return _run(words)
     except SystemExit as leaving:
