@@ -8,7 +8,8 @@ been synced, read back and verified.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -16,6 +17,7 @@ import polars as pl
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from storage import row_counts
 from storage.archive import digest_of
 from storage.errors import DamagedHistory
 from storage.files import AppendFile
@@ -94,22 +96,32 @@ def _write(table: Table, frames: Iterable[pl.DataFrame], file: AppendFile) -> tu
     """Write history rows to a file in Parquet format. Return their count, their checksum, and their first and last log
     index.
     """
-    schema = to_frame(table, (), exact=True).to_arrow().schema
     count = checksum = 0
     indexes: list[int] = []
-    with pq.ParquetWriter(
-        pa.PythonFile(_Sink(file), mode="w"),
-        schema,
-        compression=COMPRESSION,
-        use_dictionary=True,
-        write_statistics=True,
-    ) as writer:
+    with open_writer(table, pa.PythonFile(_Sink(file), mode="w")) as write_rows:
         for frame in _row_groups(frames):
             count += frame.height
             checksum = (checksum + _checksum(frame)) % 2**64
             indexes += (frame["log_index"].min(), frame["log_index"].max())  # type: ignore[arg-type]
-            writer.write_table(frame.to_arrow(), row_group_size=GROUP_ROWS)
+            write_rows(frame)
     return count, checksum, min(indexes, default=0), max(indexes, default=0)
+
+
+@contextmanager
+def open_writer(table: Table, target: Path | pa.PythonFile) -> Iterator[Callable[[pl.DataFrame], None]]:
+    """Yield a function that appends rows to a new file. Nothing is synced or verified."""
+    schema = to_frame(table, (), exact=True).to_arrow().schema
+    counter = row_counts.Counter(table)
+    with pq.ParquetWriter(
+        target, schema, compression=COMPRESSION, use_dictionary=True, write_statistics=True
+    ) as writer:
+
+        def write_rows(frame: pl.DataFrame) -> None:
+            counter.add(frame)
+            writer.write_table(frame.to_arrow(), row_group_size=GROUP_ROWS)
+
+        yield write_rows
+        writer.add_key_value_metadata(counter.metadata())
 
 
 def _row_groups(frames: Iterable[pl.DataFrame]) -> Iterator[pl.DataFrame]:

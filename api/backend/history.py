@@ -31,7 +31,7 @@ async def rows(
     while charted and not await context.prepare_chart(charted) and trio.current_time() < end:  # noqa: ASYNC110
         await trio.sleep(RETRY_S)
     while True:
-        late = trio.current_time() >= end
+        late = trio.current_time() >= (last_try if context.history_fetching() else end)
         if not context.history_gaps() or late:
             try:
                 if series is not None:

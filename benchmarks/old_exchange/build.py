@@ -26,7 +26,6 @@ from typing import Final
 
 import bcrypt
 import polars as pl
-import pyarrow.parquet as pq
 
 from benchmarks.old_exchange import copies
 from benchmarks.old_exchange.simulation import STUDENTS, Simulation
@@ -43,7 +42,7 @@ from storage import parquet, times
 from storage.archive import Archive, Day, digest_of
 from storage.engine.lsm import Lsm
 from storage.history import BOOKS, FILLS, KLINES, ORDERS, QUOTES, TABLES, TRADES
-from storage.queries.decoding import decode_values, display_column, to_frame
+from storage.queries.decoding import decode_values, display_column
 from storage.schema import DAY_BYTES, Table
 
 PASSWORD: Final = "an old exchange"
@@ -148,11 +147,10 @@ class _Writer:
     def _archive_day(self, table: Table, day: int, frames: Iterable[pl.DataFrame]) -> None:
         """Write a file as `storage.parquet` does, without its verification."""
         path = self._archive.path(table.name, day)
-        schema = to_frame(table, (), exact=True).to_arrow().schema
         written = []
-        with pq.ParquetWriter(path, schema, compression=parquet.COMPRESSION) as writer:
+        with parquet.open_writer(table, path) as write_rows:
             for frame in frames:
-                writer.write_table(frame.to_arrow(), row_group_size=parquet.GROUP_ROWS)
+                write_rows(frame)
                 written.append(frame["log_index"])
         indexes = pl.concat(written)
         entry = Day(len(indexes), path.stat().st_size, digest_of(path), indexes.min(), indexes.max())

@@ -42,8 +42,7 @@ class Index(msgspec.Struct, frozen=True):
         months = [
             (name, previous[name]["open_interest"], round(previous[name]["settlement_price"] * SCALE)) for name in names
         ]
-        main = next((name for after, name in reversed(self.rolls) if day > after), self.rolls[0][1])
-        return Weights(tuple(months), main, self.tick_units)
+        return Weights(tuple(months), main_on(self.rolls, day), self.tick_units)
 
     def points(self, trades: pl.LazyFrame, weights: Weights) -> pl.LazyFrame:
         """Return one row like a trade for each log entry of a day that has trades. Each contract's must be in order."""
@@ -71,6 +70,11 @@ class Index(msgspec.Struct, frozen=True):
         if not self.running_totals:
             points = points.with_columns(_change("volume", 0), _change("turnover", 0))
         return points.with_columns(display_column(Column("price", Kind.PRICE)))
+
+
+def main_on(rolls: list[tuple[int, str]], day: int) -> str:
+    """Return a day's main contract. `rolls` has the main contract after each of some days."""
+    return next((name for after, name in reversed(rolls) if day > after), rolls[0][1])
 
 
 def _change(name: str, start: int) -> pl.Expr:

@@ -16,14 +16,27 @@ from typing import Final, NamedTuple
 import msgspec
 import polars as pl
 
+from storage import row_counts
+from storage.archive import File
 from storage.queries.dataframes import HistoryFrames, TableScan, tables_of
-from storage.queries.index_points import TRADE_COLUMNS, Index, Weights
+from storage.queries.index_points import TRADE_COLUMNS, Index, Weights, main_on
 from storage.queries.query import BadQuery, Scope, Statement
 from storage.queries.segments import ANY, DAY, EMPTY, Segment, Span, within
 from storage.schema import is_import_part
 
 CUMULATIVE: Final = "settlements"  # a day also sees this table's rows of all earlier days
 TURN_S: Final = 4.0  # a request that has counted for this long must be repeated, and then goes on from there
+
+
+class Stored(msgspec.Struct, frozen=True):
+    """The key of a series that has exactly the stored rows of one contract on each day."""
+
+    rolls: list[tuple[int, str]]  # the contract after each of these days
+    period: int | None = None
+
+    def name_on(self, day: int) -> str:
+        contract = main_on(self.rolls, day)
+        return row_counts.name_of(contract) if self.period is None else row_counts.name_of(contract, self.period)
 
 
 class SeriesRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -37,6 +50,9 @@ class SeriesRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     times_sql: str = ""  # if the rows are stored ones: selects only their `timestamp`, which is cheaper to read
     merge_sql: str = ""  # for rows of several days: computes them from the table `days`, which has the rows of `sql`
     index: Index | None = None  # if set, the table `trades` has the points of this index instead
+    stored: Stored | None = None  # if set, archived days are counted without running the SQL
+    today: int = 0
+    today_sql: str = ""  # replaces `sql` from `today` on, so that `sql` and its cached results outlast a settlement
 
 
 class Unfinished(Exception):
@@ -100,6 +116,7 @@ class _Days:
         self._progressed = False
         self._full = Statement(request.sql, history, scope)
         self._statement = Statement(request.times_sql, history, scope) if request.times_sql else self._full
+        self._today = Statement(request.today_sql, history, scope) if request.today_sql else self._statement
         self._results: dict[int, pl.DataFrame] = {}  # of the days that may still change
         self._segments: defaultdict[int, list[Segment]] = defaultdict(list)
         self._cumulative: pl.DataFrame | None = None
@@ -111,7 +128,7 @@ class _Days:
             for segment in (*history.segments(scan), *history.corrections(tables_of(scan.name)[0], scan)):
                 if is_import_part(segment.day):
                     imported.append((segment, self._imported_days(scan, segment)))
-                else:
+                elif request.index is None or segment.day <= request.index.today:  # later weights are unknown
                     self._segments[segment.day].append(segment)
         self.spans = _spans(sorted(self._segments), [span for _, span in imported if span != EMPTY])
         for day, span in self.spans.items():
@@ -144,11 +161,29 @@ class _Days:
         return self.result(day)[self._request.order[0]].search_sorted(before_ns, "left")
 
     def _summarize(self, day: int) -> _Summary:
+        count = self._archived_count(day)
+        if count is not None:
+            return _Summary(count.rows, Span(count.first_ns, count.last_ns))
         if self._progressed and time.monotonic() > self._deadline:
             raise Unfinished
         times = self.result(day)[self._request.order[0]]
         self._progressed |= day not in self._results
         return _Summary(len(times), Span(times[0], times[-1]) if len(times) else EMPTY)
+
+    def _archived_count(self, day: int) -> row_counts.Count | None:
+        stored = self._request.stored
+        if stored is None:
+            return None
+        table = self._full.scans[0].name
+        segments = [segment for segment in self._segments[day] if segment.table.name == table]  # busts remove no row
+        if len(segments) != 1 or segments[0].day != day:
+            return None
+        file = segments[0].id
+        counts = row_counts.read(file.path) if isinstance(file, File) else None
+        return None if counts is None else counts.get(stored.name_on(day), row_counts.Count())
+
+    def _statement_on(self, day: int) -> Statement:
+        return self._statement if day < self._request.today else self._today
 
     def rows(self, day: int, start: int, count: int) -> pl.DataFrame:
         result = self.result(day)
@@ -165,7 +200,7 @@ class _Days:
         key = (self._inputs(day), *[segment.id for segment in self._segments[day]])
         result = self._results.get(day) if None in key else cache.get(key)
         if result is None:
-            result = self._run(self._statement, day, ANY)
+            result = self._run(self._statement_on(day), day, ANY)
             if None in key:
                 self._results[day] = result
             else:
@@ -176,7 +211,7 @@ class _Days:
         """Identify all that a day's result depends on, other than its segments."""
         earlier = None if self._cumulative is None else self._until(day).hash_rows().sum()
         removals = frozenset(map(self._history.removals, self._segments[day]))
-        return sys.intern(self._statement.text), self.spans[day], earlier, removals, self._weights.get(day)
+        return sys.intern(self._statement_on(day).text), self.spans[day], earlier, removals, self._weights.get(day)
 
     def _until(self, day: int) -> pl.DataFrame:
         assert self._cumulative is not None

@@ -80,6 +80,11 @@ def main_of_day(source: Continuous) -> str:
     return f"CASE {cases} ELSE {text(first)} END" if later else text(first)
 
 
+def rolls_of(source: Source) -> list[tuple[int, str]]:
+    """Return the contracts whose rows `rows_of` selects, each with the day after which it takes over."""
+    return [(0, source)] if isinstance(source, str) else list(source.product.rolls)
+
+
 def rows_of(source: Source, table: str, condition: str = "") -> str:
     """Return the FROM and WHERE parts of an SQL query that selects the rows of one instrument or continuous series from
     a history table.

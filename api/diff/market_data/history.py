@@ -102,6 +102,13 @@ async def _read_bars(backend: Backend, source: Source, windows: BarWindows, **re
         )
     if isinstance(source, Continuous) and source.is_index:
         request["index"] = index.definition(backend, source)
+    if windows.base == windows.seconds:
+        request["stored"] = {"rolls": continuous.rolls_of(source), "period": windows.seconds}
+    if windows.base == TRADES:
+        today = backend.ask(DetailsOf(source if isinstance(source, str) else source.main))
+        start_ns = midnight(today.trading_day) if windows.of_days else today.opening_ns
+        request["today"] = today.trading_day
+        request["today_sql"] = f"{_bars(backend, source, windows, str(start_ns))} SELECT {_BAR_COLUMNS} FROM bars"
     sql = f"{_bars(backend, source, windows)} SELECT {_BAR_COLUMNS} FROM bars"
     return await read_part(backend, source, sql, order=["begun"], **request)
 
@@ -114,8 +121,11 @@ def _window(windows: BarWindows, time: str) -> str:
     return f"{time} - ({time} + {windows.offset_ns}) % {windows.length_ns}"
 
 
-def _bars(backend: Backend, source: Source, windows: BarWindows) -> str:
-    """Return an SQL WITH clause that defines the table `bars`: the chart's K-line bars at the requested interval."""
+def _bars(backend: Backend, source: Source, windows: BarWindows, day_start: str = "timestamp") -> str:
+    """Return an SQL WITH clause that defines the table `bars`: the chart's K-line bars at the requested interval.
+
+    `day_start` is the start time of a day that has no stored bar.
+    """
     klines, before = continuous.rows_of(source, "klines", f"period = {windows.base}"), ""
     if windows.base == windows.seconds:
         return (
@@ -130,13 +140,13 @@ def _bars(backend: Backend, source: Source, windows: BarWindows) -> str:
         parts = f"SELECT *, timestamp AS place FROM {klines} ORDER BY timestamp"
     elif isinstance(source, Continuous) and source.is_index:
         before = f"points AS (SELECT * FROM {index.trades_of(source)}), "
-        parts = _trades(backend, source, windows, "points")
+        parts = _trades(source, windows, "points", day_start)
         if (period := base_of(windows.seconds)) and backend.ask(ImportVersion(source.product.contracts)):
             before += f"past AS ({index.imported_bars(backend, source, period)}), present AS ({parts}), "
             parts = f"SELECT {_PART_COLUMNS} FROM past UNION ALL SELECT {_PART_COLUMNS} FROM present"
     else:
         own = f"(SELECT * FROM {continuous.rows_of(source, 'trades')}) AS own"
-        parts = _trades(backend, source, windows, _without_volume_of_busts(source, own) if busted else own)
+        parts = _trades(source, windows, _without_volume_of_busts(source, own) if busted else own, day_start)
     window = _window(windows, "timestamp")
     groups = window if windows.of_days else f"trading_day, {window}"
     return f"WITH {before}bars AS (SELECT MIN(timestamp) AS begun, {columns} FROM ({parts}) AS parts GROUP BY {groups})"
@@ -166,19 +176,17 @@ def _without_volume_of_busts(source: Source, trades: str) -> str:
                 ORDER BY log_index, seq) AS marked) AS counted) AS own"""
 
 
-def _trades(backend: Backend, source: Source, windows: BarWindows, trades: str) -> str:
+def _trades(source: Source, windows: BarWindows, trades: str, day_start: str) -> str:
     """Return a SELECT that turns each row of `trades` into a one-trade bar, to be aggregated into longer bars.
 
     Times match those of the stored bars (the table `klines`): opening auction trades belong to the first bar of
-    continuous trading, and a daily bar starts at midnight of its trading day. If the current day has no stored bar yet,
-    its start time is computed instead.
+    continuous trading, and a daily bar starts at midnight of its trading day.
     """
-    today = backend.ask(DetailsOf(source if isinstance(source, str) else source.main))
     rows = continuous.one_of([source] if isinstance(source, str) else source.product.contracts)
     if windows.of_days:
-        period, moment = DAY, f"COALESCE(opened, {midnight(today.trading_day)})"
+        period, moment = DAY, f"COALESCE(opened, {day_start})"
     else:
-        period, moment = CLOCK_PERIODS[0], f"GREATEST(timestamp, COALESCE(opened, {today.opening_ns}))"
+        period, moment = CLOCK_PERIODS[0], f"GREATEST(timestamp, COALESCE(opened, {day_start}))"
     opened = (
         f"SELECT trading_day AS day, MIN(timestamp) AS opened FROM klines WHERE {rows} AND period = {period} "
         "GROUP BY trading_day"

@@ -69,7 +69,7 @@ def definition(backend: Backend, source: Continuous) -> dict[str, Any]:
 
 def trades_of(source: Continuous) -> str:
     """Return the FROM and WHERE parts of a query whose `trades` become the points of an index."""
-    return f"trades WHERE {one_of(source.product.contracts)} AND trading_day <= {source.product.trading_day}"
+    return f"trades WHERE {one_of(source.product.contracts)}"
 
 
 def points(backend: Backend, source: Continuous) -> str:

@@ -12,7 +12,7 @@ import msgspec
 from api.backend.interface import Backend
 from api.backend.values import BookUpdate, Contract
 from api.diff.market_data.bars import HELD_MAX
-from api.diff.market_data.continuous import rows_of
+from api.diff.market_data.continuous import rolls_of, rows_of
 from api.diff.market_data.history import Part, read_part
 from api.diff.market_data.quotes import DEPTH, NONE
 from api.diff.market_data.series import Series, SeriesFeed
@@ -140,7 +140,10 @@ class TickFeed(SeriesFeed, Feed):
         sql = f"SELECT {_COLUMNS} FROM {books}"
         times_sql = f"SELECT timestamp FROM {books}"
         order = ["timestamp", "log_index", "seq"]
-        part = await read_part(self.backend, self.source, sql, order=order, times_sql=times_sql, **request)
+        stored = {"rolls": rolls_of(self.source)}
+        part = await read_part(
+            self.backend, self.source, sql, order=order, times_sql=times_sql, stored=stored, **request
+        )
         request_cost.count(request_cost.TICK * len(part.rows))
         return part
 

@@ -20,3 +20,16 @@ async def test_a_chart_is_retried_for_five_minutes(autojump_clock, monkeypatch):
     assert await history.rows(context, "", "ada", series={"busy_until": 120}) == "rows"
     with pytest.raises(ApiError):
         await history.rows(context, "", "ada", series={"busy_until": 1_000})
+
+
+@pytest.mark.parametrize(("is_fetching", "is_whole"), [(True, True), (False, False)])
+async def test_a_chart_waits_for_rows_that_are_being_fetched(autojump_clock, monkeypatch, is_fetching, is_whole):
+    def gaps():
+        return [(1, 2)] if trio.current_time() < 120 else []
+
+    async def run_series(context, request, scope, whose):
+        return not gaps()
+
+    monkeypatch.setattr(history, "run_series", run_series)
+    context = mock.Mock(history_gaps=gaps, history_fetching=lambda: is_fetching)
+    assert await history.rows(context, "", "ada", series={}) == is_whole
