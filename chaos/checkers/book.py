@@ -27,6 +27,7 @@ from chaos.checkers.trade_prices import TradePrices
 from chaos.evidence import Begin, Step
 from node.exchange.commands import Command, PlaceOrder, PlayMoment, PlaySnapshot, ResetContest
 from node.exchange.contracts.instruments import Instrument
+from node.exchange.contracts.listing import charges
 from node.exchange.events import (
     AccountOpened,
     AuctionMatched,
@@ -42,6 +43,7 @@ from node.exchange.events import (
     RulesRaised,
     SettlementCorrected,
     SnapshotPlayed,
+    TermsScheduled,
     TradeExecuted,
 )
 from node.exchange.machine import Machine
@@ -56,6 +58,7 @@ _CHANGE_LIMITS: Final = (
     ProductTermsApplied,
     SettlementCorrected,
 )
+_CHANGE_TERMS: Final = (InstrumentModified, ProductTermsApplied, SettlementCorrected, TermsScheduled)
 _MARKET: Final = 0  # the order id of the market account in a trade
 
 
@@ -139,6 +142,7 @@ class Book(Checker):
         self._private: set[str] = set()  # the instruments with private fills before the current entry
         self._sharing: set[str] = set()  # the accounts of rounds that keep the rules of level 8, at the same moment
         self._copies: dict[tuple[str, int], Copies] = {}
+        self._terms: dict[str, tuple[int, ...]] = {}  # each instrument's margins, fees and price limits
         self._bounds: dict[str, list[Range]] = {}  # the price bounds that may have held during the current entry
 
     def begin(self, begin: Begin) -> None:
@@ -175,6 +179,8 @@ class Book(Checker):
                 instrument_id = getattr(event, "instrument_id", "")
                 if instrument_id and isinstance(event, _CHANGE_BOOK):
                     touched[instrument_id] = None
+                if isinstance(event, _CHANGE_TERMS):
+                    self._refill_copies(event, step.machine.instruments[event.instrument_id])
                 if isinstance(event, _CHANGE_LIMITS):
                     self._follow_limits(step.machine.instruments[event.instrument_id])
                 elif isinstance(event, SnapshotPlayed) and step.machine.rules.market_keeps_place:
@@ -275,12 +281,21 @@ class Book(Checker):
     def _copy(self, instrument_id: str, direction: int) -> Copies:
         return self._copies.setdefault((instrument_id, direction), Copies(direction))
 
+    def _refill_copies(self, event: Event, instrument: Instrument) -> None:
+        """Return the lots that entrants have taken, unless a change kept the margins, fees and price limits."""
+        name, terms = instrument.instrument_id, _terms(instrument)
+        if terms != self._terms.get(name) or isinstance(event, SettlementCorrected):
+            for direction in _SIDES:
+                self._copy(name, direction).refill()
+        self._terms[name] = terms
+
     def _side(self, order: _Order) -> _Side:
         books = self._private_books if order.private else self._books
         return books.setdefault(order.instrument_id, {way: _Side(way) for way in _SIDES})[order.direction]
 
     def _follow_limits(self, instrument: Instrument) -> None:
         name = instrument.instrument_id
+        self._terms[name] = _terms(instrument)
         self._limits.pop(name, None)
         if instrument.rules.closes_first and not (instrument.played and instrument.rules.market_keeps_place):
             self._limits[name] = instrument.lower_limit_ticks, instrument.upper_limit_ticks
@@ -550,6 +565,10 @@ class Book(Checker):
         least = terms.volume if terms.volume_condition == VolumeCondition.ALL else order.min_volume
         if order.filled < least:
             self._report_entry(f"order {order.number} traded {order.filled} lots at once, but required {least} or none")
+
+
+def _terms(instrument: Instrument) -> tuple[int, ...]:
+    return *charges(instrument.terms), *limits_of(instrument)
 
 
 def _bounds(machine: Machine) -> dict[str, list[Range]]:

@@ -3,6 +3,7 @@ from the log for the book checker.
 
 Lots return to a copy gradually. An entrant therefore has at most a level's lots less those taken since the last
 snapshot, and at least its lots less all those taken while the market has quoted that price.
+New margins, fees or price limits, and a corrected settlement, return all lots at once.
 """
 
 from __future__ import annotations
@@ -44,6 +45,10 @@ class Copies:
         self.quotes = quotes_of(snapshot, -self.direction)
         self.recent.clear()
         self.total = Counter({key: lots for key, lots in self.total.items() if key[1] in self.quotes})
+
+    def refill(self) -> None:
+        self.recent.clear()
+        self.total.clear()
 
     def available(self, instrument: Instrument, account_id: str, limit: int) -> int:
         """Return a price up to `limit` at which the entrant certainly has lots left, or 0."""

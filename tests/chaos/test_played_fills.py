@@ -12,9 +12,13 @@ from msgspec.structs import replace
 from chaos.checkers.book import Book
 from chaos.checkers.reopening import Reopening
 from node.exchange.commands import CancelAll, SetLive
-from node.exchange.events import OrderCancelled
+from node.exchange.events import OrderCancelled, TradeExecuted
 from node.exchange.levels.rules import ELEVEN, NEWEST, TEN
+from node.exchange.types import RATE_SCALE
 from tests.chaos.test_feature_checkers import against_the_market, problems, trades_with
+from tests.node.exchange.admin.test_contest_market import fills as fills_of
+from tests.node.exchange.admin.test_contest_market import play
+from tests.node.exchange.admin.test_private_fills import new_terms, rich
 from tests.node.exchange.driver import BUY
 from tests.node.exchange.markets.test_price_bound import Thin
 from tests.node.exchange.stream.openings import SOURCES, OpeningStream
@@ -65,6 +69,27 @@ def test_the_checker_finds_the_far_trades_of_rules_level_11(seed):
 @pytest.mark.integration
 def test_a_contests_mark_may_fire_a_stop_beyond_a_one_sided_book():
     assert check_seed(18_101)[0] == []
+
+
+@pytest.mark.parametrize(
+    ("change", "right", "wrong", "problem"),
+    [
+        ({"open_amount": 1}, 7_002, 7_003, "still had lots"),
+        ({"limit_up_rate": RATE_SCALE // 20}, 7_002, 7_003, "still had lots"),
+        ({"volume_max": 77}, 7_003, 7_002, "there had 5 lots"),
+    ],
+)
+def test_only_new_charges_or_limits_refill_an_entrants_copy(change, right, wrong, problem):
+    def misprice(event):
+        return replace(event, price_ticks=wrong) if isinstance(event, TradeExecuted) and event.volume == 2 else event
+
+    cup = rich()
+    play(cup, [(6_998, 5)], [(7_002, 5), (7_003, 5)], [])
+    cup.place(cup.ada, BUY, 5, 7_002)
+    cup.do(new_terms(**change))
+    assert fills_of(cup.place(cup.ada, BUY, 2, 7_003)) == [(right, 2)]
+    assert problems(Book(), cup) == []
+    assert problem in " ".join(problems(Book(), cup, misprice))
 
 
 def test_the_checker_finds_an_order_that_keeps_waiting():
