@@ -2,21 +2,23 @@
 
 from contextlib import asynccontextmanager
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
 from consensus.errors import NotLeader, Overloaded
+from consensus.replica import Replica
 from node.exchange import commands, rejects
 from node.exchange.codec import encode_command
 from node.exchange.codes import BUY, IOC, LIMIT, OPEN
 from node.exchange.events import CommandRejected, OrderAccepted, OrderCancelled, TradeExecuted
+from node.exchange.machine import Machine
 from node.exchange.types import Phase, PriceType
+from node.tasks.held_orders import HoldingReplica
 from tests.api.client.real import until
 from tests.monitoring import nodes as harness
 from tests.node.exchange.driver import of
 from tests.node.test_unattended import COPPER, FIRST, SETTINGS, offset_s, reach
-
-pytestmark = pytest.mark.integration
 
 CU = "SHFE.cu2701"
 
@@ -65,6 +67,7 @@ async def leader_of(tmp_path, monkeypatch, sessions="always", clock="10:00", **r
         yield Leader(cluster, await cluster.settled(), account_id)
 
 
+@pytest.mark.integration
 async def test_orders_behind_a_settlement_are_executed_in_order_on_the_next_day(tmp_path, monkeypatch):
     monkeypatch.setattr("node.exchange.trading_day.settlement.STEPS_PER_COMMAND", 1)
     async with leader_of(tmp_path, monkeypatch) as leader:
@@ -79,6 +82,7 @@ async def test_orders_behind_a_settlement_are_executed_in_order_on_the_next_day(
         assert leader.node.machine.accounts[leader.account_id].positions[CU].long.today == 1
 
 
+@pytest.mark.integration
 async def test_an_order_behind_the_opening_waits_for_the_generated_quotes(tmp_path, monkeypatch):
     async with leader_of(tmp_path, monkeypatch, "product") as leader:
         machine = leader.node.machine
@@ -95,6 +99,7 @@ async def test_an_order_behind_the_opening_waits_for_the_generated_quotes(tmp_pa
         assert of(TradeExecuted, (await leader.results(2))[1])
 
 
+@pytest.mark.integration
 async def test_the_wait_is_limited_in_time_and_number_and_ends_with_the_leadership(tmp_path, monkeypatch):
     async with leader_of(tmp_path, monkeypatch) as leader:
         await leader.stall_a_settlement(monkeypatch)
@@ -110,3 +115,23 @@ async def test_the_wait_is_limited_in_time_and_number_and_ends_with_the_leadersh
             leader.bid("one too many")
         await leader.node.replica.transfer()
         assert [type(error) for error in await leader.results(2)] == [NotLeader, NotLeader]
+
+
+async def test_a_released_batch_frees_all_of_its_room(monkeypatch):
+    proposed = []
+    monkeypatch.setattr(Replica, "leads", lambda _: True)
+    monkeypatch.setattr(Replica, "propose", lambda _, batch, done, timeout_s: proposed.append((batch, done)))
+    config = SimpleNamespace(submit_timeout_ms=600_000, waiting_max=3)
+    replica = HoldingReplica(config, None, Machine(), clock_ns=None, rng=None)
+    batch = [encode_command(commands.CancelAll("account"))] * 3
+    done = [].append
+    for day in (20270104, 20270105):
+        replica.propose([encode_command(commands.SettleDay(day))], done)
+        _, end_settlement = proposed.pop()
+        replica.propose(batch, done)
+        with pytest.raises(Overloaded):
+            replica.propose(batch[:1], done)
+        assert not proposed
+        end_settlement([])
+        replica._release_due()
+        assert proposed.pop() == (batch, done)

@@ -14,6 +14,7 @@ from node.live import day_terms
 from node.playback.files import DayPrices
 from node.playback.schedule import limit_rates
 from qaexchange.bodies.admin.live import LiveSnapshot
+from tests.node.exchange.admin.test_private_fills import rich
 from tests.node.exchange.driver import BUY, SELL, Driver, copper, of
 from tests.node.exchange.markets.test_pauses import CU, Market, fills
 
@@ -21,7 +22,8 @@ from tests.node.exchange.markets.test_pauses import CU, Market, fills
 def narrow(market, origin=commands.SOURCE_LIMITS):
     """Move the limits from 6,300 and 7,700 to 6,370 and 7,630."""
     rate = 9 * RATE_SCALE // 100
-    change = commands.modification(replace(market.cu.terms, limit_down_rate=rate, limit_up_rate=rate))
+    terms = market.machine.instruments[CU].terms
+    change = commands.modification(replace(terms, limit_down_rate=rate, limit_up_rate=rate))
     return market.do(replace(change, origin=origin))
 
 
@@ -32,6 +34,15 @@ def test_an_order_at_the_limit_moves_with_it_and_fills_at_the_opening(side, old,
     assert not of(OrderCancelled, narrow(market))
     assert market.machine.orders[order_id].price_ticks == new
     assert fills(market.quote(7_000, (7_000, 9, BUY))) == [(7_000, 2)]
+
+
+def test_an_entrants_moved_order_still_trades_only_with_the_market():
+    cup = rich()
+    order_id = cup.order_id(cup.place(cup.ada, BUY, 7, 7_700))
+    narrow(cup)
+    assert cup.machine.orders[order_id].price_ticks == 7_630
+    assert not fills(cup.place(cup.friend, SELL, 2, 7_001))
+    assert fills(cup.quote(6_998, 7_004)) == [(7_004, 2)]
 
 
 def test_an_order_follows_a_limit_that_the_feeds_settlement_price_narrows():

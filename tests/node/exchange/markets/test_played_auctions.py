@@ -101,6 +101,16 @@ def test_without_a_trade_at_the_source_the_price_stays_within_its_quotes():
     assert fills(market.quote(6_910)) == [(6_911, 3)]
 
 
+@pytest.mark.parametrize(("side", "limit", "deepest"), [(BUY, UPPER, 6_909), (SELL, LOWER, 6_891)])
+def test_without_a_trade_at_the_source_a_large_order_fills_at_its_deepest_quote(side, limit, deepest):
+    market = in_auction()
+    market.place(market.ada, side, 20, limit)
+    bids = [(6_895, 2), (6_893, 3), (6_891, 4)]
+    asks = [(6_905, 2), (6_907, 3), (6_909, 4)]
+    events = market.do(commands.PlaySnapshot(CU, next_number(market.machine, CU), bids, asks, []))
+    assert fills(events + market.let_pass(100)) == [(deepest, 2), (deepest, 3), (deepest, 4)]
+
+
 def test_without_a_trade_at_the_source_users_set_the_price_between_its_quotes():
     market = in_auction()
     market.place(market.ada, BUY, 5, 6_902)
