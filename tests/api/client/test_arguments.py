@@ -8,17 +8,21 @@ from decimal import Decimal
 from typing import get_type_hints
 
 import pytest
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
-from qaexchange import BadRequest, Modify, NewOrder
+from qaexchange import BadRequest, Cancel, Modify, NewOrder
 from qaexchange.calls import Calls
 from qaexchange.operation import Operation
 from tests.api.client.flow_harness import FlowHarness
 from tests.api.client.websocket.test_socket import buy, socket
 
 try:
-    from numpy import float64, int64
+    from numpy import float64, int64, str_
 except ImportError:
+
+    class str_(str):
+        __module__ = "numpy"
+        __slots__ = ()
 
     class float64(float):
         __module__ = "numpy"
@@ -95,3 +99,23 @@ async def test_a_socket_checks_a_whole_list_before_its_first_frame(node, packed)
         await opened.submit(replace(buy(account), volume=int64(2), price=float64(69_990)))
         (placed,) = (await opened.query_orders(account, page_size=int64(5))).items
         assert (placed.volume, placed.price) == (2, 69_990)
+
+
+def with_numpy_strings(request):
+    return replace(request, **{name: str_(value) for name, value in asdict(request).items() if type(value) is str})
+
+
+def test_a_batch_takes_numpys_strings():
+    sent = [first_request("submit_many", {"orders": [order]}) for order in (with_numpy_strings(ORDER), ORDER)]
+    assert sent[0] == sent[1]
+
+
+@pytest.mark.parametrize("packed", [False, True])
+async def test_a_socket_takes_numpys_strings(node, packed):
+    alice, account = await node.add_trader("alice")
+    async with socket(node, alice, packed=packed) as opened:
+        orders = [buy(account), buy(account), replace(buy(account), client_order_id="mine")]
+        await opened.submit_many([with_numpy_strings(order) for order in orders])
+        placed = (await opened.query_orders(account)).items
+        await opened.send_many([with_numpy_strings(Cancel(account, order.order_id)) for order in placed])
+        assert [order.status for order in (await opened.query_orders(account)).items] == ["Cancelled"] * 3

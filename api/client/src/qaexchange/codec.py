@@ -16,7 +16,15 @@ from qaexchange.errors import ProtocolError
 
 T = TypeVar("T")
 
-encode: Final = msgspec.json.Encoder(decimal_format="number").encode
+
+def _plain_text(value: object) -> str:
+    """Convert a subclass of `str`, such as numpy's. msgspec calls this only for types that it cannot encode."""
+    if isinstance(value, str):
+        return str.__str__(value)
+    raise TypeError(f"Encoding objects of type {type(value).__name__} is unsupported")
+
+
+encode: Final = msgspec.json.Encoder(enc_hook=_plain_text, decimal_format="number").encode
 
 
 class Form:
@@ -67,7 +75,7 @@ def _json_decoder(kind: Any) -> msgspec.json.Decoder[Any]:
 JSON: Final = Form(None, encode, lambda messages: b"[" + b",".join(messages) + b"]", _json_decoder)
 PACKED: Final = Form(
     "qaexchange.msgpack",
-    msgspec.msgpack.Encoder(decimal_format="number").encode,
+    msgspec.msgpack.Encoder(enc_hook=_plain_text, decimal_format="number").encode,
     _join_packed,
     msgspec.msgpack.Decoder,
 )
