@@ -23,7 +23,7 @@ NAMES_SHOWN: Final = 10
 
 
 def series_warnings(engine: BacktestHost) -> Iterator[tuple[str, str]]:
-    """Warn if the strategy traded a continuous series, whose rolls are unknown."""
+    """Warn if the strategy traded a continuous series, whose rolls are unknown, or saw the gap at a known roll."""
     traded = () if engine.market.index.generated else {fill.instrument_id for fill in engine.fills}
     if series := _names(sorted(filter(is_series, traded))):
         yield (
@@ -32,6 +32,13 @@ def series_warnings(engine: BacktestHost) -> Iterator[tuple[str, str]]:
             "series with a column that names each day's contract.",
             f"交易的是连续合约：{series}。若数据未复权，每次换月的跳空都会计入盈亏，adjust 也无法消除；"
             "换月也不计手续费。请改用各月份合约的 K 线，或带有每日主力合约代码的连续数据。",
+        )
+    if series := _names([product.key for product in engine.trader.products.values() if product.showed_gap]):
+        yield (
+            f"The history of {series} spanned a roll, where the gap between the months looks like a price move. "
+            'Pass adjust="ratio" or adjust="difference" to `history` to remove the gaps, or adjust="raw" to keep them.',
+            f"{series} 的历史 K 线跨越了换月，月份之间的价差会被当作行情涨跌。"
+            '调用 history 时传入 adjust="ratio" 或 adjust="difference" 可消除跳空，传入 adjust="raw" 则保留跳空。',
         )
 
 

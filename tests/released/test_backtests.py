@@ -6,6 +6,8 @@ from typing import NamedTuple
 
 import pytest
 
+from qaexchange import Strategy
+from qaexchange.backtest import Data, ReadOptions, backtest
 from tests.released import backtests
 
 pytestmark = pytest.mark.integration
@@ -115,3 +117,25 @@ def test_the_orders_on_any_series_fill_as_they_did_on_one_without_rolls(layout, 
     outcomes = backtests.outcomes(tmp_path / "files", RECORDED["0.13.0"][layout])
     for run in WITH_TRADE:
         assert outcomes[run]["own fills"] == RECORDED["0.12.0"]["Sina's series"]["outcomes"][run]["own fills"]
+
+
+def test_the_ids_and_bars_that_a_strategy_sees_are_final():
+    changed = {release for entry in INTENDED if {"ids", "bars"} & set(entry.fields) for release in entry.releases}
+    assert changed <= set(BOTH), "docs/compatibility.md promises that they stay as in 0.14.0"
+
+
+@pytest.mark.parametrize("layout", [*SERIES, TQSDK, OTHER_TITLE])
+def test_the_history_of_a_series_current_month_has_the_released_ids_and_bars(layout, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    recorded = RECORDED["0.14.0"][layout]
+    backtests.write_file(tmp_path / "a.csv", recorded["files"]["a.csv"])
+    bars = []
+
+    class Reader(Strategy):
+        def on_stop(self):
+            bars.extend(self.history("SHFE.rb2410", 99, "1d"))
+
+    backtest(Reader, Data(play=tmp_path / "a.csv", options=ReadOptions(**recorded["options"])))
+    released = recorded["outcomes"]["all"]
+    assert sorted({bar.instrument_id for bar in bars}) == released["ids"]
+    assert [f"{bar.time:%m-%d} {bar.close}" for bar in bars] == released["bars"]

@@ -2,6 +2,7 @@
 
 import os
 import pickle
+import random
 from datetime import datetime
 
 import polars as pl
@@ -56,6 +57,67 @@ def test_the_strategy_sees_one_id_and_the_result_shows_the_months(instruments, t
     assert result.statistics.profit == result.products["profit"].item() == -24
     assert result.prices("SHFE.rb")["close"].to_list() == [3500, 3500, 3850, 3500, 3850, 3850]
     assert "continuous" not in result.save(tmp_path).read_text("utf-8")
+
+
+@pytest.mark.parametrize("spell", [str, lambda month: month[5:], str.upper])
+def test_every_method_takes_the_current_month_for_the_series(spell):
+    def diary(name_of):
+        seen = []
+
+        def act(s):
+            name = name_of(s)
+            seen.append([ask(name) for ask in (s.position, s.contract, s.main_contract, s.day_prices, s.book)])
+            seen.append([s.history(name, 3), s.history(name, 3, adjust="ratio"), len(s.orders(name))])
+            s.cancel_all(name)
+            s.target(name, len(seen))
+            s.submit(name, "BUY", "OPEN", 1, s.day_prices(name).open - 5)
+            s.submit_stop(name, "SELL", "CLOSE", 1, 3000)
+
+        result = run(RETURNING, *[act] * 6)
+        assert result.rolls.height == 3
+        return seen, result.fills.rows(), result.orders.rows()
+
+    assert diary(lambda s: spell(s.main_contract("rb"))) == diary(lambda s: "rb")
+
+
+def test_a_month_that_the_series_has_left_is_refused():
+    with pytest.raises(ValueError, match=r"not trade 'rb2409'; its instruments are SHFE.rb \(now SHFE.rb2410\)"):
+        run(ROLLING, *[lambda s: s.target("rb2409", 1)] * 3)
+
+
+def test_a_result_warns_exactly_if_a_history_without_adjust_had_two_months():
+    data = series("2409", "2409", "2409", "2410", "2409", "2501", "2501", "2501")
+    closes, outcomes = set(), set()
+
+    class Reader(Strategy):
+        seed = 0
+
+        def on_start(self):
+            self.rng = random.Random(self.seed)
+            self.ticks_left = self.rng.randint(1, 14)
+
+        def on_tick(self, tick):
+            self.history("rb", 9, adjust=self.rng.choice(["raw", "ratio", "difference"]))
+            self.ticks_left -= 1
+            if not self.ticks_left:
+                closes.update(bar.close for bar in self.history("rb", self.rng.randint(1, 3)))
+
+    for seed in range(40):
+        closes.clear()
+        result = backtest(Reader, Data(play=data, start=20240509), parameters={"seed": seed})
+        count = sum("spanned a roll" in warning and "adjust" in warning for warning in result.warnings)
+        assert count == (len(closes) > 1), seed
+        outcomes.add(count)
+    assert outcomes == {0, 1}
+    with pytest.warns(UserWarning, match="history of SHFE.rb spanned a roll"):
+        sweep(Reader, {"seed": range(10)}, data, jobs=1)
+
+
+@pytest.mark.parametrize(("side", "price", "shifted"), [("BUY", 3495, 3845), ("SELL", 3505, 3855)])
+def test_the_gap_starts_at_the_close_and_not_at_the_settlement_price(side, price, shifted):
+    data = series("2409", "2409", "2410", "2410", settlement=[3503, 3503, 3848, 3848])
+    result = run(data, None, lambda s: s.submit("rb", side, "OPEN", 2, price))
+    assert result.orders["price"].to_list() == result.fills["price"].to_list() == [shifted]
 
 
 def test_a_trip_goes_on_through_rolls_that_return():

@@ -132,7 +132,7 @@ class Strategy:
         return self._trader.watch(instrument_id).contract
 
     def main_contract(self, instrument_id: str) -> str:
-        """Return the id of the month that a product or a series stands for now."""
+        """Return the id of the month that a product or a series stands for now. All methods accept it."""
         return self._trader.watch(instrument_id).month
 
     def day_prices(self, instrument_id: str) -> DayPrices:

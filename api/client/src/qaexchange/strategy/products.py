@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from datetime import date, datetime, time
 from typing import Final
 
@@ -30,6 +31,7 @@ class Product:
         self.used = False  # the strategy has passed its code to a method
         self.skipped = ""  # the last main contract that the strategy did not follow
         self.traded = False  # until then, a roll leaves the account's positions alone
+        self.showed_gap = False  # a series' history without `adjust` has spanned a roll
         self._past: dict[tuple[str, str], tuple[int, list[Bar]]] = {}  # the bars asked for, and those before the roll
 
     def roll(self, rolls: list[Roll], main: Watch) -> None:
@@ -65,6 +67,12 @@ class Product:
                 self._past[period, adjust] = missing, self._before_roll(missing, period, adjust)
             return self._past[period, adjust][1][-missing:] + bars
         return bars
+
+    def note_gaps(self, bars: list[Bar]) -> None:
+        """Remember if a roll lies between unadjusted bars that the strategy gets."""
+        if not self.showed_gap and bars and bars[0].start_ns < self.rolls[-1][0]:
+            roll_ns, _ = self.rolls[bisect_left(self.rolls, (bars[0].start_ns + 1,))]
+            self.showed_gap = roll_ns <= bars[-1].start_ns
 
     def _before_roll(self, count: int, period: str, adjust: str) -> list[Bar]:
         bars: list[Bar] = []

@@ -370,7 +370,10 @@ class Trader:
                 if _is_product(str(name), watch.contract):
                     self._follow(name, watch.contract)
                     return self.watch(name)
-            shown = ", ".join(list(self.watches)[:NAMES_SHOWN]) + (", …" if len(self.watches) > NAMES_SHOWN else "")
+                if _is_month_of_series(str(name), watch):
+                    return watch
+            names = [full if full == one.month else f"{full} (now {one.month})" for full, one in self.watches.items()]
+            shown = ", ".join(names[:NAMES_SHOWN]) + (", …" if len(names) > NAMES_SHOWN else "")
             raise ValueError(f"the strategy does not trade {name!r}; its instruments are {shown}")
         if name in self._codes:
             self._codes[name].used = True
@@ -415,7 +418,10 @@ class Trader:
                 raise ValueError(f"adjust is {adjust!r}; it must be one of {', '.join(ADJUSTMENTS)}")
             if product := self._codes.get(name) or self._mains.get(watch):
                 return product.history(count, period, adjust)
-        return self.host.bars(watch.contract.instrument_id, period, count)
+        bars = self.host.bars(watch.contract.instrument_id, period, count)
+        if watch.month != watch.contract.instrument_id:
+            self._mains[watch].note_gaps(bars)
+        return bars
 
     def book(self, name: str, depth: int) -> Book:
         return self.host.book(self.watch(name).contract.instrument_id, _within("depth", depth, DEPTH_MAX))
@@ -560,6 +566,11 @@ class Trader:
 
 def _is_product(name: str, contract: Contract) -> bool:
     return name.lower() in (contract.product.lower(), product_key(contract).lower())
+
+
+def _is_month_of_series(name: str, watch: Watch) -> bool:
+    month = watch.month.lower()
+    return watch.month != watch.contract.instrument_id and name.lower() in (month, month.partition(".")[2])
 
 
 def _with_terms(new: NewOrder, terms: dict[str, Any]) -> NewOrder:
