@@ -9,6 +9,8 @@ from itertools import groupby, repeat
 from operator import attrgetter, itemgetter, mul, truediv
 from typing import BinaryIO, Final
 
+from msgspec.structs import astuple
+
 from node.backtest import bar_store
 from node.backtest.bar_store import (
     CLOSE,
@@ -111,6 +113,8 @@ class Series:
         rows = rows or bar_store.read_rows(self._file, day)
         if self._period != day.period:
             rows = _merged(rows, self._period, day)
+            if self._period == DAILY and (whole := self._stored.whole_days.get(day.trading_day)):
+                rows = [(*rows[0][:START], *astuple(whole))]
         terms = self._stored.contract_on(day.trading_day)
         if terms.tick_units != self._money.tick_units:
             self._money = _Money(terms.tick_units)

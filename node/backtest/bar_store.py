@@ -13,7 +13,7 @@ from typing import Any, BinaryIO, Final, NamedTuple
 import msgspec
 
 from node.errors import OperatorError
-from node.recordings.model import Contract
+from node.recordings.model import Bar, Contract
 
 FILE: Final = "bars"
 # The fields of a row, with prices in ticks. A bar trades from OPENS to ENDS, and a strategy sees START as its time.
@@ -54,6 +54,7 @@ class StoredContract(msgspec.Struct, array_like=True):
     first_price_ticks: int = 1
     pauses: list[int] = []  # the days after which a series leaves this month, and has no bars of it until it returns
     months: list[tuple[int, Contract]] = []  # of a series: the first day of each visit to a month
+    whole_days: dict[int, Bar] = {}  # the daily bars of the trading days that the rows cover only in part
 
     def contract_on(self, day: int) -> Contract:
         """Return the terms of a day's prices. For a series, they are those of that day's month."""

@@ -17,7 +17,7 @@ from node.exchange.commands import SetCalendar
 from node.exchange.trading_day.calendar import HOUR_SECONDS, SECOND_NS, day_number, moment
 from node.recordings import contracts
 from node.recordings.daily_bars import DailyBars
-from node.recordings.model import DAILY, Contract, Day
+from node.recordings.model import DAILY, Bar, Contract, Day
 from node.recordings.options import ReadOptions
 from node.recordings.reader import Recording
 from node.recordings.series import SeriesDays
@@ -49,11 +49,15 @@ class BarWriter:
         self._first: dict[str, tuple[int, int]] = {}  # each contract's first day, and the price that it starts from
         self._days = defaultdict[str, bytearray](bytearray)
         self._hours: dict[tuple[str, int], Hours] = {}  # by calendar and day
+        self._whole_days = defaultdict[str, dict[int, Bar]](dict)
         self.has_volume = False
 
     def add(self, recording: Recording, day: Day, contract: Contract) -> None:
         """Add a day to a contract. Ticks, which can only be history, become minute bars."""
         bars, ends = recording.recorded_bars(day) if day.period else (recording.bars(day), {})
+        if whole := recording.whole_days.get((day.trading_day, day.contract.instrument_id)):
+            whole = _rescaled(whole, day.contract.tick_units / contract.tick_units)
+            self._whole_days[contract.instrument_id][day.trading_day] = whole
         if day.contract.tick_units != contract.tick_units:  # history from before a change of the tick size
             factor = day.contract.tick_units / contract.tick_units
             day, bars = _rescaled(day, factor), [_rescaled(bar, factor) for bar in bars]
@@ -156,6 +160,7 @@ class BarWriter:
                 listing_day=first_day,
                 expiry_day=last_days[name] if month and last_days[name] < end_day else 0,
                 first_price_ticks=price or 1,
+                whole_days=self._whole_days[name],
             )
             self._file.write(self._days[name])
             products[stored.product_key].append((month, name))
@@ -219,6 +224,7 @@ class BarWriter:
             listing_day=min(sequence),
             expiry_day=last_day if last_month.expiry_day else 0,
             months=visits,
+            whole_days={day: bar for day, place in sequence.items() if (bar := months[place].whole_days.get(day))},
         )
         self._file.write(self._days[name])
         return series

@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 import polars as pl
 
 from node.exchange.trading_day.calendar import DAY_SECONDS, SECOND_NS, day_number, moment
 from node.exchange.types import MONEY_SCALE
-from node.recordings import contracts
+from node.recordings import contracts, settlement_prices
 from node.recordings.contracts import Symbol
 from node.recordings.day_rows import FILE, FINER, HALVED, NO_PRICE, OWN_MONTH, REPEATS, clash
 from node.recordings.errors import RecordingError
-from node.recordings.model import DAILY, Contract, Day
+from node.recordings.model import DAILY, Bar, Contract, Day
 from node.recordings.odd_bars import PRICES
 from node.recordings.options import ReadOptions
 from node.recordings.report import Report
@@ -23,6 +23,8 @@ from node.recordings.tables import LINE, Table
 
 _KEY: Final = ("contract", "day")
 _ON_A_WEEKEND: Final = "dated on a weekend"
+PART_OF_A_DAY: Final = "the shorter bars lack part of a day, so a backtest takes its daily bar from the daily file"
+WHOLE_SHARE: Final = 0.99  # of a daily bar's volume; vendors' shorter bars often add up to a little less
 _OPTIONAL: Final = ("turnover", "open_interest", *DAY_PRICES)
 
 
@@ -51,6 +53,16 @@ class DailyBars(NamedTuple):
                 **row,
             )
             yield day, int(turnover)
+
+    def fuller_than(self, parts: Mapping[tuple[int, str], Day], options: ReadOptions) -> Iterator[tuple[Day, Bar]]:
+        """Yield each of `parts` that lacks some of its day's volume, with the bar of that whole day."""
+        for day, turnover in self.days(options):
+            part = parts.get((day.trading_day, day.contract.instrument_id))
+            if part is None or not 0 < part.volume < WHOLE_SHARE * day.volume:
+                continue
+            if day.low <= part.low and part.high <= day.high:  # or else one is an index or an adjusted series
+                interest = day.open_interest or part.open_interest
+                yield part, Bar(day.first_ns, day.open, day.high, day.low, day.close, day.volume, turnover, interest)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -92,9 +104,22 @@ class DailyRows:
 
     def cleaned(self, context: Context) -> Iterator[DailyBars]:
         """Yield the bars of each product, and report the rows that are left out. Raises RecordingError."""
+        for product, rows in self._products(context):
+            if (bars := product.bars(rows)).rows.height:
+                yield bars
+        self._chunks = []
+
+    def superseded(self, context: Context) -> list[DailyBars]:
+        """Return the bars that `cleaned` is going to leave out because their days have ticks or shorter bars."""
+        if not context.finer:
+            return []
+        unreported = replace(context, report=Report())
+        return [bars for product, rows in self._products(unreported) if (bars := product.superseded(rows))]
+
+    def _products(self, context: Context) -> Iterator[tuple[_Product, pl.DataFrame]]:
         if not self._chunks:
             return
-        rows, self._chunks = pl.concat(self._chunks, how="diagonal", rechunk=False), []
+        rows = pl.concat(self._chunks, how="diagonal", rechunk=False)
         products: dict[tuple[str, str], list[str]] = {}
         for name in sorted(self._numbers):
             products.setdefault((context.symbols[name].exchange, context.contracts[name].product), []).append(name)
@@ -102,8 +127,8 @@ class DailyRows:
             places = {self._numbers[name]: place for place, name in enumerate(names)}
             own = rows.filter(pl.col("contract").is_in(list(places)))
             own = own.with_columns(pl.col("contract").replace_strict(places, return_dtype=pl.Int32))
-            if (bars := _Product(context, names).bars(own)).rows.height:
-                yield bars
+            own = own.with_columns(pl.lit(None, pl.Int64).alias(name) for name in _OPTIONAL if name not in own.columns)
+            yield _Product(context, names), own
 
 
 class _Product:
@@ -113,17 +138,28 @@ class _Product:
         self._context, self._names = context, names
         self._symbol = context.symbols[names[0]]
         self._contracts = [context.contracts[name] for name in names]
+        places = {name: place for place, name in enumerate(names)}
+        self._finer = [(places[name], day_number(day)) for day, name in context.finer if name in places]
+        self._odd = _among([(places[name], file) for file, name in context.odd if name in places], ("contract", FILE))
 
     def bars(self, rows: pl.DataFrame) -> DailyBars:
-        rows = rows.with_columns(pl.lit(None, pl.Int64).alias(name) for name in _OPTIONAL if name not in rows.columns)
-        places = {name: place for place, name in enumerate(self._names)}
-        if finer := [(places[name], day_number(day)) for day, name in self._context.finer if name in places]:
-            rows = self._keep(rows, ~_among(finer, _KEY), FINER)
+        if self._finer:
+            rows = self._keep(rows, ~_among(self._finer, _KEY), FINER)
         rows = self._keep(rows, pl.all_horizontal(pl.col(PRICES).is_not_null()), NO_PRICE)
-        odd = [(places[name], file) for file, name in self._context.odd if name in places]
-        rows = rows.with_columns(odd=_among(odd, ("contract", FILE))).sort(_KEY, maintain_order=True)
+        rows = rows.with_columns(odd=self._odd).sort(_KEY, maintain_order=True)
         if rows.select(_pair(_KEY).n_unique()).item() < rows.height:
             rows = self._one_per_day(rows)
+        rows = settlement_prices.without_far_prices(rows)
+        if (far := rows.filter(settlement_prices.WAS_FAR)).height:
+            file, line = far.select(FILE, LINE).sort(FILE, LINE).row(0)
+            self._context.report.repair(settlement_prices.IGNORED, far.height, self._context.tables[file].name, line)
+        return DailyBars(self._symbol, self._contracts, self._in_ticks(self._with_counting(rows)))
+
+    def superseded(self, rows: pl.DataFrame) -> DailyBars | None:
+        rows = rows.filter(_among(self._finer, _KEY)).drop_nulls(PRICES)
+        if not rows.height:
+            return None
+        rows = rows.with_columns(odd=self._odd).sort(*_KEY, "volume").filter(_pair(_KEY).is_last_distinct())
         return DailyBars(self._symbol, self._contracts, self._in_ticks(self._with_counting(rows)))
 
     def _keep(self, rows: pl.DataFrame, wanted: pl.Expr, reason: str) -> pl.DataFrame:

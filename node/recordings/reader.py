@@ -21,7 +21,7 @@ import polars as pl
 
 from node.exchange.trading_day.calendar import day_number, day_of
 from node.exchange.types import MONEY_SCALE
-from node.recordings import bar_days, bar_paths, contracts, daily_bars, files, odd_bars, tick_days
+from node.recordings import bar_days, bar_paths, contracts, daily_bars, files, odd_bars, settlement_prices, tick_days
 from node.recordings.bar_days import BarDay, Stamping
 from node.recordings.contracts import Symbol
 from node.recordings.daily_bars import DailyBars, DailyRows
@@ -94,6 +94,7 @@ class Recording:
     def __init__(self, options: ReadOptions, *, split_series: bool = False) -> None:
         self.intraday_days: list[Day] = []  # those of `days` that have ticks, or bars shorter than a day
         self.daily_bars: list[DailyBars] = []  # the others, by product
+        self.whole_days: dict[Key, Bar] = {}  # a daily file's bars of the days that intraday bars cover only in part
         self.report = Report()
         self.series = SeriesDays()  # with `split_series`
         self.negative_days = defaultdict[str, set[int]](set)  # of the bars that were left out for that, by contract
@@ -105,6 +106,8 @@ class Recording:
         self._pieces: dict[Key, list[tuple[int, Piece, int]]] = defaultdict(list)  # file, place, number of rows
         self._ticks: dict[Key, tuple[Ticks, Piece]] = {}  # the days of ticks, with their cleaned rows
         self._bars: dict[Key, Piece] = {}  # the days of intraday bars, likewise
+        self._latest_days: dict[str, Day] = {}  # of intraday bars, by instrument id
+        self._options_error: RecordingError | None = None  # for a file of options, in case no other file has rows
         self._daily_rows = DailyRows()
         self._turnovers: dict[Key, int] = {}  # of the daily bars in `days`
         self._odd_bars: list[OddBars] = []
@@ -201,13 +204,22 @@ class Recording:
             finer=self._pieces,
             odd=self._odd,
         )
+        superseded = self._daily_rows.superseded(context)
         self.daily_bars = list(self._daily_rows.cleaned(context))
         done, total = 0, len(self._pieces)
         for keys in self._batches():
             self._summarize(keys)
             done += len(keys)
             progress("Checking", done, total)
+        self._find_whole_days(superseded)
         self._check_result(sources)
+
+    def _find_whole_days(self, superseded: list[DailyBars]) -> None:
+        parts = {(day.trading_day, day.contract.instrument_id): day for day in self.intraday_days if day.period}
+        for bars in superseded:
+            for part, bar in bars.fuller_than(parts, self._options):
+                self.whole_days[part.trading_day, part.contract.instrument_id] = bar
+                self.report.note(daily_bars.PART_OF_A_DAY, part.contract.instrument_id)
 
     def _name_contracts(self) -> None:
         """Give each contract its exchange's id. If several decades share one, the earlier contracts keep the decade."""
@@ -249,12 +261,21 @@ class Recording:
             if source.day.period:
                 if day := (bars := BarDay(source, self._stampings)).summary():
                     self._bars[key] = self._spool.add_value((bars.bars, bars.ends))
-                    self.intraday_days.append(day)
+                    self.intraday_days.append(self._without_far_settlement(day, source))
             elif found := next(cleaned):
                 ticks, rows = found
                 self._ticks[key] = ticks, self._spool.add(rows)
                 self.intraday_days.append(ticks.day)
             self.report.add(source.report)
+
+    def _without_far_settlement(self, day: Day, source: DayRows) -> Day:
+        earlier = self._latest_days.get(day.contract.instrument_id)
+        self._latest_days[day.contract.instrument_id] = day
+        if earlier is None or not settlement_prices.has_far_pre_settlement(day, earlier):
+            return day
+        row = source.records[0]
+        source.report.repair(settlement_prices.IGNORED, len(source.records), self._tables[row[FILE]].name, row[LINE])
+        return msgspec.structs.replace(day, pre_settlement=0)
 
     def _read(self, source: files.Source, progress: Callable[[int], None]) -> None:
         index, options = len(self._tables), self._options
@@ -352,12 +373,15 @@ class Recording:
         return [dict(zip(titles, row, strict=True), file=file) for row in rows]
 
     def _note_unknown(self, table: Table, unknown: dict[str, int], *, any_known: bool) -> None:
+        futures = [text for text in unknown if not contracts.is_option(text)]
         if not any_known:
-            text, line = next(iter(unknown.items()))
+            text = next(iter(futures or unknown))
             remedy = f"give --instrument EXCHANGE.{text[:32]}, --tick and --multiplier"
             problem = f"the contract {quoted(text)} is not in the built-in product table; {remedy}"
-            raise RecordingError(problem, table.name, line, table.columns.label("instrument"))
-        futures = (text for text in unknown if not contracts.is_option(text))
+            error = RecordingError(problem, table.name, unknown[text], table.columns.label("instrument"))
+            if futures:
+                raise error
+            self._options_error = self._options_error or error
         for text in islice(futures, 1_000):
             self.report.note("not in the product table; read it with --instrument, --tick and --multiplier", text[:40])
 
@@ -479,6 +503,8 @@ class Recording:
                 outside.file,
                 outside.line,
             )
+        if self._options_error and not self._symbols:
+            raise self._options_error
         if not kept:
             reasons = "; ".join(f"{one.reason}: {one.rows:,}" for one in self.report.left_out)
             name = sources[0].name if len(sources) == 1 else ""

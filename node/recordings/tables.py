@@ -30,13 +30,15 @@ BLOCK_CHARACTERS: Final = 65_536
 CHUNK_ROWS: Final = 100_000  # of a Parquet or Feather file
 LINE_CHARACTERS_MAX: Final = 65_536
 TITLE_LINES_MAX: Final = 30  # lines before the header
-FOOTER_LINES_MAX: Final = 10
+FOOTER_LINES_MAX: Final = 10  # of those with numbers, such as totals
+NOTE_LINES_MAX: Final = 200
 SEPARATORS: Final = ",;\t|"
 LINE: Final = "line"
 _ENCODINGS: Final = {"gb18030": "GBK", "utf-8-sig": "UTF-8"}
 _TDX_TITLE: Final = re.compile(r"(\w+) .*(日线|分钟线)")  # 通达信 names the contract above the header
 _EXCHANGE_TITLE: Final = re.compile("交易所.*行情")
 _CTP_ROW: Final = re.compile(r"\d{8}")
+_WORD: Final = re.compile(r"[^\W\d_]{2}")
 _UNCLOSED: Final = 'a quote (") is opened and not closed in the same line'
 _TOTALS: Final = r"^([^,;|\t]*[,;|\t]+)?[^,;|\t]*(小计|总计|合计)"  # in the first or second cell
 _NO_CONTENT: Final = r"""^[\s,;|"'\x1a\x00-]*$|^\s*#"""
@@ -210,10 +212,16 @@ class TextTable:
         places = self.columns.places
         # Every row has digits in this column.
         time = next(places[field] for field in (*TIME_FIELDS, "volume") if field in places)
-        for _ in range(min(FOOTER_LINES_MAX, lines.height - 1)):
+        with_numbers = 0
+        for _ in range(min(NOTE_LINES_MAX, lines.height - 1)):
             number, text, count = lines.row(-1)
+            is_note = _is_note(text)
+            with_numbers += not is_note
+            if with_numbers > FOOTER_LINES_MAX:
+                break
             cells = next(csv.reader([text], delimiter=self.separator))
-            if len(cells) <= time or not re.search(r"\d", cells[time]) or (count == 1 and not text[0].isdigit()):
+            has_time = len(cells) > time and re.search(r"\d", cells[time])
+            if is_note or not has_time or (count == 1 and not text[0].isdigit()):
                 self._report.leave_out("text below the rows", 1, self.name, number)
             elif not complete and count < lines["cells"][-2]:
                 self._report.leave_out("incomplete last line", 1, self.name, number)
@@ -263,6 +271,11 @@ class TextTable:
         if unclosed.height:
             raise RecordingError(_UNCLOSED, self.name, unclosed[LINE][0])
         raise RecordingError(f"the lines from here on cannot be split into cells: {problem}", self.name, lines[LINE][0])
+
+
+def _is_note(line: str) -> bool:
+    """Return True for a line in which no cell is a number or a time."""
+    return all(_WORD.search(cell) for cell in re.split(f"[{SEPARATORS}]", line) if re.search(r"\d", cell))
 
 
 def _day_of(name: str, titles: Sequence[str], options: ReadOptions) -> int:

@@ -109,3 +109,26 @@ def test_minute_bars_may_be_stamped_a_few_milliseconds_late(read):
     rows = [f"m2405,2024-03-04 09:0{minute}:00.005,{MEAL}" for minute in range(3)]
     _, (bars,) = read("\n".join([f"symbol,time,{DCE}", *rows]))
     assert [bar.start_ns % (3_600 * 10**9) for bar in bars] == [0, 60 * 10**9, 120 * 10**9]
+
+
+@pytest.mark.parametrize("count", [1, 30])
+@pytest.mark.parametrize(
+    "note",
+    ["1.成交量按单边计算", "2.涨跌1按收盘价计算,涨跌2按结算价计算", "3. In lots, single-sided since 2020,,,,,,,,,,,,"],
+)
+def test_numbered_notes_are_skipped(read, note, count):
+    assert read(SHFE + f"{note}\n" * count)[1] == read(SHFE)[1]
+
+
+def test_a_short_row_above_the_notes_is_no_note(read):
+    with pytest.raises(RecordingError, match=r"line 9.*expected 14 cells"):
+        read(SHFE.replace("注：", "rb2410,20240304\n注："))
+
+
+def test_a_file_of_options_is_skipped_beside_futures(read):
+    options = SHFE.replace("rb2405,", "rb2405P3700,")
+    assert read(options, SHFE)[1] == read(SHFE)[1]
+    with pytest.raises(RecordingError, match="'rb2405P3700' is not in the built-in product table"):
+        read(options)
+    with pytest.raises(RecordingError, match="'xyz2405' is not in the built-in product table"):
+        read(options.replace("rb2405C3700", "xyz2405"), SHFE)
