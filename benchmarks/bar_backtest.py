@@ -1,10 +1,11 @@
 """The CPU time of backtests on bars: beside vn.py and NautilusTrader, and over ten years.
 
-    python -m benchmarks.bar_backtest [--only peers|portfolio|products|years] [--rounds N] [--json]
+    python -m benchmarks.bar_backtest [--only peers|portfolio|products|years|totals] [--rounds N] [--bars N] [--json]
 
 It needs the RiceQuant and WonderTrader bars in $QAEXCHANGE_DATA/recordings, and `backtest_peers.txt`. Nothing of ours
 is compiled. Each figure is the median ratio of rounds in which the contenders take turns. Our time is a whole call of
-`backtest` on a cached market, and the peers have the same bars in memory.
+`backtest` on a cached market, and the peers have the same bars in memory. Only `totals` measures the elapsed time of
+whole processes, with imports and loading on both sides.
 """
 
 from __future__ import annotations
@@ -25,14 +26,14 @@ from pathlib import Path
 from statistics import median
 from typing import Final
 
-from benchmarks import bar_files, bar_peers
+from benchmarks import bar_files, bar_peers, bar_totals
 from benchmarks.headline import builds
 from benchmarks.report import Figure, show
 from qaexchange.backtest import backtest
 from qaexchange.strategy import Bar, Contract, Strategy
 
 EXAMPLE: Final = Path(__file__).parents[1] / "examples/rolled_trend.py"
-PARTS: Final = ("peers", "portfolio", "products", "years")
+PARTS: Final = ("peers", "portfolio", "products", "years", "totals")
 PRODUCTS: Final = "rb m TA cu al zn au ag ru i j jm y p c cs a SR CF MA FG RM jd"
 PORTFOLIO: Final = ("rb2409", "hc2409", "fu2409", "bu2409")  # with the same hours and tick
 STOCK: Final = ("atr_rsi", "boll_channel", "double_ma", "dual_thrust", "king_keltner", "turtle_signal")
@@ -183,6 +184,26 @@ def portfolios(minutes: Path, scratch: Path, rounds: int) -> Iterator[Figure]:
         yield ratio(f"{name} on minute bars, beside vn.py", pairs, 1.5, 1, more=fills)
 
 
+def start_to_result(source: Path, period: str, scratch: Path, rounds: int, bars_max: int | None) -> Iterator[Figure]:
+    if find_spec("vnpy_ctastrategy") is None or find_spec("vnpy_sqlite") is None:
+        print(f"totals on {period} bars skipped: they need vnpy_ctastrategy and vnpy_sqlite", file=sys.stderr)
+        return
+    bars, contract = bars_of(source, period)
+    lines = [f"{bar.time:%F %T},{bar.open},{bar.high},{bar.low},{bar.close},{bar.volume}" for bar in bars[:bars_max]]
+    path = scratch / f"{contract.instrument_id}.csv"
+    path.write_text("\n".join(["datetime,open,high,low,close,volume", *lines]))
+    folders = [Path(tempfile.mkdtemp(dir=scratch)) for _ in range(rounds)]
+    kinds = {"first run": folders, "later run": folders}
+    if period == "1d":  # storing so few bars adds little, so their first run only warms up the imports
+        bar_totals.run_both(folders[0], path, period, contract)
+        kinds = {"later run": folders[:1] * rounds}
+    for kind, used in kinds.items():
+        runs = [bar_totals.run_both(folder, path, period, contract) for folder in used]
+        fills = f", for {runs[0][0].fills:,} and {runs[0][1].fills:,} fills"
+        name = f"start to result on {len(lines):,} {period} bars, {kind}, as a ratio to vn.py"
+        yield ratio(name, [(own.seconds, other.seconds) for own, other in runs], more=fills)
+
+
 def in_process(cache: str, *paths: Path) -> tuple[float, float]:
     """Convert a market, and run a strategy if one is given. Return the CPU seconds and the peak memory in MiB."""
     words = [sys.executable, "-P", "-c", PROGRAM, *paths]
@@ -214,6 +235,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS)
     parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--bars", type=int, help="use only this many bars of each file in `totals`")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
     folder = Path(os.environ.get("QAEXCHANGE_DATA", ""), "recordings").resolve()
@@ -222,6 +244,8 @@ def main() -> None:
         parser.error(f"$QAEXCHANGE_DATA needs recordings/{minutes.name} and {index.name}")
     if options.rounds < 1:
         parser.error(f"--rounds {options.rounds}: expected 1 or more")
+    if options.bars is not None and options.bars < 1_000:
+        parser.error(f"--bars {options.bars}: expected 1,000 or more")
     figures: list[Figure] = []
     with tempfile.TemporaryDirectory(prefix="qaexchange-bars-") as name:
         os.environ["XDG_CACHE_HOME"], scratch = name, Path(name)
@@ -231,6 +255,9 @@ def main() -> None:
             figures += products(scratch, options.rounds)
         if "years" in options.only:
             figures += years(scratch, options.rounds)
+        if "totals" in options.only:
+            figures += start_to_result(daily, "1d", scratch, options.rounds, options.bars)
+            figures += start_to_result(minutes, "1m", scratch, options.rounds, options.bars)
         if "portfolio" in options.only:  # these two last, because vn.py changes the working directory
             figures[:0] = portfolios(minutes, scratch, options.rounds)
         if "peers" in options.only:
