@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
@@ -40,7 +41,8 @@ class Leadership:
         self.role: Role = status.role
         self.leader: str | None = status.leader
         self.term = status.term
-        self.leader_term = status.term  # a term in which `leader` is known to have led
+        self._leader_term = 0  # the last term whose leader became known
+        self._leader_since = time.monotonic()
         self._on_lost: list[Callable[[], None]] = []
         self._elected = trio.Event()  # set and replaced whenever a leader becomes known
         self._waiting = 0
@@ -50,19 +52,24 @@ class Leadership:
     def leads(self) -> bool:
         return self.role == "leader"
 
+    @property
+    def age_ms(self) -> int:
+        """The time since this node learned the result of the last election."""
+        return round((time.monotonic() - self._leader_since) * 1000)
+
     def on_lost(self, callback: Callable[[], None]) -> None:
         self._on_lost.append(callback)
 
     def _changed(self, role: Role, leader: str | None, term: int) -> None:
         led, lead_term = self.leads, self.term
-        # A follower that has just voted is in the new term, but still names the old leader.
-        if leader != self.leader or role != "follower":
-            self.leader_term = term
         self.role, self.leader, self.term = role, leader, term
         for place, (scope, target) in enumerate(self._forwarded.items()):
             deadline = trio.current_time() + REPLACED_S + place * REPLACED_GAP_S
             scope.deadline = math.inf if leader == target else min(scope.deadline, deadline)
         if leader is not None:
+            if term != self._leader_term:
+                self._leader_term = term
+                self._leader_since = time.monotonic()
             self._elected.set()
             self._elected = trio.Event()
         if led and (role != "leader" or term != lead_term):
@@ -134,7 +141,7 @@ class Leadership:
         self._waiting += 1
         try:
             with trio.move_on_after(wait_s):
-                while self.leader is None or self.leader_term <= after_term:
+                while self.leader is None or self.term <= after_term:
                     await self._elected.wait()
         finally:
             self._waiting -= 1

@@ -917,8 +917,12 @@ class Core:
         return "follower" if self.elections.leader is not None else "candidate"
 
     def leader(self, now: float) -> str | None:
+        """Return the leader of this node's current term, if it hears one."""
         if self.raft.is_leader:
             return self._config.node
+        following = self.transport.following
+        if following is None or following.term != self.raft.term:  # as after a vote for the next leader
+            return None
         return self.elections.leader if self.elections.hears_leader(now) else None
 
     def holds_lease(self, now: float) -> bool:

@@ -414,7 +414,7 @@ def _headers(
     leader = services.leadership.leader
     if leader is not None:
         headers["X-Leader"] = leader
-        headers["X-Term"] = str(services.leadership.leader_term)
+        headers["X-Term"] = str(services.leadership.term)
     if services.forwarder is not None:
         headers["X-Forwards"] = "true"
     return headers if request.origin is None else headers | cors_headers(services, request.origin, request.host)

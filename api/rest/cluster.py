@@ -244,9 +244,9 @@ async def current_leader(call: Call) -> Result:
         await pace()  # a new leader's first heartbeats must not wait for all these answers
     hint = leadership.body()
     if hint is None:
-        return Result(Leader(leadership.leader_term, leadership.leader, None, []))
+        return Result(Leader(leadership.term, leadership.leader, None, [], leadership.age_ms))
     followers = [url for url in leadership.urls() if url != hint["url"]]
-    return Result(Leader(leadership.leader_term, leadership.leader, hint["url"], followers))
+    return Result(Leader(leadership.term, leadership.leader, hint["url"], followers, leadership.age_ms))
 
 
 async def elections(call: Call) -> Result:

@@ -334,3 +334,16 @@ def test_a_transfer_that_could_not_start_does_not_authorize_a_later_campaign(tmp
         target.finish_sync()
         (request,) = [message for message in sent(target, voter.name) if message["type"] == "request_vote"]
         assert not request.get("agreed")
+
+
+@pytest.mark.parametrize("names", ["abc", "abcde"])
+def test_no_node_names_the_old_leader_with_the_new_term(tmp_path: Path, names: str) -> None:
+    with calm(tmp_path, names) as (simulation, leader, others):
+        term = leader.core.raft.term
+        start(leader, others[0].name)
+        named = set()
+        for _ in range(30):
+            turn(simulation, set())
+            statuses = [node.core.status(None) for node in (leader, *others)]
+            named |= {(status.term, status.leader) for status in statuses if status.leader}
+        assert named == {(term, leader.name), (term + 1, others[0].name)}

@@ -32,7 +32,19 @@ async def test_a_limited_number_of_questions_wait_for_the_election(nursery):
     leadership = Leadership("n2", SimpleNamespace(status=lambda: status, add_role_listener=listeners.append))
     for _ in range(WAITING_MAX + 10):
         nursery.start_soon(leadership.wait_for_leader, 7, 3_600)
-    for leader, term, waiting in [("n1", 7, WAITING_MAX), ("n1", 8, WAITING_MAX), (None, 8, WAITING_MAX), ("n3", 8, 0)]:
+    for leader, term, waiting in [("n1", 7, WAITING_MAX), (None, 8, WAITING_MAX), ("n3", 8, 0)]:
         listeners[0]("follower", leader, term)
         await trio.testing.wait_all_tasks_blocked()
         assert len(nursery.child_tasks) == waiting
+
+
+def test_the_age_of_a_leader_counts_from_its_election(monkeypatch):
+    listeners = []
+    clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)
+    monkeypatch.setattr("api.leader.time", clock)
+    status = SimpleNamespace(role="candidate", leader=None, term=6)
+    leadership = Leadership("n2", SimpleNamespace(status=lambda: status, add_role_listener=listeners.append))
+    for leader, term, age_s in [("n1", 7, 0), (None, 7, 1), ("n1", 7, 2), (None, 8, 3), ("n1", 8, 0)]:
+        clock.now += 1
+        listeners[0]("follower", leader, term)
+        assert leadership.age_ms == age_s * 1000

@@ -6,6 +6,7 @@ const INTERVAL_MIN_MS = 250 // between two questions; it grows with the silence
 const INTERVAL_MAX_MS = 1_000
 const PATIENCE_MIN_MS = 400 // for an answer, beyond the requested wait; it doubles after a failure
 const PATIENCE_MAX_MS = 2_000
+const HEALTH_CHECK_MS = 30_000 // this long after an election, a proxy is assumed to avoid the old leader
 
 /** A presumed leader, and the last term that the page has seen. */
 export type Target = {
@@ -42,7 +43,9 @@ async function askInTurn({ url, term, isTermCurrent }: Target, witnesses: string
     const witness = witnesses[turn % witnesses.length]!
     const answer = await ask(witness, term, wait, patience)
     if (answer?.leader && answer.term >= term) {
-      const isReplaced = (isTermCurrent && answer.term > term) || answer.follower_urls.includes(url)
+      // Behind a proxy, an election that an idle page missed long ago says nothing about this silence.
+      const isLongAgo = answer.url === null && answer.age_ms > HEALTH_CHECK_MS
+      const isReplaced = (isTermCurrent && answer.term > term && !isLongAgo) || answer.follower_urls.includes(url)
       term = answer.term
       isTermCurrent = true
       if (isReplaced && answer.url !== url) {

@@ -20,7 +20,7 @@ END_S = 30
 
 def names(url, term):
     followers = [other for other in URLS if url and other != url]
-    return success({"term": term, "leader": url, "url": url, "follower_urls": followers})
+    return success({"term": term, "leader": url, "url": url, "follower_urls": followers, "age_ms": 0})
 
 
 def run(target, respond, seed=0):
@@ -88,6 +88,17 @@ def test_a_client_moves_if_and_only_if_its_leader_is_replaced():
 def test_a_leader_keeps_a_client_that_does_not_know_its_term(target):
     inquiry, _, _ = run(target, lambda step, time: names(SILENT, 7))
     assert inquiry.successor is None
+
+
+@pytest.mark.parametrize(("elections_at", "moves_at"), [([-3_600], END_S), ([-2], 0), ([-3_600, 5], 5)])
+def test_behind_a_proxy_only_a_recent_election_moves_a_client(elections_at, moves_at):
+    def respond(step, time):
+        past = [at for at in elections_at if at <= time.now]
+        age_ms = round((time.now - past[-1]) * 1000)
+        return success({"term": 7 + len(past), "leader": "n", "url": None, "follower_urls": [], "age_ms": age_ms})
+
+    _, ended_at, _ = run(Target(SILENT, 7, True), respond)
+    assert moves_at <= ended_at <= moves_at + 1
 
 
 def test_old_nodes_are_asked_once_and_confirm_nothing():

@@ -45,6 +45,18 @@ test('a busy leader keeps its request', async () => {
   assert.deepEqual(tried, [A])
 })
 
+test('behind a proxy, an election of long ago causes no retry', async () => {
+  let respond = (_response: Response) => {}
+  let questions = 0
+  const longAgo = () => {
+    if (++questions === 2) respond(success('read'))
+    return { term: term.value + 1, url: null, age_ms: 3_600_000 }
+  }
+  const tried = cluster(longAgo, (signal) => Promise.race([silence(signal), new Promise<Response>((done) => (respond = done))]))
+  assert.equal(await call('GET', '/api/time'), 'read')
+  assert.deepEqual(tried, [A])
+})
+
 test('an unknown outcome stays unknown until the exchange itself decides', async (context) => {
   const late = () => {
     const now = Date.now()

@@ -19,6 +19,7 @@ class Leader(msgspec.Struct):
     leader: str | None  # the leader's name; null during an election
     url: str | None  # the leader's address
     follower_urls: list[str]  # the addresses of the other members
+    age_ms: int  # the time since this node learned the result of the last election
 
 
 class CatalogueEntry(msgspec.Struct):

@@ -82,18 +82,18 @@ def watching(route: Route, target: Target | None, new_http: Callable[[], httpx.C
 
 
 class WatchedTransport(httpx.HTTPTransport):
+    """httpx has no argument for httpcore's network backend, so this replaces a private attribute.
+
+    With a version that is built differently, it is httpx's own transport, and only the timeouts apply.
+    """
+
     def __init__(
         self, context: SSLContext, *, limits: httpx.Limits, trust_env: bool, local_address: str | None
     ) -> None:
         super().__init__(context, limits=limits, trust_env=trust_env, local_address=local_address)
-        self._pool = httpcore.ConnectionPool(  # httpx has no argument for httpcore's network backend
-            ssl_context=context,
-            max_connections=limits.max_connections,
-            max_keepalive_connections=limits.max_keepalive_connections,
-            keepalive_expiry=limits.keepalive_expiry,
-            local_address=local_address,
-            network_backend=_Backend(),
-        )
+        pool: Any = getattr(self, "_pool", None)
+        if type(getattr(pool, "_network_backend", None)) is httpcore.SyncBackend:
+            pool._network_backend = _Backend()
 
 
 class _Backend(httpcore.SyncBackend):

@@ -20,6 +20,7 @@ PATIENCE_MIN_S: Final = 0.25  # for an answer, beyond round trips and the reques
 PATIENCE_MAX_S: Final = 2.0
 CONFIRMATION_S: Final = 1.0  # how long an answer counts after the next one is due
 ROUND_TRIPS: Final = 3  # TCP, TLS and the question
+HEALTH_CHECK_MS: Final = 30_000  # this long after an election, a proxy is assumed to avoid the old leader
 
 
 class _Response(msgspec.Struct):
@@ -72,7 +73,9 @@ class Inquiry:
     def _consider(self, answer: Leader, witness: str) -> None:
         if answer.leader is None or answer.term < self._term:
             return
-        is_newer = self._is_term_current and answer.term > self._term
+        # Behind a proxy, an election that an idle client missed long ago says nothing about this silence.
+        is_long_ago = answer.url is None and answer.age_ms > HEALTH_CHECK_MS
+        is_newer = self._is_term_current and answer.term > self._term and not is_long_ago
         is_follower = self._silent_url in answer.follower_urls
         self._term = answer.term
         self._is_term_current = True
