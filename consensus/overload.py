@@ -8,7 +8,9 @@ of waiting commands to a window.
   tenth when it is full and delay is low. The leader always has work, and rejections are fast.
 * If even a few commands wait long, the machine is slow rather than overloaded, and the delay target is relaxed.
 * Rejections carry a retry delay that grows with the rejection rate, so clients that obey it converge on the capacity.
-* Priority commands (cancels, and a client's only order) are shed much later.
+* Priority commands (cancels, and a client's only order) are shed much later, and not for one short stall.
+* Thousands of light users can fill the window with priority commands alone. Rejecting the few who send a second order
+  would save nothing, so each priority command also makes room for part of an ordinary one.
 * Clients that ignore the retry delay get only the capacity that others leave. A rejection queued behind an admitted
   order must wait for that order's commit, so it is better to admit a few such clients fully and reject the rest at once
   than to admit a little of each. Once admitted, a client no longer counts as ignoring the delay.
@@ -36,6 +38,9 @@ READ_FIRST_S: Final = 0.25  # longest period in which reading has priority; a lo
 RESERVED_SHARE: Final = 0.4  # share of the window that is reserved for clients that obey backoff
 CALM_S: Final = 1.0  # time without a rejection after which a burst is tolerated again
 PRIORITY_FACTOR: Final = 3  # priority commands are shed only at this multiple of the target delay
+PRIORITY_WINDOW: Final = 1_024  # with fewer commands waiting, they are also admitted until the delay is `STALL_S`
+STALL_S: Final = 1.0
+ORDINARY_PER_PRIORITY: Final = 0.5  # slots beyond the window that each priority command earns for ordinary ones
 WINDOW_MIN: Final = 64  # commands that may always be queued, because a slow machine is not an overload
 RETRY_MS: Final = 50
 RETRY_MS_MIN: Final = 20
@@ -93,6 +98,7 @@ class AdmissionController:
         self._slowdown = 1.0  # factor by which the target is relaxed
         self._free_slots = 0  # commands that may still be admitted before the next overload check
         self._reserved = 0  # free slots that are denied to clients that ignore backoff
+        self._earned_slots = 0.0  # see `ORDINARY_PER_PRIORITY`; at most `WINDOW_MIN`
         self._full = False  # a command was rejected since the window last changed
         self._heard_all_at = -inf
         self._late_since: float | None = None
@@ -174,7 +180,8 @@ class AdmissionController:
         reason = f"overloaded: commands arrive faster than they are executed and wait {oldest_s * 1000:.0f} ms"
         self._refusal = Overloaded(waiting, WINDOW_MIN, int(self._retry_ms), reason)
         # Priority commands are few and retry soon: with the usual retry delay they would miss every free slot.
-        all_wait = many and oldest_s > PRIORITY_FACTOR * self.target_delay_s
+        is_short_stall = waiting < PRIORITY_WINDOW and oldest_s < STALL_S
+        all_wait = many and oldest_s > PRIORITY_FACTOR * self.target_delay_s and not is_short_stall
         self._refusal_of_few = Overloaded(waiting, WINDOW_MIN, RETRY_MS_MIN, reason) if all_wait else None
 
     def _is_overload(self, now: float, *, late: bool) -> bool:
@@ -194,11 +201,16 @@ class AdmissionController:
         `relief` marks priority commands: those that reduce risk, such as cancels, and a client's only order. `insists`
         marks a client that was rejected and did not wait for the retry delay.
         """
+        if relief and self._earned_slots < WINDOW_MIN:
+            self._earned_slots = min(WINDOW_MIN, self._earned_slots + count * ORDINARY_PER_PRIORITY)
         if self._refusal is None:
             return None
         refusal = self._refusal_of_few if relief else self._refusal
         if self._free_slots > (self._reserved if insists and not relief else 0) or refusal is None:
             self._free_slots -= count
+            return None
+        if not insists and self._refusal_of_few is None and self._earned_slots >= 1:
+            self._earned_slots -= count  # a batch may overdraw them, like the free slots
             return None
         self._full = True
         self.refused += count

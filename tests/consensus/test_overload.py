@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from collections import Counter, deque
 
 import pytest
@@ -10,6 +11,7 @@ from consensus.overload import (
     BURST_S,
     CALM_S,
     PRIORITY_FACTOR,
+    PRIORITY_WINDOW,
     READ_FIRST_S,
     RESERVED_SHARE,
     RETRY_MS_MAX,
@@ -80,7 +82,7 @@ def test_risk_reducing_commands_are_shed_much_later() -> None:
     assert admission.refusal() is not None
     assert admission.refusal(relief=True) is None
     for _ in range(100):
-        now = stand(admission, now, TURN_S, oldest_s=1.1 * PRIORITY_FACTOR * TARGET_DELAY_S)
+        now = stand(admission, now, TURN_S, oldest_s=1.1 * PRIORITY_FACTOR * TARGET_DELAY_S, waiting=PRIORITY_WINDOW)
         told = admission.refusal(MANY)
     assert told is not None and told.retry_after_ms == RETRY_MS_MAX
     few = admission.refusal(relief=True)
@@ -210,3 +212,39 @@ def test_a_new_leader_grants_no_burst_allowance() -> None:
     admission.lead(0.0)
     admission.look(TURN_S, LATE_S, MANY, 0)
     assert admission.refusal() is not None
+
+
+def shed_of_light_users(seed: int, stall_s: float, unheard_s: float) -> int:
+    """Ten thousand users send 1,000 orders a second. Each commit takes 0.1 s, and after a second they stall once."""
+    rng = random.Random(seed)
+    admission = AdmissionController()
+    admission.unheard_s = unheard_s
+    queue: deque[tuple[float, int]] = deque()
+    in_flight: Counter[int] = Counter()
+    for turn in range(400):
+        now = turn * TURN_S
+        while queue and queue[0][0] <= now - 0.1 and not 1 <= now < 1 + stall_s:
+            in_flight[queue.popleft()[1]] -= 1
+        admission.look(now, now - queue[0][0] if queue else 0.0, len(queue), 0)
+        for user in rng.choices(range(10_000), k=10):
+            if admission.refusal(relief=not in_flight[user]) is None:
+                queue.append((now, user))
+                in_flight[user] += 1
+    return admission.refused
+
+
+@pytest.mark.parametrize(("stall_s", "unheard_s"), [(0.0, 0.5), (0.8, 0.0), (0.8, 0.5)])
+def test_light_users_are_not_shed_by_a_busy_leader_or_a_short_stall(stall_s: float, unheard_s: float) -> None:
+    assert [shed_of_light_users(seed, stall_s, unheard_s) for seed in range(3)] == [0, 0, 0]
+
+
+def test_light_users_are_shed_in_a_long_stall() -> None:
+    assert shed_of_light_users(0, stall_s=2.5, unheard_s=0.0) > 1_000
+
+
+def test_a_flood_gains_little_from_the_priority_commands_of_others() -> None:
+    admission = AdmissionController()
+    stand(admission, 0.0, 1.0)
+    assert admission.refusal(10 * MANY, relief=True) is None
+    assert admission.refusal(insists=True) is not None
+    assert sum(admission.refusal() is None for _ in range(MANY)) == WINDOW_MIN
