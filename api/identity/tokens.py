@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 import jwt
@@ -113,12 +114,19 @@ class TokenKeys:
 
         Raises Unauthenticated for an unknown key, or jwt.InvalidTokenError.
         """
-        kid = jwt.get_unverified_header(token).get("kid", "")
+        parts = token.split(".")
+        kid = _key_id(f"{parts[0]}.." if len(parts) == 3 else token)
         if (shared := self.keys.get(kid)) is not None:
             return kid, shared, ALGORITHM
         if (public := self.nodes.public(kid)) is not None:
             return kid, public, node_keys.ALGORITHM
         raise Unauthenticated("the token is signed with a key that this cluster does not have; log in again")
+
+
+@lru_cache(maxsize=16)
+def _key_id(token: str) -> str:
+    """Read a token's key id. Leave out the payload and signature: all tokens of one key then share a cache entry."""
+    return jwt.get_unverified_header(token).get("kid", "")
 
 
 @dataclass(frozen=True, slots=True)
