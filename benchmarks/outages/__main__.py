@@ -106,7 +106,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--strikes", type=int, default=7, help="pauses for each client and release")
     parser.add_argument("--only", nargs="+", choices=(*CLIENTS, IDLE), default=(*CLIENTS, IDLE))
-    parser.add_argument("--crowd", type=int, default=95, help="idle clients beside the measured ones")
+    parser.add_argument("--idle-clients", type=int, default=95, help="idle clients beside the measured ones")
     parser.add_argument("--idle-sockets", type=int, default=10_000, help="sockets of the measurement `idle`")
     parser.add_argument("--balancer", action="store_true", help="put a load balancer before nodes that forward")
     parser.add_argument("--release", default=builds.LAST_RELEASE, help="release or git revision to compare with")
@@ -118,7 +118,7 @@ def main() -> None:
     wanted = set(filter(is_installed, arguments.only))
     for name in sorted(set(arguments.only) - wanted):
         print(f"skipping {name}: see --help for what it needs", file=sys.stderr)
-    plan = strikes.Plan(arguments.strikes, arguments.crowd, arguments.balancer)
+    plan = strikes.Plan(arguments.strikes, arguments.idle_clients, arguments.balancer)
     with tempfile.TemporaryDirectory(prefix="qaexchange-outages-") as folder:
         ours = builds.checkout(compiled=not arguments.interpreted)
         release = builds.release(arguments.release, Path(folder), ours.compiled)

@@ -38,7 +38,7 @@ class Job(msgspec.Struct, frozen=True):
     user: str
     token: str
     account_id: str
-    crowd: int
+    idle_clients: int
 
     def order(self) -> NewOrder:
         return NewOrder(self.account_id, INSTRUMENT, "BUY", "OPEN", 1, PRICE, time_condition="IOC")
@@ -72,10 +72,10 @@ async def listening_socket(job: Job) -> None:
             report()
 
 
-async def idle_crowd(job: Job) -> None:
+async def idle_clients(job: Job) -> None:
     """Hold idle sockets, each with a client of its own."""
     async with AsyncExitStack() as stack:
-        for _ in range(job.crowd):
+        for _ in range(job.idle_clients):
             client = await stack.enter_async_context(job.client())
             await stack.enter_async_context(client.open_socket())
         report()
@@ -230,7 +230,7 @@ def _ctp_program(job: Job, front: str) -> None:
 PROGRAMS: Final[dict[str, Callable[[Job], object]]] = {
     "socket": partial(trio.run, sending_socket),
     "listener": partial(trio.run, listening_socket),
-    "crowd": partial(trio.run, idle_crowd),
+    "idle-clients": partial(trio.run, idle_clients),
     "rest": blocking_rest,
     "trio-rest": partial(trio.run, trio_rest),
     "proxy": partial(trio.run, through_local_proxy, blocking_rest),

@@ -56,7 +56,7 @@ class _Idler:
         self.ping_at = time.monotonic() + (self.interval_s or inf)
 
 
-class _Crowd:
+class _IdleSockets:
     def __init__(self, selector: selectors.BaseSelector) -> None:
         self.idlers: list[_Idler] = []
         self._selector = selector
@@ -92,17 +92,17 @@ class _Crowd:
 
 def _measure(pid: int, port: int, tokens: Sequence[str], sockets: int) -> float:
     with selectors.DefaultSelector() as selector:
-        crowd = _Crowd(selector)
+        idle = _IdleSockets(selector)
         try:
             for token in tokens:
-                crowd.add(port, token, min(SOCKETS_PER_USER, sockets - len(crowd.idlers)))
-            crowd.run(SECONDS / 2)
+                idle.add(port, token, min(SOCKETS_PER_USER, sockets - len(idle.idlers)))
+            idle.run(SECONDS / 2)
             before = tree_cpu_seconds(pid)
             began = time.monotonic()
-            crowd.run(SECONDS)
+            idle.run(SECONDS)
             return (tree_cpu_seconds(pid) - before) / (time.monotonic() - began)
         finally:
-            for idler in crowd.idlers:
+            for idler in idle.idlers:
                 idler.connection.close()
 
 

@@ -34,7 +34,7 @@ LOAD_S: Final = 2.0  # before each pause, plus up to as much again, so that it m
 @dataclass(frozen=True, slots=True)
 class Plan:
     strikes: int
-    crowd: int
+    idle_clients: int
     balancer: bool
 
 
@@ -50,9 +50,9 @@ def outage_s(times: Sequence[float], fault_at: float) -> float:
 
 
 async def measure(build: Build, names: Sequence[str], plan: Plan) -> dict[str, list[float]]:
-    """Return the outages of the named clients. A sending socket and the idle crowd always run beside them."""
-    api = {"user_sockets_max": plan.crowd + 10, "forward_to_leader": plan.balancer}
-    times: dict[str, list[float]] = {name: [] for name in ("socket", "crowd", *names)}
+    """Return the outages of the named clients. A sending socket and the idle clients always run beside them."""
+    api = {"user_sockets_max": plan.idle_clients + 10, "forward_to_leader": plan.balancer}
+    times: dict[str, list[float]] = {name: [] for name in ("socket", "idle-clients", *names)}
     outages: dict[str, list[float]] = {name: [] for name in names}
     async with running(build, loopback_nodes(3, fix=True), api=api) as cluster, trio.open_nursery() as nursery:
         urls = [node.api_url for node in cluster.config.nodes]
@@ -61,8 +61,8 @@ async def measure(build: Build, names: Sequence[str], plan: Plan) -> dict[str, l
         jobs = [await _enrol(cluster, name, urls, plan) for name in times]
         for job in jobs:
             nursery.start_soon(_run_client, build, job, times[job.name])
-            await _wait_for_all(times, [job.name], since=0.0)
-        for _ in range(plan.strikes):
+        await _wait_for_all(times, list(times), since=0.0)
+        for strike in range(1, plan.strikes + 1):
             await trio.sleep(random.uniform(LOAD_S, 2 * LOAD_S))
             leader = await leader_of(cluster)
             await _wait_for_all(times, names, since=time.monotonic())
@@ -72,6 +72,9 @@ async def measure(build: Build, names: Sequence[str], plan: Plan) -> dict[str, l
             await _wait_for_all(times, names, since=time.monotonic())
             for name in names:
                 outages[name].append(outage_s(times[name], fault_at))
+                print(f"{build.name}, {name}: {outages[name][-1]:.2f} s", file=sys.stderr)
+            if strike == plan.strikes:
+                break
             cluster.resume(leader.node)
             await cluster.wait_until_ready()
             for job in jobs:
@@ -89,7 +92,7 @@ async def _enrol(cluster: LocalCluster, name: str, urls: list[str], plan: Plan) 
         account = await client.open_account("main", init_cash=10**9)
         if not name.startswith("page"):
             token = (await client.create_key("benchmark")).key
-    return Job(name, urls, str(cluster.config.path), user, token, account.account_id, plan.crowd)
+    return Job(name, urls, str(cluster.config.path), user, token, account.account_id, plan.idle_clients)
 
 
 async def _run_client(build: Build, job: Job, times: list[float]) -> None:

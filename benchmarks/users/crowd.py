@@ -57,7 +57,10 @@ async def exchange(
         async with running(build, nodes, launch, **tables) as cluster:
             await enrolling_node.publish(trio.Path(folder, "wanted"), str(users))
             with trio.fail_after(120):
-                while not await trio.Path(folder, "logins").exists():  # noqa: ASYNC110
+                while not await trio.Path(folder, "logins").exists():
+                    for node in cluster.config.nodes:
+                        if not cluster.is_running(node.name):  # as after an election
+                            raise RuntimeError(f"{node.name} failed to create users:\n{cluster.log_tail(node.name)}")
                     await trio.sleep(0.1)
             yield Exchange(cluster, Path(folder, "logins"))
 

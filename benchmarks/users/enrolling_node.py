@@ -39,6 +39,7 @@ async def enrol(services: Any) -> None:
         for user, account in zip(users, accounts, strict=True):
             token, _ = services.tokens.issue(services.context.machine.users[user.user_id])
             lines.append(f"{token} {account.account_id}\n")
+            await trio.lowlevel.checkpoint()  # signing a whole batch could delay heartbeats until an election
     await publish(folder / "logins", "".join(lines))
 
 
