@@ -6,7 +6,8 @@ Three local nodes run the workload and checkers of `chaos`. A gap is the longest
 a fault. An invalid or failed run exits with an error and no results.
 
 `etcd` measures SIGKILL and SIGSTOP of an etcd leader in the same way, with our election timeouts and as many writers,
-which try another node after 50 ms. It is skipped with a message if etcd is not on PATH.
+which try another node after 50 ms. It is skipped with a message if etcd is not on PATH. If `--only` names one
+of these two faults, etcd gets only that one.
 """
 
 from __future__ import annotations
@@ -111,7 +112,8 @@ def main() -> None:
         if etcd.found() is None:
             print(f"skipping etcd: it is not on PATH. {etcd.HOW_TO_INSTALL}", file=sys.stderr)
         else:
-            for kind in ETCD_FAULTS:
+            compared = [kind for kind in ETCD_FAULTS if kind in ours]
+            for kind in compared or ETCD_FAULTS:
                 rows += trio.run(measure_etcd, kind, arguments.strikes, arguments.traders, ours.get(kind, []))
     show("Failover, as clients see it", rows, arguments.json)
 
