@@ -39,7 +39,7 @@ RESERVED_SHARE: Final = 0.4  # share of the window that is reserved for clients 
 CALM_S: Final = 1.0  # time without a rejection after which a burst is tolerated again
 PRIORITY_FACTOR: Final = 3  # priority commands are shed only at this multiple of the target delay
 PRIORITY_WINDOW: Final = 1_024  # with fewer commands waiting, they are also admitted until the delay is `STALL_S`
-STALL_S: Final = 1.0
+STALL_S: Final = 1.0  # a longer delay, in the queue or in unread sockets, is an overload for light users too
 ORDINARY_PER_PRIORITY: Final = 0.5  # slots beyond the window that each priority command earns for ordinary ones
 WINDOW_MIN: Final = 64  # commands that may always be queued, because a slow machine is not an overload
 RETRY_MS: Final = 50
@@ -180,7 +180,7 @@ class AdmissionController:
         reason = f"overloaded: commands arrive faster than they are executed and wait {oldest_s * 1000:.0f} ms"
         self._refusal = Overloaded(waiting, WINDOW_MIN, int(self._retry_ms), reason)
         # Priority commands are few and retry soon: with the usual retry delay they would miss every free slot.
-        is_short_stall = waiting < PRIORITY_WINDOW and oldest_s < STALL_S
+        is_short_stall = waiting < PRIORITY_WINDOW and max(oldest_s, self.unheard_s) < STALL_S
         all_wait = many and oldest_s > PRIORITY_FACTOR * self.target_delay_s and not is_short_stall
         self._refusal_of_few = Overloaded(waiting, WINDOW_MIN, RETRY_MS_MIN, reason) if all_wait else None
 
@@ -209,7 +209,8 @@ class AdmissionController:
         if self._free_slots > (self._reserved if insists and not relief else 0) or refusal is None:
             self._free_slots -= count
             return None
-        if not insists and self._refusal_of_few is None and self._earned_slots >= 1:
+        keeps_up = self._refusal_of_few is None and self.unheard_s < STALL_S
+        if keeps_up and not insists and self._earned_slots >= 1:
             self._earned_slots -= count  # a batch may overdraw them, like the free slots
             return None
         self._full = True

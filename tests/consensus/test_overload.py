@@ -238,8 +238,9 @@ def test_light_users_are_not_shed_by_a_busy_leader_or_a_short_stall(stall_s: flo
     assert [shed_of_light_users(seed, stall_s, unheard_s) for seed in range(3)] == [0, 0, 0]
 
 
-def test_light_users_are_shed_in_a_long_stall() -> None:
+def test_light_users_are_shed_in_a_long_stall_or_by_a_leader_that_is_far_behind() -> None:
     assert shed_of_light_users(0, stall_s=2.5, unheard_s=0.0) > 1_000
+    assert shed_of_light_users(0, stall_s=0.0, unheard_s=2.0) > 0
 
 
 def test_a_flood_gains_little_from_the_priority_commands_of_others() -> None:
