@@ -85,6 +85,13 @@ def test_random_templates_see_what_the_backtesters_of_vnpy_show_them(tmp_path: P
     run_with(BOTH_ENGINES, tmp_path, "tests/install/template_records.py tests/install/template_accounts.py")
 
 
+@pytest.mark.timeout(900)
+def test_a_live_run_gets_the_bars_of_its_backtest(tmp_path: Path) -> None:
+    seeds = os.environ.get("QAEXCHANGE_SEEDS", "0..0")
+    files = "tests/install/live_bars.py tests/install/live_templates.py"
+    run_with(BOTH_ENGINES, tmp_path, files, f"QAEXCHANGE_SEEDS={seeds}")
+
+
 def test_backtests_take_pandas_frames_and_sweep_on_dask(tmp_path: Path) -> None:
     run_with(("distributed", "pandas"), tmp_path, "tests/install/notebooks.py", dependencies=True)
 

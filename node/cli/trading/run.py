@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 import typer
 
@@ -46,6 +46,10 @@ def run(
     config: ConfigOption = None,
     user: AsOption = None,
     adjust: AdjustOption = None,
+    period: Annotated[
+        Literal["1m", "5m", "15m", "30m", "60m", "1d"] | None,
+        typer.Option("--period", help="Length of the bars. A vn.py template then gets them instead of ticks."),
+    ] = None,
 ) -> None:
     """Run a strategy on the exchange, through failovers, until Ctrl-C. That cancels its orders and keeps positions."""
     parameters = assignments("--set", values)
@@ -59,4 +63,5 @@ def run(
             step=step or 0,
             roll=roll,
             adjust=adjust,
+            period=period,
         )

@@ -215,7 +215,7 @@ def test_a_strategy_that_uses_only_ids_stays_in_its_month_unless_asked(uses_code
     later, seen = "SHFE.ru2109", []
 
     class Months(Client):
-        main, leader_url, _http = NAME, "", Body(get=lambda _: Body(is_success=False))
+        main, leader_url, _http = NAME, "", Body(get=lambda _: Body(is_success=False, status_code=404))
 
         def instrument(self, name):
             return super().instrument(self.main if name.endswith("ru") else name)
@@ -269,7 +269,8 @@ def test_the_history_ends_with_the_bar_that_is_being_delivered(callback):
     class Settled(Client):
         def klines(self, *_, start_ns=None, end_ns=99, **__):
             columns = ["timestamp", "open", "high", "low", "close", "volume", "turnover", "open_interest"]
-            return Body(columns=columns, rows=[[one] * 8 for one in starts if (start_ns or 0) <= one <= end_ns])
+            rows = [[one] * 9 for one in starts if (start_ns or 0) <= one <= end_ns]
+            return Body(columns=[*columns, "log_index"], rows=rows)
 
     reader = type("Reader", (Strategy,), {callback: lambda s, _: seen.append(s.history(NAME, 9)[-1].start_ns)})
     run(reader, Settled(lambda _: starts.extend((1, 2))))

@@ -30,7 +30,7 @@ class Strategy:
     # Callbacks
 
     def on_start(self) -> None:
-        """Prepare, before the first tick. `history` already works."""
+        """Prepare, before the first tick. `history` already works, and ends before the first bar of `on_bar`."""
 
     def on_tick(self, tick: Tick) -> None:
         """React to a change of a contract's best prices, volume or open interest in continuous trading."""
@@ -121,6 +121,8 @@ class Strategy:
         A product has the bars of today's main contract. With `adjust`, each day has the bars of its own main contract,
         and the gap at each roll is removed by a "difference" or a "ratio", or stays "raw".
         """
+        if self._trader.history_end_ns:
+            return self._trader.warm_up(instrument_id, count, period, adjust)
         return self._trader.history(instrument_id, count, period, adjust)
 
     def book(self, instrument_id: str, depth: int = 5) -> Book:

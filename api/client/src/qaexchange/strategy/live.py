@@ -10,8 +10,8 @@ import signal
 import threading
 import time
 from collections import defaultdict, deque
-from collections.abc import AsyncIterable, Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from datetime import date, timedelta
 from functools import partial
 from itertools import count, takewhile
@@ -19,15 +19,16 @@ from typing import Any, Final, TypeVar
 
 import httpx
 import msgspec
-import trio
 from msgspec import UNSET
 
 from qaexchange import errors, models
 from qaexchange.random_pool import random_id
-from qaexchange.rest import SyncClient, TrioClient
-from qaexchange.strategy import loading
+from qaexchange.rest import SyncClient
+from qaexchange.strategy import loading, retries
 from qaexchange.strategy.base import Strategy
+from qaexchange.strategy.due_bars import DueBars, Row, period_end_ns
 from qaexchange.strategy.host import NEVER, Change, Request, Roll, Watch
+from qaexchange.strategy.listener import Listener
 from qaexchange.strategy.products import evening_ns
 from qaexchange.strategy.records import (
     MINUTE_NS,
@@ -41,8 +42,7 @@ from qaexchange.strategy.records import (
     StrategyError,
     Tick,
 )
-from qaexchange.strategy.trader import Trader
-from qaexchange.websocket.wire import TickEvent
+from qaexchange.strategy.trader import Trader, checked_period
 
 T = TypeVar("T")
 
@@ -50,8 +50,10 @@ PAGE_SIZE: Final = 200
 LISTED_MAX: Final = 1_000  # an account's older trades are only in the history
 RETRY_S: Final = 1.0
 HISTORY_TIMEOUT_S: Final = 120.0  # a busy node answers queries of the history last
-WAKE_S: Final = 0.25  # on Windows, Ctrl-C does not interrupt a wait
 ROLL_CHECK_S: Final = 10.0  # an expired main contract sends no tick that would prompt a check
+STOPS_WAIT_S: Final = 1.0  # for a bar, whose callback may move them as in a backtest
+EXIT_WAIT_S: Final = 5.0  # for a query, after Ctrl-C
+PLAYED_OPEN_NS: Final = 1_000_000  # a recorded bar's open trades this long after its start
 RESTORED: Final = "The exchange may have been restored from a backup; check your positions and start again"
 
 
@@ -65,6 +67,7 @@ def run(
     step: float = 0.0,
     roll: bool = False,
     adjust: str | None = None,
+    period: str | None = None,
 ) -> None:
     """Run a strategy with a logged-in client until Ctrl-C, and then cancel its live orders. Positions stay.
 
@@ -72,15 +75,25 @@ def run(
     With `step`, an administrator advances a paused recording by that many seconds whenever the strategy is done, to its
     end. With `roll`, products follow their main contracts even if the strategy uses only contract ids.
     `adjust` is "difference" or "ratio", and removes the gaps at rolls from the prices that a vn.py template sees.
+    `period`, such as "1d", is the length of the bars. A vn.py template then gets the exchange's bars instead of ticks.
     Raises StrategyError, ClientError, or whatever the strategy raises.
     """
     kind = loading.load(strategy)
-    created = loading.create(kind, loading.parameters(kind, parameters or {}), instruments, adjust=adjust)
+    values = loading.parameters(kind, parameters or {})
+    if period is not None:
+        checked_period(period)
+        if issubclass(kind, Strategy):
+            values["period"] = period
+    created = loading.create(kind, values, instruments, period or "", adjust)
     Live(created, client, _account(client, account_id), roll=roll).run(step)
 
 
+def _print(text: str) -> None:
+    print(text, flush=True)  # noqa: T201
+
+
 def _account(client: SyncClient, name: str) -> str:
-    accounts = client.accounts()
+    accounts = retries.repeat_request(client.accounts, _print, RETRY_S)
     found = [one for one in accounts if name in ("", one.account_id, one.account_name)]
     if len(found) == 1:
         return found[0].account_id
@@ -94,20 +107,53 @@ def _as(kind: type[T], body: object) -> T:
     return msgspec.convert(body, kind, from_attributes=True)
 
 
+def _bars(instrument_id: str, rows: Sequence[Row]) -> list[Bar]:
+    traded = (row for row in rows if row["volume"])
+    return [_as(Bar, row | {"instrument_id": instrument_id, "start_ns": row["timestamp"]}) for row in traded]
+
+
+class _Interrupted(BaseException):
+    """The user has ended the run while it waited for a query."""
+
+
+class _Postponed(Strategy):
+    """Collects fills and orders while the strategy is inside a callback."""
+
+    def __init__(self) -> None:
+        self.events: deque[Fill | Order] = deque()
+
+    def on_fill(self, fill: Fill) -> None:
+        self.events.append(fill)
+
+    def on_order(self, order: Order) -> None:
+        if order in self.events:  # it is updated in place
+            self.events.remove(order)
+        self.events.append(order)
+
+
 class Live:
     """The host of a strategy on a cluster."""
 
     def __init__(self, strategy: Strategy, client: SyncClient, account_id: str, *, roll: bool = False) -> None:
         self._client, self.account_id = client, account_id
+        self._patient = client.with_options(timeout_s=HISTORY_TIMEOUT_S)
+        self._log: Callable[[str], None] = _print  # until the market's time is known
         self._rolls: dict[str, list[Roll]] = {}
         self._rolls_checked = (0, 0.0)  # the market's minute, and the real time in units of ROLL_CHECK_S
         names = strategy.instruments
-        if not names and (playback := client.playback()).state in ("playing", "paused"):
+        if not names and (playback := self._ask(client.playback)).state in ("playing", "paused"):
             names = playback.instruments
         if not names:
             raise StrategyError("name a contract with --trade, or in the strategy's `instruments`")
-        contracts = {name: _as(Contract, client.instrument(name)) for name in names}
+        contracts = {name: _as(Contract, self._ask(client.instrument, name)) for name in names}
         self._trader = Trader(strategy, self, contracts, roll=roll)
+        self._trader.due_bars = partial(self._due_bars, for_all_bars=False)
+        self._trader.due_all_bars = partial(self._due_bars, for_all_bars=True)
+        self._postponed = _Postponed()
+        self._guards_stops = False  # slow queries check the stops meanwhile
+        self._advanced_at = 0.0  # the real time at which the current ticks arrived
+        self._delivered_ticks: dict[str, models.Tick] = {}
+        self._has_held_bars = False  # a finished bar waits for the next tick
         self._requests: deque[Request] = deque()
         self._own: set[Order] = set()  # the live orders of this run
         self._stopping = False
@@ -118,10 +164,12 @@ class Live:
 
     def run(self, step: float) -> None:
         trader = self._trader
-        with trader.running(), self._stopped_by_signals():
+        with trader.running(), self._stopped_by_signals(), suppress(_Interrupted):
             try:
+                self._guards_stops = not step  # a stepped market waits for the strategy
                 self._begin()
-                self._step(step) if step else self._listen()
+                with suppress(_Interrupted):
+                    self._step(step) if step else self._listen()
                 self._refresh()
                 trader.strategy.on_stop()
                 self._execute()
@@ -162,9 +210,25 @@ class Live:
             self._tick(name)  # sets the clock
         while self._new_trades(complete=False):  # they precede this run
             pass
-        self._trader.start(self._orders())
+        trader = self._trader
+        self._log = trader.log
+        due = DueBars(trader, self._client, self._ask, self._ticks_since)
+        self._find_first_bars(due)  # the market may open during `on_start`
+        self._advanced_at = time.monotonic()
+        trader.history_end_ns = due.history_end_ns
+        trader.start(self._orders())
+        trader.history_end_ns = None
+        self._find_first_bars(due)  # `on_start` may have chosen the period
         self._refresh()
         self._execute()
+
+    def _find_first_bars(self, due: DueBars) -> None:
+        trader = self._trader
+        for watch in trader.watches.values():
+            if trader.takes_bars:
+                watch.bar_start_ns = due.first_start_ns(watch, for_all_bars=False)
+            if trader.takes_all_bars:
+                watch.all_start_ns = due.first_start_ns(watch, for_all_bars=True)
 
     def _step(self, seconds: float) -> None:
         step = self._client.step_playback
@@ -175,7 +239,7 @@ class Live:
         watches = self._trader.watches
         while not self._stopping:
             known = len(watches)
-            with _Listener(self._client, self._followed()).running() as listener:
+            with Listener(self._client, self._followed()).running() as listener:
                 while not self._stopping and len(watches) == known:
                     self._advance(*listener.wait())
 
@@ -185,6 +249,7 @@ class Live:
         return sorted(name for name, watch in trader.watches.items() if watch.key or watch.position or watch in mains)
 
     def _advance(self, ticks: Sequence[models.Tick], account_changed: bool) -> None:
+        self._advanced_at = time.monotonic()
         for tick in ticks:
             index, time_ns = self._seen[tick.instrument_id]
             if tick.log_index < index and tick.time_ns > time_ns:
@@ -195,12 +260,18 @@ class Live:
         if self._roll():
             ticks = [self._tick(name) for name in self._followed()]
         fresh = {}
+        self._delivered_ticks.clear()
         for tick in ticks:
             name = tick.instrument_id
             if tick.log_index > self._seen[name][0] and self._is_open(tick):
                 self._seen[name] = tick.log_index, tick.time_ns
                 fresh[self._trader.watches[name]] = _as(Tick, tick)
+                self._delivered_ticks[name] = tick
+        self._has_held_bars = False
         self._trader.ticks(fresh)
+        if self._has_held_bars:
+            self._trader.expect_bars()
+        self._deliver_postponed()
         self._execute()
 
     def _roll(self) -> bool:
@@ -209,10 +280,15 @@ class Live:
             self._rolls_checked,
             (self._now_ns // MINUTE_NS, time.monotonic() // ROLL_CHECK_S),
         )
-        if checked == self._rolls_checked or not self._trader.roll():
+        if checked == self._rolls_checked:
             return False
-        self._refresh()  # the account may hold the new contract already
-        return True
+        guards_stops = self._guards_stops
+        self._guards_stops = False  # a roll needs its queries to price the stops in the new month
+        has_rolled = self._trader.roll()
+        self._guards_stops = guards_stops
+        if has_rolled:
+            self._refresh()  # the account may hold the new contract already
+        return has_rolled
 
     def _read_rolls(self, product: str) -> list[Roll]:
         known = self._rolls.get(product)
@@ -228,6 +304,8 @@ class Live:
             answer = self._client._http.get(f"{self._client.leader_url}/t/md/main_contracts.json")
         except httpx.TransportError as error:
             raise errors.Unavailable(f"cannot read the main contracts: {error}") from None
+        if not answer.is_success and answer.status_code in (429, 502, 503, 504):
+            raise errors.Unavailable(f"cannot read the main contracts: HTTP {answer.status_code}")
         rolls = []
         for text, name in answer.json().get(product, ()) if answer.is_success else ():
             first = date.fromisoformat(text)
@@ -254,12 +332,59 @@ class Live:
 
     def _ask(self, call: Callable[..., T], *arguments: Any, **named: Any) -> T:
         """Repeat a query, or a request with an idempotency key, until the cluster answers."""
-        while True:
-            try:
-                return call(*arguments, **named)
-            except (errors.Unavailable, errors.OutcomeUnknown, errors.RateLimited) as error:
-                self._trader.log(f"waiting for the exchange (repeat Ctrl-C to give up): {error.message}")
-                time.sleep(RETRY_S)
+        return retries.repeat_request(partial(call, *arguments, **named), self._log, RETRY_S)
+
+    def _query(self, query: Callable[[], T], guard: Callable[[], None] | None) -> T:
+        """Repeat a query of the history until it succeeds, and call `guard` while it is late."""
+        began_at = time.monotonic()
+
+        def meanwhile() -> None:
+            now = time.monotonic()
+            if self._stopping and now >= began_at + EXIT_WAIT_S:
+                self._log("stopping without the answer to a query, so the strategy may have missed bars")
+                raise _Interrupted
+            if guard and self._guards_stops and not self._stopping and now >= self._advanced_at + STOPS_WAIT_S:
+                guard()
+
+        return retries.repeat_query(query, self._log, meanwhile)
+
+    def _guard(self) -> None:
+        """Trigger the stops that the market has reached, and report fills, which may need new stops."""
+        trader = self._trader
+        trader.requests = 0
+        self._deliver_postponed()
+        if trader.placed:
+            self._refresh()
+        for name, watch in list(trader.watches.items()):
+            if not watch.triggers:
+                continue
+            tick = self._tick(name)
+            price = float(tick.last_price)
+            if any((price - stop.price) * stop.sign >= 0 for stop in watch.triggers.values()) and self._is_open(tick):
+                watch.tick = _as(Tick, tick)
+                trader.fire_stops(watch, price)
+        self._execute()
+
+    def _guard_in_callback(self) -> None:
+        """Like `_guard`, but the strategy hears of the results after its current callback."""
+        trader = self._trader
+        if not any(watch.triggers for watch in trader.watches.values()):
+            return
+        strategy = trader.strategy
+        trader.strategy = self._postponed
+        try:
+            self._guard()
+        finally:
+            trader.strategy = strategy
+
+    def _deliver_postponed(self) -> None:
+        strategy = self._trader.strategy
+        while self._postponed.events and strategy is not self._postponed:
+            event = self._postponed.events.popleft()
+            if isinstance(event, Fill):
+                strategy.on_fill(event)
+            else:
+                strategy.on_order(event)
 
     def _execute(self) -> None:
         while self._requests:
@@ -299,6 +424,7 @@ class Live:
 
     def _refresh(self) -> None:
         """Read the orders, and then the fills, so that no order is reported as filled before its fills."""
+        self._deliver_postponed()
         trader, changes = self._trader, self._orders()
         trades = self._new_trades(complete=True)
         fills = [_as(Fill, one) for one in trades if one.instrument_id in trader.watches and not one.busted]
@@ -334,7 +460,7 @@ class Live:
             trades[trade.exchange_id, trade.trade_id] = trade
         if complete and len(trades) >= LISTED_MAX:
             oldest = min(trade.log_index for trade in trades.values())
-            for trade in self._ask(self._past_trades):
+            for trade in self._query(self._past_trades, guard=None):
                 if trade.log_index <= oldest:
                     trades.setdefault((trade.exchange_id, trade.trade_id), trade)
         if trades:
@@ -346,8 +472,7 @@ class Live:
         return list(reversed(trades.values()))
 
     def _past_trades(self) -> list[models.Trade]:
-        patient = self._client.with_options(timeout_s=HISTORY_TIMEOUT_S)
-        trades = patient.iter_trades(self.account_id, allow_gaps=True)
+        trades = self._patient.iter_trades(self.account_id, allow_gaps=True)
         return list(takewhile(lambda trade: trade.log_index > self._fills_index, trades))
 
     def _pages(self, call: Callable[..., Any]) -> Iterator[Any]:
@@ -404,70 +529,45 @@ class Live:
         return self._klines(instrument_id, period=period, end_ns=end_ns - 1, limit=count)
 
     def _klines(self, instrument_id: str, **query: Any) -> list[Bar]:
-        patient = self._client.with_options(timeout_s=HISTORY_TIMEOUT_S)
-        answer = self._ask(patient.klines, instrument_id, **query)
-        rows = (dict(zip(answer.columns, values, strict=True)) for values in answer.rows)
-        bars = (_as(Bar, row | {"instrument_id": instrument_id, "start_ns": row["timestamp"]}) for row in rows)
-        return [bar for bar in bars if bar.volume]
+        rows = self._rows(partial(self._patient.klines, instrument_id, **query), self._guard_in_callback)
+        return _bars(instrument_id, rows)
 
+    def _due_bars(self, instrument_id: str, period: Any, count: int, start_ns: int, *, for_all_bars: bool) -> list[Bar]:
+        """Return the bars that trading has followed. The others wait, because a restart would find them still due."""
+        query = partial(self._patient.klines, instrument_id, period=period, start_ns=start_ns, limit=count)
+        rows = self._rows(query, self._guard)
+        if not rows:
+            return []
+        ticks = self._delivered_ticks
+        time_ns, log_index = max(map(self._last_activity, ticks.values() if for_all_bars else [ticks[instrument_id]]))
+        while rows and rows[-1]["log_index"] >= log_index:
+            if period != "1d" and period_end_ns(rows[-1]["timestamp"], period) <= time_ns:
+                break
+            rows.pop()
+            self._has_held_bars = True
+        return _bars(instrument_id, rows)
 
-class _Listener:
-    """Keeps each contract's newest tick, so that a slow strategy skips ticks instead of acting on old ones."""
+    def _last_activity(self, tick: models.Tick) -> tuple[int, int]:
+        """Return the time and log index of a tick, or of the last trade if the book is empty. A new socket repeats such
+        a tick with the current time.
+        """
+        if not (tick.bid_volume or tick.ask_volume):
+            for trade in self._ask(self._client.market_trades, tick.instrument_id, limit=1):
+                return trade.trade_time_ns, trade.log_index
+        return tick.time_ns, tick.log_index
 
-    def __init__(self, client: SyncClient, instruments: Sequence[str]) -> None:
-        self._client, self._instruments = client, instruments
-        self._news = threading.Event()
-        self._ticks: dict[str, models.Tick] = {}
-        self._changes: deque[bool] = deque(maxlen=1)
-        self._stopping = False
-        self._failure: BaseException | None = None
+    def _ticks_since(self, instrument_id: str, start_ns: int) -> list[Row]:
+        query = partial(self._patient.tick_history, instrument_id, start_ns=start_ns)
+        return self._rows(query, self._guard_in_callback)
 
-    @contextmanager
-    def running(self) -> Iterator[_Listener]:
-        threading.Thread(target=trio.run, args=(self._main,), name="market data", daemon=True).start()
-        try:
-            yield self
-        finally:
-            self._stopping = True
+    def _rows(self, query: Callable[[], models.QueryResult], guard: Callable[[], None]) -> list[Row]:
+        answer = self._query(query, guard)
+        return [dict(zip(answer.columns, values, strict=True)) for values in answer.rows]
 
-    def wait(self) -> tuple[list[models.Tick], bool]:
-        """Wait for news. Return the new ticks, and whether the account may have changed."""
-        self._news.wait(WAKE_S)
-        self._news.clear()
-        if self._failure is not None:
-            raise self._failure
-        ticks = [self._ticks.pop(name) for name in self._instruments if name in self._ticks]
-        return ticks, bool(self._changes) and self._changes.pop()
-
-    async def _main(self) -> None:
-        client = TrioClient(self._client.route.urls, ssl_context=self._client.ssl_context)
-        try:
-            async with client:
-                while not self._stopping:
-                    client.use_token(self._client.token or "")
-                    try:
-                        await self._read_socket(client)
-                    except* errors.Unavailable:
-                        await trio.sleep(RETRY_S)
-        except Exception as error:
-            while isinstance(error, ExceptionGroup):
-                error = error.exceptions[0]
-            self._failure = error
-
-    async def _read_socket(self, client: TrioClient) -> None:
-        async with client.open_socket() as socket, trio.open_nursery() as nursery:
-            self._changes.append(True)
-            nursery.start_soon(self._read, socket.events)
-            for name in self._instruments:
-                nursery.start_soon(self._read, await socket.subscribe("tick", name))
-            while not self._stopping:  # noqa: ASYNC110 (another thread sets it)
-                await trio.sleep(WAKE_S)
-            nursery.cancel_scope.cancel()
-
-    async def _read(self, messages: AsyncIterable[object]) -> None:
-        async for message in messages:
-            if isinstance(message, TickEvent):
-                self._ticks[message.instrument_id] = message
-            else:
-                self._changes.append(True)
-            self._news.set()
+    def plays_bars(self, instrument_id: str) -> bool:
+        """Return True if a contract plays recorded bars. A node knows only snapshots, so the trades' times decide."""
+        playback = self._ask(self._client.playback)
+        if not playback.recorded_time or instrument_id not in playback.instruments:
+            return False
+        trades = self._ask(self._client.market_trades, instrument_id, limit=100)
+        return any(trade.trade_time_ns % MINUTE_NS == PLAYED_OPEN_NS for trade in trades)

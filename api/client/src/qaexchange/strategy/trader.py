@@ -84,6 +84,11 @@ class Trader:
         self.rolling = Rolling(self)
         self._moves = self.rolling.moves
         self.delivering: Iterable[Bar] = ()  # the bars of the current callback
+        # These read the bars for `on_bar` and `on_all_bars`. A live host replaces them.
+        self.due_bars: Callable[[str, str, int, int], list[Bar]] = host.bars
+        self.due_all_bars = self.due_bars
+        # Set only during a live run's `on_start`. It returns the time from which a period's bars are still due.
+        self.history_end_ns: Callable[[Watch, str], int] | None = None
         self._all_due_ns = 0
         self._given = list(contracts)
         for name, contract in sorted(contracts.items(), key=lambda item: item[1].instrument_id):
@@ -146,6 +151,8 @@ class Trader:
         for name, watch in self.watches.items():
             if self.takes_bars or self.takes_all_bars:
                 watch.bar_due_ns = 0
+                if self.history_end_ns:  # the host finds the first bars
+                    continue
                 for bar in self.host.bars(name, self.strategy.period, 1):
                     watch.bar_start_ns = watch.all_start_ns = bar.start_ns + 1
         self.strategy.on_start()
@@ -181,12 +188,12 @@ class Trader:
         if tick.time_ns >= watch.bar_due_ns:
             self._deliver_bars(watch, tick)
         if watch.triggers:
-            self._fire(watch, tick.last_price)
+            self.fire_stops(watch, watch.tick.last_price)  # a newer tick may have come during a slow query
         self.strategy.on_tick(tick)
         if watch.carry or (watch.target is not None and watch.target != watch.position):
             self.pursue(watch)
 
-    def _fire(self, watch: Watch, price: float) -> None:
+    def fire_stops(self, watch: Watch, price: float) -> None:
         for key, trigger in list(watch.triggers.items()):
             reached = key in watch.triggers and (price - trigger.price) * trigger.sign >= 0
             if reached and self.host.quote(watch, trigger.sign > 0) is not None:
@@ -197,7 +204,7 @@ class Trader:
         length_ns = MINUTE_NS if period == "1d" else PERIODS[period] * SECOND_NS  # a day can be settled at any time
         watch.bar_due_ns = (tick.time_ns // length_ns + 1) * length_ns
         if self.takes_bars:
-            for bar in self.host.bars(tick.instrument_id, period, HISTORY_MAX, watch.bar_start_ns):
+            for bar in self.due_bars(tick.instrument_id, period, HISTORY_MAX, watch.bar_start_ns):
                 watch.bar_start_ns, self.delivering = bar.start_ns + 1, (bar,)
                 self.strategy.on_bar(bar)
             self.delivering = ()
@@ -205,13 +212,19 @@ class Trader:
             self._all_due_ns = watch.bar_due_ns
             self.deliver_all_bars(self.watches.values())
 
+    def expect_bars(self) -> None:
+        """Look for finished bars at each contract's next tick, even within the current period."""
+        self._all_due_ns = 0
+        for watch in self.watches.values():
+            watch.bar_due_ns = 0
+
     def deliver_all_bars(self, watches: Iterable[Watch]) -> None:
         """Call `on_all_bars` for each period in which some of these contracts have finished a bar."""
         periods: dict[int, dict[str, Bar]] = {}
         for watch in watches:
             if watch.key:
                 name = watch.contract.instrument_id
-                for bar in self.host.bars(name, self.strategy.period, HISTORY_MAX, watch.all_start_ns):
+                for bar in self.due_all_bars(name, self.strategy.period, HISTORY_MAX, watch.all_start_ns):
                     watch.all_start_ns = bar.start_ns + 1
                     periods.setdefault(bar.start_ns, {})[watch.key] = bar
         for start_ns in sorted(periods):
@@ -422,6 +435,16 @@ class Trader:
         if watch.month != watch.contract.instrument_id:
             self._mains[watch].note_gaps(bars)
         return bars
+
+    def warm_up(self, name: str, count: int, period: str | None, adjust: str | None) -> list[Bar]:
+        """Like `history`, but without the bars that are still due at the start of a live run."""
+        assert self.history_end_ns is not None
+        end_ns = self.history_end_ns(self.watch(name), period or self.strategy.period)
+        bars = self.history(name, count, period, adjust)
+        due = sum(bar.start_ns >= end_ns for bar in bars)
+        if due and len(bars) == count:
+            bars = self.history(name, HISTORY_MAX if due == count else min(count + due, HISTORY_MAX), period, adjust)
+        return [bar for bar in bars if bar.start_ns < end_ns][-int(count) :]
 
     def book(self, name: str, depth: int) -> Book:
         return self.host.book(self.watch(name).contract.instrument_id, _within("depth", depth, DEPTH_MAX))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dis
 from collections.abc import Callable
 from copy import copy
 from datetime import datetime as Datetime  # noqa: N812 (the engine has an attribute of that name)
@@ -13,22 +12,20 @@ from typing import Any, Final
 
 from vnpy.trader.constant import Direction, Interval, Offset
 from vnpy.trader.object import BarData, OrderData, TickData, TradeData
+from vnpy.trader.utility import BarGenerator
+from vnpy_ctastrategy import TargetPosTemplate
 from vnpy_ctastrategy.base import STOPORDER_PREFIX, EngineType, StopOrder, StopOrderStatus
 
 from qaexchange.strategy import Bar, StrategyError
 from qaexchange.strategy.host import Trigger, Watch
-from qaexchange.vnpy.legs import Adapter, Leg, rounded, time_of
+from qaexchange.strategy.live import Live
+from qaexchange.vnpy.legs import Adapter, Leg, is_empty, rounded, time_of
+from qaexchange.vnpy.live_data import LiveData
 from qaexchange.vnpy.variables import Variables
 
 # Reading a member of an enum is slow, and most templates replace their stops at every bar.
 _LONG: Final = Direction.LONG
 _CANCELLED: Final = StopOrderStatus.CANCELLED
-
-
-def _is_empty(method: Callable[..., object]) -> bool:
-    """Return True if a method only returns, as `on_order` does in most templates."""
-    idle = {"RESUME", "NOP", "LOAD_CONST", "RETURN_CONST", "RETURN_VALUE"}
-    return hasattr(method, "__code__") and all(step.opname in idle for step in dis.get_instructions(method))
 
 
 class CtaAdapter(Adapter):
@@ -41,12 +38,19 @@ class CtaAdapter(Adapter):
                 "and repeat that option to run an instance for each"
             )
         super().on_start()
+        host = self._trader.host
+        if isinstance(host, Live):
+            kind: Any = self.kind
+            ignores_ticks = is_empty(kind.on_tick) or kind.on_tick is TargetPosTemplate.on_tick
+            self.live = LiveData(self, host, BarGenerator, ignores_ticks=ignores_ticks)
         self._engines = [_Engine(self, watch) for watch in self.watches()]
         if len(self._engines) == 1:
             vars(self)["on_bar"] = self._engines[0].on_bar  # saves a call for each bar
         for engine in self._engines:
             engine.initialize()
         self.begin_trading()
+        if self.live:
+            self.live.begin([[engine] for engine in self._engines])
         for engine in self._engines:
             engine.template.on_start()
             engine.template.trading = True
@@ -78,7 +82,7 @@ class _Engine(Leg):
         template = self.template
         self._variables.load(lambda values, _: values["pos"])
         template.on_init()
-        self.takes_orders = not _is_empty(template.on_order)
+        self.takes_orders = not is_empty(template.on_order)
         template.inited = True
         template.pos = self.watch.position
         for name, value in self._variables.saved.items():
@@ -99,6 +103,8 @@ class _Engine(Leg):
             if self.counted != self.watch.position:
                 self.check_pos()
             self.template.on_bar(self.bar_data(bar, self.adapter.begin_bar(bar.start_ns), self.scale))
+        elif self.adapter.live:
+            self.adapter.live.add_bars(self, [self.bar_data(bar, time_of(bar.start_ns), self.scale)])
 
     def on_order(self, order: OrderData) -> None:
         self.template.on_order(order)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import dis
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
 from functools import lru_cache
 from itertools import accumulate, count
@@ -20,6 +21,7 @@ from qaexchange.strategy.host import NEVER, BarHost, BarValues, Watch
 from qaexchange.strategy.products import product_key
 from qaexchange.strategy.records import HISTORY_MAX, MINUTE_NS
 from qaexchange.vnpy.bars import PERIODS
+from qaexchange.vnpy.live_data import LiveData
 from qaexchange.vnpy.orders import GATEWAY, Orders
 from qaexchange.vnpy.translation import CHINA, symbol_of
 
@@ -33,6 +35,12 @@ _TICK_PRICES: Final = (
     *("limit_up", "limit_down", "bid_price_1", "ask_price_1"),
 )
 _new: Final = object.__new__
+
+
+def is_empty(method: Callable[..., object]) -> bool:
+    """Return True if a method only returns, as `on_order` does in most templates."""
+    idle = {"RESUME", "NOP", "LOAD_CONST", "RETURN_CONST", "RETURN_VALUE"}
+    return hasattr(method, "__code__") and all(step.opname in idle for step in dis.get_instructions(method))
 
 
 def rounded(price: float, tick: float) -> float:
@@ -85,6 +93,7 @@ class Adapter(Strategy):
         self.order_numbers = count(1)
         self.stop_numbers = count(1)
         self.trade_numbers = count(1)
+        self.live: LiveData | None = None  # only on a cluster
         self.bar_host: BarHost | None = None
         self.bar_time: datetime | None = None  # the start of the bar that the current callback is about
         self.has_events = True  # since the last bars, so a leg may need `check_pos`
@@ -153,7 +162,7 @@ class Adapter(Strategy):
         trader.takes_ticks = not self.only_bars
         for name, leg in list(self.legs.items()):
             trader.traded(name)
-            if not self.only_bars:
+            if not (self.only_bars or self.live):
                 leg.watch.bar_due_ns = NEVER  # the template builds its own bars
 
     def _roll(self, old: Watch, new: Watch) -> int:
@@ -166,7 +175,10 @@ class Adapter(Strategy):
         leg = self.legs[tick.instrument_id]
         if leg.counted != leg.watch.position:
             leg.check_pos()
-        leg.template.on_tick(leg.tick_data(tick))
+        if self.live:
+            self.live.on_tick(leg, tick)
+        else:
+            leg.template.on_tick(leg.tick_data(tick))
 
     def on_order(self, order: Order) -> None:
         if leg := self.legs.get(order.instrument_id):
@@ -350,6 +362,9 @@ class Leg(ABC):
         if interval not in PERIODS:
             raise ValueError(f"interval is {interval}; it must be one of {', '.join(map(str, PERIODS))}")
         adjust, host, period, scale = self.adapter.adjust, self.trader.host, PERIODS[interval], self.scale
+        end_ns = NEVER
+        if self.adapter.live:
+            period, end_ns = self.adapter.live.warm_up(self, period)
         product = self.product if adjust else None
         mains = product.rolls if product else [(0, self.watch.contract.instrument_id)]
         for place, (start_ns, name) in reversed(list(enumerate(mains))):
@@ -361,7 +376,7 @@ class Leg(ABC):
                 page = host.bars_before(name, period, HISTORY_MAX, mains[place + 1][0])
             while page:
                 for bar in reversed(page):
-                    if bar.start_ns >= start_ns:
+                    if start_ns <= bar.start_ns < end_ns:
                         data = self.bar_data(bar, time_of(bar.start_ns), scale)
                         data.interval = interval
                         yield data

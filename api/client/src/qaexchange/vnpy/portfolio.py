@@ -13,10 +13,13 @@ from vnpy.trader.constant import Direction, Interval, Offset
 from vnpy.trader.object import OrderData, TradeData
 from vnpy_portfoliostrategy import StrategyTemplate
 from vnpy_portfoliostrategy.base import EngineType
+from vnpy_portfoliostrategy.utility import PortfolioBarGenerator
 
 from qaexchange.strategy import Bar
 from qaexchange.strategy.host import BarValues, Watch
-from qaexchange.vnpy.legs import Adapter, Leg, times_of
+from qaexchange.strategy.live import Live
+from qaexchange.vnpy.legs import Adapter, Leg, is_empty, times_of
+from qaexchange.vnpy.live_data import LiveData
 from qaexchange.vnpy.variables import Variables
 
 
@@ -24,12 +27,18 @@ class PortfolioAdapter(Adapter):
     def on_start(self) -> None:
         super().on_start()
         kind: Any = self.kind
+        host = self._trader.host
+        if isinstance(host, Live):
+            self.live = LiveData(self, host, PortfolioBarGenerator, ignores_ticks=is_empty(kind.on_tick))
         self.only_bars |= kind.on_tick is StrategyTemplate.on_tick  # it would never see a price
         self._engine = _Engine(self)
         self._legs = list(self._engine.legs.values())
         self._engine.initialize()
         self.begin_trading()
-        self._trader.takes_all_bars = self.only_bars
+        if self.live:
+            self.live.begin([self._legs])
+        else:
+            self._trader.takes_all_bars = self.only_bars
         self._trader.day_player = self._play_day if self.only_bars else None
         self._engine.template.on_start()
         self._engine.template.trading = True
@@ -44,6 +53,9 @@ class PortfolioAdapter(Adapter):
         for leg in self._legs:
             if bar := bars.get(leg.watch.key):
                 shown[leg.vt_symbol] = leg.bar_data(bar, self.begin_bar(bar.start_ns), leg.scale)
+        if self.live and not self.only_bars:
+            self.live.add_bars(self._legs[0], list(shown.values()))
+            return
         self._engine.in_on_bars = True
         self._engine.template.on_bars(shown)
         self._engine.in_on_bars = False

@@ -1,0 +1,180 @@
+"""A live run's first bars and slow queries, against a scripted client. tests/install/live_bars.py uses a cluster."""
+
+import signal
+import threading
+from datetime import datetime
+from types import SimpleNamespace as Body
+
+import pytest
+
+from qaexchange import errors
+from qaexchange.strategy import Strategy, live, retries
+from qaexchange.strategy.records import SHANGHAI
+from tests.api.client.test_live_strategy import NAME, Client, run
+
+COLUMNS = ["timestamp", "open", "high", "low", "close", "volume", "turnover", "open_interest", "log_index"]
+TOO_SLOW = errors.BadRequest("the query took longer than 20 s")
+
+
+def at(text):
+    """Convert a day of March 2024 and a time. The 8th is a Friday."""
+    return int(datetime.fromisoformat(f"2024-03-{text}").replace(tzinfo=SHANGHAI).timestamp()) * 10**9
+
+
+@pytest.fixture(autouse=True)
+def short_waits(monkeypatch):
+    for name in ("RETRY_S", "STOPS_WAIT_S", "EXIT_WAIT_S"):
+        monkeypatch.setattr(live, name, 0)
+    for name in ("POLL_S", "FIRST_PAUSE_S"):
+        monkeypatch.setattr(retries, name, 0.001)
+
+
+class Closed(Client):
+    """A market that was settled on Friday, and opens at the first step. `bars` has the starts for each period."""
+
+    def __init__(self, bars, quotes=()):
+        super().__init__(lambda _: setattr(self, "phase", "continuous"), id)
+        self.phase = "closed"
+        self.bars = bars
+        self.quotes = quotes
+
+    def playback(self):
+        return Body(recorded_time=False)
+
+    def instrument(self, name):
+        return Body(**vars(super().instrument(name)) | {"phase": self.phase, "calendar": "night"})
+
+    def market_session(self):
+        hours = ("08 21:00", "09 01:00"), ("11 09:00", "11 11:30"), ("11 13:30", "11 15:00")
+        sessions = [Body(start_ns=at(start), end_ns=at(end)) for start, end in hours]
+        return Body(began_ns=at("08 15:20"), calendars=[Body(calendar_id="night", sessions=sessions, next_change_ns=0)])
+
+    def tick(self, name):
+        return Body(**vars(super().tick(name)) | {"time_ns": at("11 13:30") + self.index * live.MINUTE_NS})
+
+    def klines(self, _, period, limit, start_ns=None, end_ns=2**63):
+        starts = [start for start in map(at, self.bars.get(period, ())) if (start_ns or 0) <= start <= end_ns]
+        starts = starts[-limit:] if start_ns is None else starts[:limit]
+        return Body(columns=COLUMNS, rows=[[start, *[1] * 8] for start in starts])
+
+    def tick_history(self, _, start_ns):
+        rows = [[time_ns, 1, 2, None] for time_ns in map(at, self.quotes) if time_ns >= start_ns]
+        return Body(columns=["timestamp", "bid_price", "ask_price", "volume"], rows=rows)
+
+
+@pytest.mark.parametrize(
+    ("period", "last_bar", "last_minute", "quote", "is_due"),
+    [
+        pytest.param("1d", "08 00:00", "08 14:59", "08 14:59", True, id="evening"),
+        pytest.param("1d", "08 00:00", "08 14:59", "08 20:59", True, id="auction"),
+        pytest.param("1d", "08 00:00", "08 21:00", "08 14:59", False, id="after the night"),
+        pytest.param("1d", "08 00:00", "08 14:59", "09 00:30", False, id="quotes after midnight"),
+        pytest.param("1d", "07 00:00", "07 14:59", "08 10:00", False, id="a day of quotes"),
+        pytest.param("1d", "07 00:00", "07 14:59", "07 14:59", True, id="a day of nothing"),
+        pytest.param("1d", "07 00:00", "08 14:59", "08 14:59", True, id="settled late"),
+        pytest.param("1m", "11 11:29", "11 11:29", "11 11:30", True, id="lunch"),
+        pytest.param("1m", "11 11:20", "11 11:20", "11 11:25", False, id="quotes before lunch"),
+        pytest.param("60m", "11 10:00", "11 11:29", "11 11:29", False, id="unfinished hour"),
+    ],
+)
+def test_the_last_bar_is_either_due_or_history(period, last_bar, last_minute, quote, is_due):
+    seen = []
+
+    class Recorder(Strategy):
+        def on_start(self):
+            self.period = period
+            seen.append([bar.start_ns for bar in self.history(NAME, 1)])
+
+        def on_bar(self, bar):
+            seen.append(bar.start_ns)
+
+    run(Recorder, Closed({"1m": [last_minute], period: ["01 00:00", last_bar]}, [quote]))
+    assert seen == ([[at("01 00:00")], at(last_bar)] if is_due else [[at(last_bar)]])
+
+
+@pytest.mark.parametrize("call", ["accounts", "instrument", "playback", "klines", "tick_history"])
+def test_a_failure_at_the_start_is_reported_and_repeated(call, capsys):
+    client = Closed({"1m": ["11 11:29"]})
+    answer = getattr(client, call)
+    failures = [errors.Unavailable("ReadTimeout")] + [TOO_SLOW] * (call in ("klines", "tick_history"))
+    seen = []
+
+    def fail_first(*arguments, **named):
+        if failures:
+            raise failures.pop()
+        return answer(*arguments, **named)
+
+    class Recorder(Strategy):
+        def on_bar(self, bar):
+            seen.append(bar.start_ns)
+
+    setattr(client, call, fail_first)
+    run(Recorder, client)
+    assert seen == [at("11 11:29")]
+    assert "ReadTimeout" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("in_callback", [False, True])
+def test_a_stop_triggers_while_a_query_hangs(in_callback, monkeypatch):
+    seen = []
+    has_sold = threading.Event()
+
+    class Slow(Closed):
+        hangs = False
+
+        def klines(self, *arguments, **named):
+            if self.hangs:
+                assert has_sold.wait(30)
+            return super().klines(*arguments, **named)
+
+        def submit(self, new):
+            seen.append(new.direction)
+            self.buy(2)
+            has_sold.set()
+            return super().submit(new)
+
+    class Protected(Strategy):
+        def on_start(self):
+            if not in_callback:
+                self.protect()
+
+        def protect(self):
+            self.submit_stop(NAME, "SELL", "CLOSE", 2, 10**6)
+            client.hangs = True
+
+        def on_bar(self, bar):
+            if in_callback:
+                self.protect()
+                self.history(NAME, 5)
+            seen.append("bar")
+
+        def on_fill(self, fill):
+            seen.append("fill")
+
+    client = Slow({"1m": ["11 11:29"]})
+    monkeypatch.setattr(live.Live, "_listen", lambda self: self._step(1))
+    live.run(Protected, client, instruments=[NAME])
+    assert seen == (["SELL", "bar", "fill"] if in_callback else ["SELL", "fill", "bar"])
+
+
+def test_ctrl_c_ends_a_run_whose_queries_keep_failing():
+    seen = []
+
+    def refuse(*_, **__):
+        raise TOO_SLOW
+
+    class Bidder(Strategy):
+        def on_start(self):
+            self.submit(NAME, "BUY", "OPEN", 1, 5)
+
+        def on_tick(self, tick):
+            signal.raise_signal(signal.SIGINT)
+            self.history(NAME, 1)
+
+        def on_stop(self):
+            seen.append(len(client.resting))
+
+    client = Client(id)
+    client.klines = refuse
+    run(Bidder, client)
+    assert (seen, client.resting) == ([1], {})
