@@ -125,6 +125,7 @@ class Progress:
     asked_before: bool = False  # it asked for trimmed entries, and has since been probed at the log's base index
     refusals_after: int = 0  # rejections of requests up to this number are stale
     answered_at: float = lease.NEVER  # when its last answer arrived that was not too late
+    still_following_since: float | None = None  # its first answer after this node stepped down
 
     def admit_refusal(self, sequence: int, newest: int) -> bool:
         """Pass only the first of a follower's consecutive AppendEntries rejections on to PySyncObj, because each would

@@ -68,6 +68,7 @@ class Peer:
     progress: Progress = field(default_factory=Progress)
     round_trip: RoundTrip = field(default_factory=RoundTrip)
     window: SendWindow = field(default_factory=SendWindow)
+    last_request: int = 0  # number of the newest AppendEntries on the current outgoing link
 
     def heard_within(self, now: float, within_s: float) -> bool:
         return self.incoming and self.heard is not None and now - self.heard <= within_s

@@ -302,6 +302,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
 
     def _send_append(self, peer: Peer, message: Message) -> None:
         self.sequence += 1
+        peer.last_request = self.sequence
         now = self._now()
         self._sent_times.sent(self.sequence, now, self._journal.last_index)
         if self._sending.occupies(peer):
@@ -438,8 +439,11 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
 
     def _on_acknowledgement(self, peer: Peer, frame: Frame) -> None:
         raft, message, progress = self._raft, frame.message, peer.progress
-        if frame.term != raft.term or not raft.is_leader or peer.guest:
+        if frame.term != raft.term or peer.guest:
             return  # P6: it belongs to an earlier term, or the peer has left the membership
+        if not raft.is_leader:
+            self._drop_stale_requests(peer, frame.sequence)
+            return
         peer.window.is_accepting = message["success"]
         if message["success"]:
             progress.acknowledge(message["next_node_idx"] - 1, self._journal.last_index)
@@ -466,6 +470,22 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
                 return
             self._inject(peer, message | {"next_node_idx": max(first, asked)})
             raft.send_soon()
+
+    def _drop_stale_requests(self, peer: Peer, answered: int) -> None:
+        """Reset the link to a peer that goes on answering this former leader, and has more requests to come.
+
+        A thin link can hold many seconds of heartbeats, and each of them puts off the election. The time counts from
+        the first such answer, because a node that was only paused reads its whole backlog at once.
+        """
+        if answered >= peer.last_request:
+            return
+        now = self._now()
+        progress = peer.progress
+        if progress.still_following_since is None:
+            progress.still_following_since = now
+        elif now - progress.still_following_since >= self._remembered_s:
+            peer.outbox.stale = True
+            self._wake()
 
     def _record_answer(self, peer: Peer, sequence: int) -> None:
         progress = peer.progress
@@ -660,6 +680,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         if outgoing is not None:
             peer.outgoing = outgoing
             peer.outbox.clear()
+            peer.last_request = 0
             self._reset_window(peer)
             self._sending.link_changed(peer)
             if outgoing:

@@ -176,6 +176,8 @@ class Network:
         transport = node.core.transport
         for name, peer in transport.peers.items():
             link = self._links[process.name, name]
+            if peer.outbox.stale:
+                self._close_source(link)
             if not link.source_up or link.size >= IN_FLIGHT_BYTES_MAX or not peer.outbox:
                 continue
             if peer.outbox.overfull:

@@ -17,6 +17,7 @@ import logging
 import random
 import socket
 import ssl
+import struct
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -56,6 +57,7 @@ SILENT_S = 1.0
 FRESH_S = SILENT_S * (SILENT_CHECKS - 1)  # a younger link cannot have been found silent yet
 _EXHAUSTED = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 _EXHAUSTED_PAUSE_S = 0.05
+_NO_LINGER = struct.pack("ii", 1, 0)  # closing the socket discards its unsent bytes
 _READ_BYTES = 256 * 1024  # one reused buffer per link: allocating one per read would cost as much as the read
 
 
@@ -159,7 +161,9 @@ class Links:
     def flush(self) -> None:
         """Write the queued messages to the peers' sockets without blocking."""
         for link in self._outgoing.values():
-            if link.outbox.size or link.outbox.overfull:
+            if link.outbox.stale:
+                link.abort()
+            elif link.outbox.size or link.outbox.overfull:
                 link.flush()
 
     # Outgoing.
@@ -539,6 +543,15 @@ class _Outgoing:
             looks = looks + 1 if self._peer.heard == heard else 0
             heard = self._peer.heard
         log.info("peer %s has stopped responding; dropping the link to it", self._peer.member.name)
+        self.close()
+
+    def abort(self) -> None:
+        """Close the connection, and discard the stale frames that the kernel has not sent yet."""
+        if self._closed:
+            return
+        log.info("%s still gets old heartbeats from this former leader; resetting the link", self._peer.member.name)
+        with suppress(OSError):  # macOS refuses this if the peer has reset the connection
+            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
         self.close()
 
     def close(self) -> None:

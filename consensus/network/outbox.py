@@ -10,12 +10,13 @@ BYTES_MAX = 8 * 1024 * 1024  # beyond this the link is reset, and Raft resends w
 
 
 class Outbox:
-    """The queue of messages for one peer. When `overfull` is set, the connection must be reset."""
+    """The queue of messages for one peer. When `overfull` or `stale` is set, the connection must be reset."""
 
     def __init__(self) -> None:
         self._frames: deque[tuple[bytes, str | None]] = deque()
         self.size = 0
         self.overfull = False
+        self.stale = False  # the frames that are already on their way should not arrive
 
     def put(self, frame: bytes, replaces: str | None = None) -> None:
         """Queue a message for the peer. It replaces the last queued message if both have the same `replaces` key."""
@@ -38,6 +39,7 @@ class Outbox:
         self._frames.clear()
         self.size = 0
         self.overfull = False
+        self.stale = False
 
     def __len__(self) -> int:
         return len(self._frames)

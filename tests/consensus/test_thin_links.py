@@ -4,8 +4,10 @@ from math import inf
 
 import pytest
 
+from chaos.sim import liveness
 from chaos.sim.clock import snapshot_chunks
 from chaos.sim.sites import WRITE_TIMEOUT_S
+from chaos.sim.world import Settings
 from consensus.ports import Changed
 from consensus.snapshotting.snapshot_sender import CHUNK_BYTES
 
@@ -130,3 +132,34 @@ def test_a_member_can_be_removed_while_it_gets_a_snapshot(start):
     cluster.run(2.0)
     assert [type(outcome) for outcome in outcomes] == [Changed]
     assert cluster.leader().term == cluster.term
+
+
+def test_commits_resume_in_a_run_that_leaves_heartbeats_queued():
+    verdict = liveness.simulate(184, Settings(3))
+    assert verdict.faults["too little bandwidth"]
+    assert verdict.violation is None, verdict.evidence
+
+
+@pytest.mark.parametrize("nodes", [3, 5])
+@pytest.mark.parametrize("rate", [500, 800])
+def test_queued_heartbeats_of_a_former_leader_do_not_hold_up_the_election(start, nodes, rate):
+    cluster = start(nodes=nodes)
+    cluster.move_away(cluster.first, 0.05, rate)
+    deadline = cluster.elapsed_s + 6
+    while cluster.core(cluster.first).raft.is_leader:
+        assert cluster.elapsed_s < deadline
+        cluster.run(0.1)
+    cluster.await_commits(2.5, "nothing committed")
+
+
+@pytest.mark.parametrize("round_trip_s", [0.001, 0.2])
+def test_a_former_leader_keeps_its_good_links(start, round_trip_s):
+    cluster = start()
+    cluster.spread(round_trip_s)
+    cluster.run(1.0)
+    former = cluster.core(cluster.first)
+    cluster.processes[cluster.first].post(former.raft.step_down)
+    for _ in range(100):
+        cluster.run(0.02)
+        assert all(peer.outgoing for peer in former.peer_set)
+    assert cluster.leader().term > cluster.term

@@ -386,3 +386,24 @@ async def test_a_peer_that_reconnects_is_redialled(
         nursery.cancel_scope.cancel()
     for sock in theirs:
         sock.close()
+
+
+@pytest.mark.parametrize("size", [100, 7_000_000])
+async def test_a_link_with_stale_frames_is_reset_and_not_drained(tmp_path: Path, size: int) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        ours = socket.create_connection(listener.getsockname())
+        theirs, _ = listener.accept()
+    ours.setblocking(False)
+    theirs.settimeout(30)
+    side, transport, peer = linked(tmp_path)
+    with theirs, trio.fail_after(30):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(side._serve_outgoing, peer, ours)
+            await trio.testing.wait_all_tasks_blocked()
+            peer.outbox.put(bytes(size))
+            side.flush()
+            peer.outbox.stale = True
+            side.flush()
+        with theirs.makefile("rb") as stream, pytest.raises(ConnectionResetError):
+            stream.read()
+    assert transport.changes == [{"outgoing": True}, {"outgoing": False}]
