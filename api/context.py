@@ -106,6 +106,7 @@ class ApiContext:
     holidays: frozenset[date] = frozenset()  # of `cluster.toml`, for a calendar that a request adds
     pause_warning: Callable[[], str] = field(default=str)  # names contracts whose stops have waited long for quotes
     # Called for each accepted connection, with whether the node was at its limit of connections.
+    # Also called with True when the node holds new connections back in a rush.
     count_connection: Callable[[bool], None] = field(default=lambda _is_full: None)
     # Returns the terms that `cluster.toml` gives the new months of EXCHANGE.product, or None if it lists none.
     configured_terms: Callable[[str], Terms | None] = field(default=lambda _product_id: None)

@@ -195,7 +195,8 @@ async def serve_api(
             nursery.start_soon(partial(trio.serve_listeners, serve_fix, paced, handler_nursery=connections))
         task_status.started(bound)
         try:
-            paced = [PacedListener(one) for one in listeners]
+            report_full = partial(context.count_connection, True)
+            paced = [PacedListener(one, on_rush=report_full) for one in listeners]
             await trio.serve_listeners(partial(_serve_connection, server), paced, handler_nursery=connections)
         finally:
             with trio.CancelScope(shield=True):

@@ -11,6 +11,7 @@ import errno
 import logging
 import socket
 from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
@@ -38,8 +39,10 @@ DESCRIPTORS: Final[set[int]] = set()
 class PacedListener(trio.abc.Listener[trio.SocketStream]):
     """Hands out `PACED_MAX` connections in each turn that `pace` gives it. trio's one per pass is too few."""
 
-    def __init__(self, listener: trio.SocketListener) -> None:
+    def __init__(self, listener: trio.SocketListener, on_rush: Callable[[], None] = lambda: None) -> None:
+        """Wrap a listener. `on_rush` is called in each turn in which the node is too busy for its new connections."""
         self._listener = listener
+        self._on_rush = on_rush
         self._waiting: deque[socket.socket] = deque()  # oldest first
         self._left_in_turn = 0
         self._remind_at = float("-inf")
@@ -57,6 +60,8 @@ class PacedListener(trio.abc.Listener[trio.SocketStream]):
         oldest = _stream(waiting.popleft()) if waiting else await self._accept_when_possible()
         self._take_from_kernel()
         self._left_in_turn = (SLOW_TURN_MAX if is_slow or has_backlog() else PACED_MAX) - 1
+        if has_backlog() or (is_slow and len(waiting) > self._left_in_turn):
+            self._on_rush()
         return _noted(oldest)
 
     async def _accept_when_possible(self) -> trio.SocketStream:

@@ -10,7 +10,9 @@ import resource
 import socket
 from collections import Counter
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from functools import partial
+from math import inf
 
 import httpx
 import pytest
@@ -23,7 +25,7 @@ from api.identity import passwords
 from api.limits import files
 from api.limits.listener import PacedListener
 from api.limits.pacing import DIRECT_MAX, PACED_MAX, PACED_S, pace
-from api.server import services_for
+from api.server import serve_api, services_for
 from api.sockets.direct import DirectConnection
 from api.sockets.timers import Timer
 from benchmarks.wire_load import masked
@@ -86,6 +88,28 @@ async def test_a_socket_has_one_task_and_few_end_in_one_pass(tmp_path, path):
         while passes.exits.total() < len(streams):  # noqa: ASYNC110
             await trio.sleep(0.01)
         assert max(passes.exits.values()) <= 3 * PACED_MAX
+
+
+@pytest.mark.parametrize(
+    ("is_slow", "has_backlog", "clients", "is_full"),
+    [(True, False, 10, True), (False, True, 2, True), (True, False, 2, False), (False, False, 10, False)],
+)
+async def test_a_node_that_holds_connections_back_counts_as_full(
+    node, monkeypatch, is_slow, has_backlog, clients, is_full
+):
+    """It accepts too few for `api_handover` to see the rush, and would hand over."""
+    monkeypatch.setattr("api.limits.listener.SLOW_TURN_S", -inf if is_slow else inf)
+    monkeypatch.setattr("api.limits.listener.has_backlog", lambda: has_backlog)
+    counted = []
+    context = replace(node.context, count_connection=counted.append)
+    async with trio.open_nursery() as nursery, AsyncExitStack() as stack:
+        port = await nursery.start(partial(serve_api, context, host="127.0.0.1", port=0))
+        for _ in range(clients):
+            stack.enter_context(socket.create_connection(("127.0.0.1", port)))  # blocks, so all arrive in one turn
+        while counted.count(False) < clients:  # noqa: ASYNC110
+            await trio.sleep(0.01)
+        nursery.cancel_scope.cancel()
+    assert any(counted) == is_full
 
 
 async def test_waiting_connections_are_accepted_in_batches():
