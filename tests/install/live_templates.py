@@ -1,14 +1,23 @@
 """What a template gets from a scripted exchange. `test_vnpy.py` runs this file with vn.py installed."""
 
+from types import SimpleNamespace as Body
+
 import pytest
 from vnpy.trader.constant import Interval
 from vnpy_ctastrategy import BarGenerator, CtaTemplate
+from vnpy_portfoliostrategy import StrategyTemplate
+from vnpy_portfoliostrategy.utility import PortfolioBarGenerator
 
 from qaexchange.strategy import live
-from tests.api.client.test_live_bars import NAME, Closed
+from tests.api.client.test_live_bars import NAME, Closed, at, run
 
 MINUTES = ["old 08 14:58", "new 08 14:59"]
 DAYS = ["old 07 00:00", "new 08 00:00"]
+
+
+@pytest.fixture(autouse=True)
+def own_variables(tmp_path, monkeypatch):
+    monkeypatch.setattr("vnpy.trader.utility.TEMP_DIR", tmp_path)
 
 
 @pytest.mark.parametrize(
@@ -22,10 +31,7 @@ DAYS = ["old 07 00:00", "new 08 00:00"]
         (True, Interval.MINUTE, None, [*MINUTES, "tick", "new 11 13:33", "tick"], False),
     ],
 )
-def test_a_template_that_starts_in_a_break(
-    takes_ticks, interval, period, expected, warns, tmp_path, monkeypatch, capsys
-):
-    monkeypatch.setattr("vnpy.trader.utility.TEMP_DIR", tmp_path)
+def test_a_template_that_starts_in_a_break(takes_ticks, interval, period, expected, warns, capsys):
     seen = []
 
     class OnlyBars(CtaTemplate):
@@ -47,3 +53,69 @@ def test_a_template_that_starts_in_a_break(
     printed = capsys.readouterr().out
     assert ("warning" in printed) == warns
     assert ("gets ticks" in printed) == ("tick" in expected)
+
+
+class Recorder(CtaTemplate):
+    def on_init(self):
+        self.generator = BarGenerator(self.on_bar)
+        self.load_bar(10)
+
+    def on_tick(self, tick):
+        self.generator.update_tick(tick)
+
+    def on_bar(self, bar):
+        self.seen.append(f"{bar.datetime:%d %H:%M}")
+
+
+class PortfolioRecorder(StrategyTemplate):
+    def on_init(self):
+        self.generator = PortfolioBarGenerator(self.on_bars)
+        self.load_bars(10)
+
+    def on_tick(self, tick):
+        self.generator.update_tick(tick)
+
+    def on_bars(self, bars):
+        (bar,) = bars.values()
+        self.seen.append(f"{bar.datetime:%d %H:%M}")
+
+
+def bars_of(base, client):
+    seen = []
+    run(type(base.__name__, (base,), {"seen": seen}), client)
+    return seen
+
+
+def test_a_generator_that_is_created_after_the_warm_up_does_not_repeat_its_last_bar():
+    class Late(Recorder):
+        def on_init(self):
+            self.load_bar(10)
+            self.generator = BarGenerator(self.on_bar)
+
+    assert bars_of(Late, Closed({"1m": ["11 11:29"]})) == ["11 11:29", "11 13:33"]
+
+
+@pytest.mark.parametrize("base", [Recorder, PortfolioRecorder])
+def test_the_due_bar_arrives_after_an_open_with_an_empty_book(base):
+    class Empty(Closed):
+        def tick(self, name):
+            tick = super().tick(name)
+            if self.script:
+                tick.bid_volume = tick.ask_volume = 0
+            return tick
+
+        def market_trades(self, *_, **__):
+            return [Body(trade_time_ns=at("11 11:29"), log_index=1)]
+
+    assert bars_of(base, Empty({"1m": ["11 11:29"]})) == ["11 11:29", "11 13:33"]
+
+
+@pytest.mark.parametrize("base", [Recorder, PortfolioRecorder])
+def test_a_minute_that_ends_during_the_first_query_arrives_once(base):
+    class Slow(Closed):
+        def klines(self, *arguments, **named):
+            if self.phase == "continuous":
+                self.bars = {"1m": ["11 11:29", "11 13:33"]}
+            return super().klines(*arguments, **named)
+
+    assert bars_of(base, Slow({"1m": ["11 11:29"]})) == ["11 11:29", "11 13:33"]

@@ -4,11 +4,12 @@ import signal
 import threading
 from datetime import datetime
 from types import SimpleNamespace as Body
+from unittest.mock import Mock
 
 import pytest
 
 from qaexchange import errors
-from qaexchange.strategy import Strategy, live, retries
+from qaexchange.strategy import Strategy, StrategyError, live, retries
 from qaexchange.strategy.records import SHANGHAI
 from tests.api.client.test_live_strategy import NAME, Client, run
 
@@ -92,7 +93,7 @@ def test_the_last_bar_is_either_due_or_history(period, last_bar, last_minute, qu
     assert seen == ([[at("01 00:00")], at(last_bar)] if is_due else [[at(last_bar)]])
 
 
-@pytest.mark.parametrize("call", ["accounts", "instrument", "playback", "klines", "tick_history"])
+@pytest.mark.parametrize("call", ["instrument", "playback", "klines", "tick_history"])
 def test_a_failure_at_the_start_is_reported_and_repeated(call, capsys):
     client = Closed({"1m": ["11 11:29"]})
     answer = getattr(client, call)
@@ -178,3 +179,22 @@ def test_ctrl_c_ends_a_run_whose_queries_keep_failing():
     client.klines = refuse
     run(Bidder, client)
     assert (seen, client.resting) == ([1], {})
+
+
+def test_a_wrong_address_ends_the_run():
+    client = Client()
+    client.accounts = Mock(side_effect=[errors.Unavailable("connection refused")])
+    with pytest.raises(errors.Unavailable):
+        run(type("Idle", (Strategy,), {"on_tick": print}), client)
+
+
+def test_a_wrong_period_from_on_start_is_not_retried_as_a_refused_query():
+    class Wrong(Strategy):
+        def on_start(self):
+            self.period = "2m"
+
+        def on_bar(self, bar):
+            pass
+
+    with pytest.raises(StrategyError, match="period is '2m'"):
+        run(Wrong, Closed({}))

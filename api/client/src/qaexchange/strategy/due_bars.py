@@ -15,7 +15,7 @@ from qaexchange.rest import SyncClient
 from qaexchange.strategy.host import NEVER, Watch
 from qaexchange.strategy.products import evening_ns
 from qaexchange.strategy.records import PERIODS, SECOND_NS, Bar
-from qaexchange.strategy.trader import Trader
+from qaexchange.strategy.trader import Trader, checked_period
 
 DAY_NS: Final = PERIODS["1d"] * SECOND_NS
 
@@ -94,7 +94,7 @@ class DueBars:
     def _read_newest(self, name: str, period: str) -> tuple[Bar | None, int]:
         """Return a contract's newest finished bar and its end. Its trades have followed all older bars."""
         host = self._trader.host
-        bars = host.bars(name, period, 1)
+        bars = host.bars(name, checked_period(period), 1)
         if not bars:
             return None, 0
         bar = bars[-1]

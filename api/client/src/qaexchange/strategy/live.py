@@ -93,7 +93,7 @@ def _print(text: str) -> None:
 
 
 def _account(client: SyncClient, name: str) -> str:
-    accounts = retries.repeat_request(client.accounts, _print, RETRY_S)
+    accounts = client.accounts()  # not repeated, because the address may be wrong
     found = [one for one in accounts if name in ("", one.account_id, one.account_name)]
     if len(found) == 1:
         return found[0].account_id
@@ -153,7 +153,7 @@ class Live:
         self._guards_stops = False  # slow queries check the stops meanwhile
         self._advanced_at = 0.0  # the real time at which the current ticks arrived
         self._delivered_ticks: dict[str, models.Tick] = {}
-        self._has_held_bars = False  # a finished bar waits for the next tick
+        self.has_held_bars = False  # a finished bar waits for the next tick
         self._requests: deque[Request] = deque()
         self._own: set[Order] = set()  # the live orders of this run
         self._stopping = False
@@ -267,9 +267,9 @@ class Live:
                 self._seen[name] = tick.log_index, tick.time_ns
                 fresh[self._trader.watches[name]] = _as(Tick, tick)
                 self._delivered_ticks[name] = tick
-        self._has_held_bars = False
+        self.has_held_bars = False
         self._trader.ticks(fresh)
-        if self._has_held_bars:
+        if self.has_held_bars:
             self._trader.expect_bars()
         self._deliver_postponed()
         self._execute()
@@ -544,7 +544,7 @@ class Live:
             if period != "1d" and period_end_ns(rows[-1]["timestamp"], period) <= time_ns:
                 break
             rows.pop()
-            self._has_held_bars = True
+            self.has_held_bars = True
         return _bars(instrument_id, rows)
 
     def _last_activity(self, tick: models.Tick) -> tuple[int, int]:

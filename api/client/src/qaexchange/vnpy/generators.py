@@ -48,12 +48,21 @@ class GeneratorFeed:
         self.drops_own_bars = False
         self._generator = generator
         self._waiting: deque[list[BarData]] = deque(maxlen=HISTORY_MAX)  # some generators never get a tick
+        self._added_minute: datetime | None = None  # the newest one
         self._update_tick = generator.update_tick
         generator.update_tick = self._update_single if isinstance(generator, BarGenerator) else self._update_portfolio
 
     def add(self, bars: list[BarData]) -> None:
         """Queue the bars of one minute for the next tick."""
         self._waiting.append([copy(bar) for bar in bars])
+        self._added_minute = bars[0].datetime
+
+    def _is_replaced(self, own_time: datetime, tick: TickData) -> bool:
+        """Return True if a tick ends the generator's own bar, and the exchange's bar takes its place."""
+        minute = _minute(own_time)
+        if minute == _minute(tick.datetime):
+            return False
+        return self.drops_own_bars or (self._added_minute is not None and minute <= self._added_minute)
 
     def _update_single(self, tick: TickData) -> None:
         generator = self._generator
@@ -62,7 +71,7 @@ class GeneratorFeed:
             (bar,) = self._waiting.popleft()
             if not has_generated or bar.datetime > generator.last_tick.datetime:
                 generator.on_bar(bar)
-        if self.drops_own_bars and generator.bar and generator.bar.datetime < _minute(tick.datetime):
+        if generator.bar and self._is_replaced(generator.bar.datetime, tick):
             generator.bar = None
         self._update_tick(tick)
 
@@ -70,7 +79,7 @@ class GeneratorFeed:
         generator = self._generator
         while self._waiting:
             generator.on_bars({bar.vt_symbol: bar for bar in self._waiting.popleft()})
-        if self.drops_own_bars and generator.last_dt and _minute(generator.last_dt) != _minute(tick.datetime):
+        if generator.last_dt and self._is_replaced(generator.last_dt, tick):
             generator.bars = {}
             generator.last_dt = None
         self._update_tick(tick)

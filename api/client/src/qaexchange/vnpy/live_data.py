@@ -9,7 +9,7 @@ from vnpy.trader.object import BarData
 
 from qaexchange.strategy.host import NEVER
 from qaexchange.strategy.live import Live
-from qaexchange.strategy.records import PERIODS, Tick
+from qaexchange.strategy.records import PERIODS, SECOND_NS, Tick
 from qaexchange.vnpy import generators
 
 if TYPE_CHECKING:
@@ -26,6 +26,7 @@ class LiveData:
         self._gives_ticks = not adapter.only_bars  # with a chosen period, a generator would repeat each bar
         adapter.only_bars |= ignores_ticks
         self._warm_up_periods: set[str] = set()
+        self._due_in_warm_up: dict[str, int] = {}  # the start of the due bar, by `vt_symbol`
         self._feeds: dict[Leg, list[generators.GeneratorFeed]] = {}
         self._undecided: set[Leg] = set()  # no trade has shown yet whether their market is a recording of bars
 
@@ -35,8 +36,11 @@ class LiveData:
         self._warm_up_periods.add(period)
         period = max(period, adapter.period, key=PERIODS.__getitem__)  # as in a backtest on such bars
         history_end_ns = leg.trader.history_end_ns
-        if history_end_ns and (adapter.only_bars or self._generators(leg.template)):
-            return period, history_end_ns(leg.watch, period)
+        end_ns = history_end_ns(leg.watch, period) if history_end_ns else NEVER
+        if adapter.only_bars or self._generators(leg.template):
+            return period, end_ns
+        if end_ns != NEVER:  # the template may still create a generator
+            self._due_in_warm_up[leg.vt_symbol] = end_ns
         return period, NEVER
 
     def _generators(self, template: Any) -> list[Any]:
@@ -76,11 +80,15 @@ class LiveData:
 
     def add_bars(self, leg: Leg, bars: list[BarData]) -> None:
         """Pass one minute's bars to the generators of a leg's template."""
-        for feed in self._feeds.get(leg, ()):
-            feed.add(bars)
+        seen = self._due_in_warm_up
+        bars = [bar for bar in bars if int(bar.datetime.timestamp()) * SECOND_NS != seen.get(bar.vt_symbol)]
+        if bars:
+            for feed in self._feeds.get(leg, ()):
+                feed.add(bars)
 
     def on_tick(self, leg: Leg, tick: Tick) -> None:
-        if leg in self._undecided and tick.volume:
+        awaits_due_bar = self._host.has_held_bars and not (tick.bid_volume or tick.ask_volume)
+        if leg in self._undecided and tick.volume and not awaits_due_bar:
             self._decide(leg, plays_bars=self._host.plays_bars(tick.instrument_id))
         if self._gives_ticks:
             leg.template.on_tick(leg.tick_data(tick))
