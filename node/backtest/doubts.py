@@ -36,9 +36,11 @@ def series_warnings(engine: BacktestHost) -> Iterator[tuple[str, str]]:
     if series := _names([product.key for product in engine.trader.products.values() if product.showed_gap]):
         yield (
             f"The history of {series} spanned a roll, where the gap between the months looks like a price move. "
-            'Pass adjust="ratio" or adjust="difference" to `history` to remove the gaps, or adjust="raw" to keep them.',
+            'Pass adjust="ratio" or adjust="difference" to `history` to remove the gaps, or adjust="raw" to keep them.'
+            " For a vn.py template, give --adjust ratio or --adjust difference.",
             f"{series} 的历史 K 线跨越了换月，月份之间的价差会被当作行情涨跌。"
-            '调用 history 时传入 adjust="ratio" 或 adjust="difference" 可消除跳空，传入 adjust="raw" 则保留跳空。',
+            '调用 history 时传入 adjust="ratio" 或 adjust="difference" 可消除跳空，传入 adjust="raw" 则保留跳空。'
+            "vn.py 策略请使用 --adjust ratio 或 --adjust difference。",
         )
 
 

@@ -19,6 +19,7 @@ from tests.install.random_templates import RandomPortfolio
 from tests.install.template_records import CONTRACTS, MODES, Record, frame_of, play, random_bars, rolled
 from tests.node.backtest.conftest import own_cache  # noqa: F401 (a fixture)
 from tests.node.backtest.test_rolls import months, trades
+from tests.node.backtest.test_series import series
 
 START = date(2024, 6, 19)
 SHORTCUT_SEEDS = 24
@@ -165,3 +166,20 @@ def test_the_shortcut_for_portfolios_changes_nothing(monkeypatch):
         liquidations += fast[-1]
     assert len(days) > 2 * SHORTCUT_SEEDS
     assert liquidations
+
+
+@pytest.mark.parametrize(("days", "adjust", "months_seen"), [(4, None, 1), (6, None, 2), (6, "ratio", 1)])
+def test_a_result_warns_if_the_warm_up_showed_the_gap_of_a_series(days, adjust, months_seen):
+    closes = set()
+
+    class Reader(CtaTemplate):
+        def on_init(self):
+            self.load_bar(days, Interval.DAILY)
+
+        def on_bar(self, bar):
+            closes.add(round(bar.close_price))
+
+    data = Data(play=series("2409", "2409", "2410", "2410", "2410"), start=20240514)
+    result = backtest(Reader, data, adjust=adjust)
+    assert len(closes) == months_seen
+    assert any("--adjust" in warning for warning in result.warnings) == (months_seen == 2)

@@ -366,6 +366,9 @@ class Leg(ABC):
         if self.adapter.live:
             period, end_ns = self.adapter.live.warm_up(self, period)
         product = self.product if adjust else None
+        is_series = self.watch.month != self.watch.contract.instrument_id
+        with_gaps = self.product if is_series and not adjust else None
+        newest = None
         mains = product.rolls if product else [(0, self.watch.contract.instrument_id)]
         for place, (start_ns, name) in reversed(list(enumerate(mains))):
             if product is None or place == len(mains) - 1:
@@ -380,5 +383,8 @@ class Leg(ABC):
                         data = self.bar_data(bar, time_of(bar.start_ns), scale)
                         data.interval = interval
                         yield data
+                        if with_gaps:  # only now, because the caller discards the last bar that it takes
+                            newest = newest or bar
+                            with_gaps.note_gaps([bar, newest])
                 first_ns = page[0].start_ns
                 page = host.bars_before(name, period, HISTORY_MAX, first_ns) if first_ns > start_ns else []
