@@ -119,3 +119,15 @@ def test_a_minute_that_ends_during_the_first_query_arrives_once(base):
             return super().klines(*arguments, **named)
 
     assert bars_of(base, Slow({"1m": ["11 11:29"]})) == ["11 11:29", "11 13:33"]
+
+
+def test_a_template_that_assigns_its_tick_callback_gets_no_bars_beside_its_ticks(capsys):
+    class Assigning(Recorder):
+        on_tick = CtaTemplate.on_tick
+
+        def on_init(self):
+            super().on_init()
+            self.on_tick = self.generator.update_tick
+
+    bars_of(Assigning, Closed({"1m": ["08 14:58", "08 14:59"]}))
+    assert "Assigning gets ticks" in capsys.readouterr().out

@@ -19,7 +19,7 @@ from vnpy_ctastrategy.base import STOPORDER_PREFIX, EngineType, StopOrder, StopO
 from qaexchange.strategy import Bar, StrategyError
 from qaexchange.strategy.host import Trigger, Watch
 from qaexchange.strategy.live import Live
-from qaexchange.vnpy.legs import Adapter, Leg, is_empty, rounded, time_of
+from qaexchange.vnpy.legs import Adapter, Leg, assigns, is_empty, rounded, time_of
 from qaexchange.vnpy.live_data import LiveData
 from qaexchange.vnpy.variables import Variables
 
@@ -42,6 +42,7 @@ class CtaAdapter(Adapter):
         if isinstance(host, Live):
             kind: Any = self.kind
             ignores_ticks = is_empty(kind.on_tick) or kind.on_tick is TargetPosTemplate.on_tick
+            ignores_ticks &= not assigns(kind, "on_tick")
             self.live = LiveData(self, host, BarGenerator, ignores_ticks=ignores_ticks)
         self._engines = [_Engine(self, watch) for watch in self.watches()]
         if len(self._engines) == 1:

@@ -43,6 +43,13 @@ def is_empty(method: Callable[..., object]) -> bool:
     return hasattr(method, "__code__") and all(step.opname in idle for step in dis.get_instructions(method))
 
 
+def assigns(kind: type, name: str) -> bool:
+    """Return True if a method of a class assigns an attribute, as in `self.on_tick = self.bars.update_tick`."""
+    methods = [member for base in kind.__mro__ for member in vars(base).values() if hasattr(member, "__code__")]
+    steps = (step for method in methods for step in dis.get_instructions(method))
+    return any(step.opname == "STORE_ATTR" and step.argval == name for step in steps)
+
+
 def rounded(price: float, tick: float) -> float:
     """Round as vn.py's `round_to` does. Its decimals are slow, and only needed halfway between two ticks."""
     ticks = float(price) / tick

@@ -18,7 +18,7 @@ from vnpy_portfoliostrategy.utility import PortfolioBarGenerator
 from qaexchange.strategy import Bar
 from qaexchange.strategy.host import BarValues, Watch
 from qaexchange.strategy.live import Live
-from qaexchange.vnpy.legs import Adapter, Leg, is_empty, times_of
+from qaexchange.vnpy.legs import Adapter, Leg, assigns, is_empty, times_of
 from qaexchange.vnpy.live_data import LiveData
 from qaexchange.vnpy.variables import Variables
 
@@ -29,7 +29,8 @@ class PortfolioAdapter(Adapter):
         kind: Any = self.kind
         host = self._trader.host
         if isinstance(host, Live):
-            self.live = LiveData(self, host, PortfolioBarGenerator, ignores_ticks=is_empty(kind.on_tick))
+            ignores_ticks = is_empty(kind.on_tick) and not assigns(kind, "on_tick")
+            self.live = LiveData(self, host, PortfolioBarGenerator, ignores_ticks=ignores_ticks)
         self.only_bars |= kind.on_tick is StrategyTemplate.on_tick  # it would never see a price
         self._engine = _Engine(self)
         self._legs = list(self._engine.legs.values())
