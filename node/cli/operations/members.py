@@ -22,6 +22,7 @@ from node.console.screen import console, print_json
 from node.observability.cluster_status import WHOLE, MemberView, NodeView, look_once
 from node.security import client_tls
 from node.tasks.member_versions import MemberVersions
+from qaexchange.errors import ClientError
 
 POLL_S: Final = 0.5
 STATUS_TIMEOUT_S: Final = 2.0
@@ -134,7 +135,15 @@ def _node(config: ClusterConfig, name: str, disk: str | None) -> dict[str, Any]:
 
 def _change(path: Path | None, user: str | None, action: Literal["add", "remove", "replace"], **parts: Any) -> None:
     with connected(path, user=user, operates=True) as client:
-        data = client.change_members(action, **parts)
+        try:
+            data = client.change_members(action, **parts)
+        except ClientError as error:
+            if not (error.may_have_run and _is_done(_leaders_view(load_config(path)), parts)):
+                raise
+            typer.echo("The response was lost, but the membership has changed as requested.")
+            if action != "add":
+                typer.echo(f"Unless the old disk of {parts['name']} is destroyed, rotate the keys that it holds.")
+            return
     typer.echo(f"membership {data['version']}, entry {data['index']}: {data['note']}")
     for member in data["members"]:
         typer.echo(f"  {member['name']}: {'voter' if member['voter'] else 'learner'}, {member['raft']}")
@@ -144,6 +153,14 @@ def _change(path: Path | None, user: str | None, action: Literal["add", "remove"
         )
         for one in keys:
             typer.echo(f"  {one['files']} can {one['allow']}:\n    {one['command']}\n    ({one['then']})")
+
+
+def _is_done(view: NodeView, parts: dict[str, Any]) -> bool:
+    """Return True if the members are those that a change asked for."""
+    if "node" not in parts:
+        return _member(view, parts["name"]) is None
+    member = _member(view, parts["node"]["name"])
+    return member is not None and member.disk == parts["node"]["disk"]
 
 
 def _watch(config: ClusterConfig, name: str, wait_s: float) -> None:

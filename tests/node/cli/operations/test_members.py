@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from types import SimpleNamespace
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -11,6 +13,7 @@ from api.ports import MemberHistory
 from node.cli.cluster import RequestFailed
 from node.cli.operations import members
 from node.observability.cluster_status import MemberView
+from qaexchange.errors import Conflict
 
 CONFIG: Any = None
 WHOLE = MemberHistory(10, 1)
@@ -60,3 +63,19 @@ def test_a_removal_is_checked_here_if_the_leader_is_an_older_release(monkeypatch
     assert members._leaving(CONFIG, "n1", True) == {}, "an older leader rejects the field"
     monkeypatch.setattr(members, "look_once", lambda *_: SimpleNamespace(leader=leader(False)))
     assert members._leaving(CONFIG, "n1", True) == {"accept_history_loss": True}
+
+
+@pytest.mark.parametrize(
+    ("is_retry", "disk", "is_done"), [(True, "new", True), (True, "old", False), (False, "new", False)]
+)
+def test_a_change_that_its_own_retry_finds_done_is_no_failure(is_retry, disk, is_done, monkeypatch, capsys):
+    refusal = Conflict("n2 already has this disk id")
+    refusal.after_unknown = is_retry
+    client = mock.Mock(change_members=mock.Mock(side_effect=refusal))
+    view = SimpleNamespace(members=[SimpleNamespace(name="n2", disk=disk)])
+    monkeypatch.setattr(members, "connected", lambda *_, **__: nullcontext(client))
+    monkeypatch.setattr(members, "load_config", lambda _: CONFIG)
+    monkeypatch.setattr(members, "_leaders_view", lambda _: view)
+    with nullcontext() if is_done else pytest.raises(Conflict):
+        members._change(None, None, "replace", name="n2", node={"name": "n2", "disk": "new"})
+    assert ("changed as requested" in capsys.readouterr().out) == is_done
