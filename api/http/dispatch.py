@@ -292,6 +292,8 @@ async def _serve(
         else:
             result = await route.handler(call)
     mark_known()
+    if "X-Gaps" not in result.headers:
+        result.headers.update(history_pages.gap_header())
     result.headers.update(headers | limit)
     return result
 

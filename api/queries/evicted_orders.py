@@ -26,7 +26,7 @@ from api.limits import request_cost
 from api.ports import Scope
 from api.queries import history_lists, pagination
 from api.queries import state as queries_state
-from api.queries.history_pages import Row, match, page_rows
+from api.queries.history_pages import FETCHING_RETRY_MS, Row, match, page_rows
 from api.render import objects as render
 from api.schemas.trading import INT64_MAX
 from node.exchange import rejects, types
@@ -37,7 +37,6 @@ from node.exchange.machine import Machine
 COUNTS_MAX: Final = 20_000  # cached counts; the oldest is dropped
 BUSY_WAIT_S: Final = 5.0  # how long a REST request waits for a query slot
 RETRY_S: Final = 0.05
-FETCHING_RETRY_MS: Final = 500
 
 
 @dataclass(frozen=True, slots=True)

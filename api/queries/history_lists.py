@@ -12,8 +12,10 @@ from typing import Any, Final
 import msgspec
 
 from api.context import ApiContext
+from api.errors import SERVICE_UNAVAILABLE, ApiError
+from api.ports import Scope
 from api.queries.busts import mark_busted
-from api.queries.history_pages import Match, Row, match, page, plain, rows_of, run_select
+from api.queries.history_pages import FETCHING_RETRY_MS, Match, Row, match, page, plain, rows_of, run_select
 from api.render import audit as audit_views
 from api.render import objects as render
 from api.schemas.trading import PastQuery
@@ -196,17 +198,31 @@ async def evicted_statements(context: ApiContext, account: Account) -> list[Acco
     return [one for one in found if one.trading_day < first]
 
 
+async def _statement_rows(context: ApiContext, sql: str, scope: Scope, whose: str) -> list[Row]:
+    """Read rows that a statement is made of. Raises ApiError, also while this node is fetching some of them."""
+    answer = await run_select(context, sql, scope, whose, fixed=True)
+    if answer.gaps and (context.history_fetching() or not context.history_gaps()):  # or has just got them
+        raise ApiError(
+            SERVICE_UNAVAILABLE,
+            "this node is still fetching the history that holds older statements; try again",
+            zh="本节点仍在获取较早结算单的历史记录，请重试",
+            retry="after_ms",
+            retry_after_ms=FETCHING_RETRY_MS,
+        )
+    return await rows_of(answer)
+
+
 async def _stored_statements(
     context: ApiContext, account_id: str, first_day: int, last_day: int, whose: str = ""
 ) -> list[AccountSettled]:
     """Read an account's statements of a range of days from the history, with settlement price corrections applied."""
     sql = f"SELECT * FROM statements WHERE trading_day >= {first_day} AND trading_day <= {last_day}"  # noqa: S608
-    rows = await rows_of(await run_select(context, sql, {"statements": [account_id]}, whose, fixed=True))
+    rows = await _statement_rows(context, sql, {"statements": [account_id]}, whose)
     by_day = {row["trading_day"]: row for row in rows}
     if not by_day:
         return []
     sql = f"SELECT * FROM corrections WHERE kind = 'SETTLEMENT_PRICE' AND corrected_day >= {first_day}"  # noqa: S608
-    for correction in await rows_of(await run_select(context, sql, {"corrections": [account_id]}, whose, fixed=True)):
+    for correction in await _statement_rows(context, sql, {"corrections": [account_id]}, whose):
         if (row := by_day.get(correction["corrected_day"])) is not None:
             profit, margin = correction["profit_change"], correction["margin_change"]
             row["position_profit"] += profit
@@ -228,7 +244,7 @@ async def expiries(context: ApiContext, account: Account, trading_day: int, whos
     if kept is not None:
         return kept
     sql = f"SELECT * FROM fills WHERE trading_day = {trading_day} AND trade_id < 0 ORDER BY trade_id DESC"  # noqa: S608
-    rows = await rows_of(await run_select(context, sql, {"fills": [account.account_id]}, whose, fixed=True))
+    rows = await _statement_rows(context, sql, {"fills": [account.account_id]}, whose)
     return [
         ExpiryClosed(
             -row["trade_id"],

@@ -28,9 +28,10 @@ from api.schemas.trading import PastQuery
 Row = dict[str, Any]
 Match = dict[str, Any]  # `storage.queries.pages.Match`
 
+FETCHING_RETRY_MS: Final = 500
 # The caller of the request that this task serves.
 caller: Final[ContextVar[Principal | None]] = ContextVar("caller", default=None)
-# The query results of that request from which rows were pruned or withheld.
+# The query results of that request from which rows were pruned, withheld or missing.
 _incomplete: Final[ContextVar[list[QueryOutput] | None]] = ContextVar("incomplete", default=None)
 _CODES: Final[dict[Refusal, Any]] = {
     "bad": BAD_REQUEST,
@@ -98,7 +99,7 @@ async def run_query(
                 _CODES[refused.kind], str(refused), zh=zh, retry="after_ms", retry_after_ms=refused.retry_ms
             ) from None
         raise ApiError(_CODES[refused.kind], str(refused)) from None
-    if (answer.pruned or answer.withheld) and (incomplete := _incomplete.get()) is not None:
+    if (answer.pruned or answer.withheld or answer.gaps) and (incomplete := _incomplete.get()) is not None:
         incomplete.append(replace(answer, body=[]))
     return answer
 
@@ -135,7 +136,8 @@ async def run_select(
 
 async def run_series(context: ApiContext, request: dict[str, Any], scope: Scope, whose: str) -> QueryOutput:
     """Read the part of a chart that a `storage.queries.series.SeriesRequest` asks for. Raises ApiError."""
-    answer = await run_query(context, msgspec.json.encode(request), scope, "series", routine=True, whose=whose)
+    body = msgspec.json.encode(request)
+    answer = await run_query(context, body, scope, "series", routine=True, whose=whose, fixed=True)
     return _require_complete(answer, "query_rows_max")
 
 
@@ -184,6 +186,13 @@ def gaps(context: ApiContext) -> dict[str, str]:
     found = context.history_gaps()
     headers = {"X-Gaps": msgspec.json.encode(found).decode()} if found else {}
     return headers | omission_headers(_incomplete.get() or ())
+
+
+def gap_header() -> dict[str, str]:
+    """Return the header `X-Gaps` if a query of the current request met a gap in this node's history."""
+    answers = _incomplete.get()
+    found = sorted({gap for answer in answers for gap in answer.gaps}) if answers else None
+    return {"X-Gaps": msgspec.json.encode(found).decode()} if found else {}
 
 
 def omission_notes() -> list[str]:

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from api.context import ApiContext
-from api.queries.history_pages import rows_of, run_select
+from api.queries.history_pages import rows_of, run_series
 from node.market.candles import Candles
 
 
 async def first_bar_ns(context: ApiContext, candles: Candles, instrument_id: str) -> int | None:
     """Return the start of a listed contract's first minute bar, or None if it has none. Raises ApiError."""
     open_bar = candles.current(instrument_id, 60)
-    sql = f"SELECT min(timestamp) AS start FROM klines WHERE instrument_id = '{instrument_id}' AND period = 60"  # noqa: S608
-    (row,) = await rows_of(await run_select(context, sql, {"klines": None}))
-    if row["start"] is not None:
-        return int(row["start"])
+    sql = f"SELECT timestamp FROM klines WHERE instrument_id = '{instrument_id}' AND period = 60"  # noqa: S608
+    stored = {"rolls": [(0, instrument_id)], "period": 60}
+    request = {"sql": sql, "order": ["timestamp"], "first": 0, "count": 1, "stored": stored}
+    rows = await rows_of(await run_series(context, request, {"klines": None}, ""))
+    if rows:
+        return int(rows[0]["timestamp"])
     return None if open_bar is None else open_bar.start_ns

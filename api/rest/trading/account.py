@@ -10,7 +10,7 @@ from api.identity.permissions import P, any_of
 from api.limits import request_cost
 from api.queries import evicted_orders, history_lists, statement_details
 from api.queries import state as queries_state
-from api.queries.history_pages import gaps
+from api.queries.history_pages import gap_header, gaps
 from api.render import objects as render
 from api.render import qifi, statement_text
 from api.rest.route import Call, Result, Route, read, write
@@ -155,6 +155,12 @@ async def _settled(call: Call, found: Account) -> AccountSettled:
             RECORD_NOT_FOUND,
             f"trading_day {requested!r}: the statements of that day were pruned from this node's archive",
             zh=f"{requested} 的结算单已从本节点的归档中清理",
+        )
+    if gap_header():
+        raise NotServed(
+            RECORD_NOT_FOUND,
+            f"trading_day {requested!r}: this node lacks a part of its history, which may hold that statement",
+            zh=f"本节点缺少部分历史记录，{requested} 的结算单可能在其中",
         )
     raise NotServed(
         RECORD_NOT_FOUND,

@@ -7,6 +7,7 @@ import trio
 
 from api.backend import history
 from api.errors import SERVICE_UNAVAILABLE, ApiError
+from api.ports import QueryLimits, QueryRefused
 
 
 async def test_a_chart_is_retried_for_five_minutes(autojump_clock, monkeypatch):
@@ -33,3 +34,11 @@ async def test_a_chart_waits_for_rows_that_are_being_fetched(autojump_clock, mon
     monkeypatch.setattr(history, "run_series", run_series)
     context = mock.Mock(history_gaps=gaps, history_fetching=lambda: is_fetching)
     assert await history.rows(context, "", "ada", series={}) == is_whole
+
+
+async def test_a_chart_is_retried_after_the_time_limit_of_a_query(autojump_clock):
+    answer = mock.Mock(truncated=False)
+    context = mock.Mock(history_gaps=list)
+    context.queries.limits = QueryLimits()
+    context.queries.ask = mock.AsyncMock(side_effect=[QueryRefused("too_long", "too long", ended=True), answer])
+    assert await history.rows(context, "", "ada", series={}) is answer

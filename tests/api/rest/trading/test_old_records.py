@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from api.queries import history_lists
@@ -59,6 +61,31 @@ async def test_the_equity_curve_includes_evicted_statements(node: Node, monkeypa
             node.machine.accounts[hers].statements.popleft()
         assert (await http.get(f"/api/account/{hers}/equity-curve")).json()["data"] == from_memory
         assert len(from_memory["points"]) == 4
+
+
+async def test_missing_statements_are_never_left_out_silently(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    await node.apply(AdvanceClock())
+    alice, hers = await node.add_trader("alice")
+    first = node.machine.trading_day
+    for _ in range(2):
+        await node.apply(Deposit(hers, 12_345), SettleDay(node.machine.trading_day))
+    monkeypatch.setattr(history_lists, "RECENT_STATEMENTS_KEPT", 1)
+    node.machine.accounts[hers].statements.popleft()
+    ask = node.context.queries.ask
+
+    async def without_rows(*arguments):
+        return replace(await ask(*arguments), body=[b"[", b"]"], row_count=0, gaps=[(1, 9)])
+
+    monkeypatch.setattr(node.context.queries, "ask", without_rows)
+    object.__setattr__(node.context, "history_gaps", lambda: [(1, 9)])
+    curve = f"/api/account/{hers}/equity-curve"
+    statement = f"/api/account/{hers}/statement/{render.day(first)}"
+    async with client(node, alice) as http:
+        assert (await http.get(curve)).headers["X-Gaps"] == "[[1,9]]"
+        assert "lacks a part of its history" in (await http.get(statement)).text
+        object.__setattr__(node.context, "history_fetching", lambda: True)
+        assert (await http.get(curve)).status_code == 503
+        assert (await http.get(statement)).status_code == 503
 
 
 @pytest.mark.parametrize("path", ["/api/market/instruments", "/admin/instruments"])
