@@ -69,7 +69,7 @@ def test_every_number_of_every_call():
         for parameter in parameters:
             for field, build in places(parameter):
                 tried.add((name, field))
-                for foreign, own in [(int64(7), 7), (float64(2.5), 2.5)]:
+                for foreign, own in [(int64(7), 7), (float64(7), 7), (float64(2.5), 2.5)]:
                     sent = [first_request(name, required | {parameter.name: build(n)}) for n in (foreign, own)]
                     assert sent[0] == sent[1], (name, field)
                 for number in NOT_FINITE:
@@ -81,6 +81,13 @@ def test_every_number_of_every_call():
 def test_a_positional_argument_is_named_too():
     with pytest.raises(BadRequest, match="amount is nan"):
         FlowHarness().calls.deposit("ACC_00000001", math.nan)
+
+
+def test_a_missing_value_of_pandas_is_named():
+    missing = type("NAType", (), {})()
+    for field in ("price", "volume"):
+        with pytest.raises(BadRequest, match=rf"orders\[0\].{field} is .*missing"):
+            first_request("submit_many", {"orders": [replace(ORDER, **{field: missing})]})
 
 
 def test_narrow_floats_booleans_and_arrays():
@@ -96,7 +103,7 @@ async def test_a_socket_checks_a_whole_list_before_its_first_frame(node, packed)
         for count in (0, 40, 300):
             with pytest.raises(BadRequest, match=rf"\[{count}\].price is nan"):
                 await opened.send_many([*[buy(account)] * count, replace(MODIFY, price=math.nan)])
-        await opened.submit(replace(buy(account), volume=int64(2), price=float64(69_990)))
+        await opened.submit(replace(buy(account), volume=float64(2), price=float64(69_990)))
         (placed,) = (await opened.query_orders(account, page_size=int64(5))).items
         assert (placed.volume, placed.price) == (2, 69_990)
 

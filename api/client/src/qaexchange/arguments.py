@@ -18,6 +18,8 @@ from qaexchange.errors import BadRequest
 from qaexchange.requests import Cancel, NewOrder
 
 _UNCHANGED: Final = frozenset((str, int, bool, type(None), UnsetType, bytes, bytearray, memoryview))
+_PANDAS_MISSING: Final = ("NAType", "NaTType")
+_EXACT_MAX: Final = 2**53  # a larger float may be a rounded integer
 
 
 def checked(value: Any, name: str) -> Any:
@@ -38,6 +40,8 @@ def checked(value: Any, name: str) -> Any:
         return {**value, **changes} if changes else value
     if isinstance(value, Sequence) and not isinstance(value, str):
         return checked_items(value, name)
+    if type(value).__name__ in _PANDAS_MISSING:
+        raise BadRequest(f"{name} is {value}; it must not be a missing value")
     return value
 
 
@@ -74,8 +78,9 @@ def _changes(fields: Mapping[Any, Any], name: str) -> dict[Any, Any]:
 
 
 def _from_numpy(value: Any) -> Any:
-    if isinstance(value, float):
-        return float(value)
     if isinstance(value, Real) and not isinstance(value, Integral):
-        return float(str(value))  # a float32 of 3800.2 would otherwise become 3800.199951171875
+        # Without `str`, a float32 of 3800.2 would become 3800.199951171875.
+        number = float(value if isinstance(value, float) else str(value))
+        # pandas turns the integers of a row into floats if the row also has a price.
+        return int(number) if number.is_integer() and abs(number) < _EXACT_MAX else number
     return list(value) if getattr(value, "ndim", 0) else value.item()
