@@ -198,3 +198,38 @@ def test_a_wrong_period_from_on_start_is_not_retried_as_a_refused_query():
 
     with pytest.raises(StrategyError, match="period is '2m'"):
         run(Wrong, Closed({}))
+
+
+@pytest.mark.parametrize("period", ["1m", "1d"])
+@pytest.mark.parametrize("changed", ["volume", "pre_close", "pre_open_interest"])
+def test_a_bar_that_a_settlement_closes_comes_before_the_next_tick(period, changed):
+    seen = []
+
+    def settle(client):
+        rows = [[0, *[1] * 7, client.index]]
+        client.klines = lambda *_, **__: Body(columns=COLUMNS, rows=rows)
+        client.tick = lambda name: Body(**vars(Client.tick(client, name)) | {changed: 1})
+
+    class Recorder(Strategy):
+        def on_bar(self, bar):
+            seen.append("bar")
+
+        def on_tick(self, tick):
+            seen.append("tick")
+
+    Recorder.period = period
+    run(Recorder, Client(id, settle))
+    assert seen == ["tick", "bar", "tick"]
+
+
+def test_a_slow_query_is_reported_with_the_real_time(monkeypatch, capsys):
+    monkeypatch.setattr(retries, "NOTICE_S", 0, raising=False)
+    monkeypatch.setattr(live.time, "time_ns", lambda: at("20 10:00"))
+    monkeypatch.setattr(retries, "wait", Mock(side_effect=[Body(done=False), Body(done=True)]))
+
+    class Reader(Strategy):
+        def on_tick(self, tick):
+            self.history(NAME, 1)
+
+    run(Reader, Client(id))
+    assert "2024-03-20 10:00:00.000 still waiting for the history" in capsys.readouterr().out

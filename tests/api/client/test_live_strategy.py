@@ -60,7 +60,8 @@ class Client:
         return Body(calendars=[])
 
     def tick(self, name: str) -> Body:
-        return Body(**dict.fromkeys((*Tick.__struct_fields__, "log_index"), self.index) | {"instrument_id": name})
+        fields = dict.fromkeys((*Tick.__struct_fields__, "log_index"), self.index)
+        return Body(**fields | {"instrument_id": name, "pre_close": 0, "pre_open_interest": 0})
 
     def trades(self, _: str, page: int, page_size: int) -> Body:
         return Body(items=self.traded[:ACCOUNT_FILLS_MAX][(page - 1) * page_size : page * page_size])

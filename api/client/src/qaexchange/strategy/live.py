@@ -41,6 +41,7 @@ from qaexchange.strategy.records import (
     Order,
     StrategyError,
     Tick,
+    time_of,
 )
 from qaexchange.strategy.trader import Trader, checked_period
 
@@ -88,8 +89,16 @@ def run(
     Live(created, client, _account(client, account_id), roll=roll).run(step)
 
 
-def _print(text: str) -> None:
-    print(text, flush=True)  # noqa: T201
+def _log_wait(text: str) -> None:
+    """Print a line with the real time, because the market's time stands still while a run waits."""
+    clock = f"{time_of(time.time_ns()):%Y-%m-%d %H:%M:%S.%f}"[:-3]
+    with suppress(OSError):  # a run whose terminal was closed must still cancel its orders
+        print(clock, text, flush=True)  # noqa: T201
+
+
+def _may_be_new_day(old: models.Tick, new: models.Tick) -> bool:
+    """Return True if the daily statistics have started again. A tick does not name its trading day."""
+    return new.volume < old.volume or new.pre_close != old.pre_close or new.pre_open_interest != old.pre_open_interest
 
 
 def _account(client: SyncClient, name: str) -> str:
@@ -137,7 +146,6 @@ class Live:
     def __init__(self, strategy: Strategy, client: SyncClient, account_id: str, *, roll: bool = False) -> None:
         self._client, self.account_id = client, account_id
         self._patient = client.with_options(timeout_s=HISTORY_TIMEOUT_S)
-        self._log: Callable[[str], None] = _print  # until the market's time is known
         self._rolls: dict[str, list[Roll]] = {}
         self._rolls_checked = (0, 0.0)  # the market's minute, and the real time in units of ROLL_CHECK_S
         names = strategy.instruments
@@ -153,6 +161,7 @@ class Live:
         self._guards_stops = False  # slow queries check the stops meanwhile
         self._advanced_at = 0.0  # the real time at which the current ticks arrived
         self._delivered_ticks: dict[str, models.Tick] = {}
+        self._previous_ticks: dict[str, models.Tick] = {}
         self.has_held_bars = False  # a finished bar waits for the next tick
         self._requests: deque[Request] = deque()
         self._own: set[Order] = set()  # the live orders of this run
@@ -211,7 +220,6 @@ class Live:
         while self._new_trades(complete=False):  # they precede this run
             pass
         trader = self._trader
-        self._log = trader.log
         due = DueBars(trader, self._client, self._ask, self._ticks_since)
         self._find_first_bars(due)  # the market may open during `on_start`
         self._advanced_at = time.monotonic()
@@ -267,6 +275,9 @@ class Live:
                 self._seen[name] = tick.log_index, tick.time_ns
                 fresh[self._trader.watches[name]] = _as(Tick, tick)
                 self._delivered_ticks[name] = tick
+                if _may_be_new_day(self._previous_ticks.get(name, tick), tick):
+                    self._trader.expect_bars()  # a settlement closes bars at any time
+                self._previous_ticks[name] = tick
         self.has_held_bars = False
         self._trader.ticks(fresh)
         if self.has_held_bars:
@@ -332,7 +343,7 @@ class Live:
 
     def _ask(self, call: Callable[..., T], *arguments: Any, **named: Any) -> T:
         """Repeat a query, or a request with an idempotency key, until the cluster answers."""
-        return retries.repeat_request(partial(call, *arguments, **named), self._log, RETRY_S)
+        return retries.repeat_request(partial(call, *arguments, **named), _log_wait, RETRY_S)
 
     def _query(self, query: Callable[[], T], guard: Callable[[], None] | None) -> T:
         """Repeat a query of the history until it succeeds, and call `guard` while it is late."""
@@ -341,12 +352,12 @@ class Live:
         def meanwhile() -> None:
             now = time.monotonic()
             if self._stopping and now >= began_at + EXIT_WAIT_S:
-                self._log("stopping without the answer to a query, so the strategy may have missed bars")
+                _log_wait("stopping without the answer to a query, so the strategy may have missed bars")
                 raise _Interrupted
             if guard and self._guards_stops and not self._stopping and now >= self._advanced_at + STOPS_WAIT_S:
                 guard()
 
-        return retries.repeat_query(query, self._log, meanwhile)
+        return retries.repeat_query(query, _log_wait, meanwhile)
 
     def _guard(self) -> None:
         """Trigger the stops that the market has reached, and report fills, which may need new stops."""

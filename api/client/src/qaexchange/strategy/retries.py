@@ -18,6 +18,7 @@ QUERY_FAILURES: Final = (*TRANSIENT, errors.BadRequest, errors.ServerError)
 POLL_S: Final = 0.25
 FIRST_PAUSE_S: Final = 0.5
 PAUSE_MAX_S: Final = 8.0
+NOTICE_S: Final = 15.0  # between the lines that report a slow query
 
 
 def repeat_request(call: Callable[[], T], log: Callable[[str], None], pause_s: float) -> T:
@@ -33,9 +34,15 @@ def repeat_request(call: Callable[[], T], log: Callable[[str], None], pause_s: f
 def repeat_query(query: Callable[[], T], log: Callable[[str], None], meanwhile: Callable[[], None]) -> T:
     """Repeat a query of the history in another thread. This thread calls `meanwhile` a few times a second."""
     pause_s = FIRST_PAUSE_S
+    began_at = time.monotonic()
     while True:
         answer = _start(query)
+        notice_at = time.monotonic() + NOTICE_S
         while not wait([answer], POLL_S).done:
+            now = time.monotonic()
+            if now >= notice_at:
+                log(f"still waiting for the history after {now - began_at:.0f} s")
+                notice_at = now + NOTICE_S
             meanwhile()
         try:
             return answer.result()
