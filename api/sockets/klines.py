@@ -7,7 +7,7 @@ subscribers are disconnected, so that no client continues with a gap.
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 import trio
@@ -35,33 +35,46 @@ class KlineFeed(Feed):
         self._moved = False  # a trade is not yet reflected in a published bar
         self._published = (0, 0)  # start time and trade count of the last published bar
         self.corrected = False  # a trade was busted since then
+        self._open_bar: Bar | None = None  # read by `prepare` for the next `publish`
 
     def to_broadcast(self, bar: Bar, *, closed: bool) -> Broadcast:
         raise NotImplementedError
 
+    def is_old(self, bar: Bar) -> bool:
+        """Return True if a bar must not be sent, because it ended before the feed was opened."""
+        return False
+
     def state(self) -> Broadcast | None:
         bar = self.backend.ask(OpenBar(self.instrument_id, self.period))
-        return None if bar is None else self.to_broadcast(bar, closed=False)
+        return None if bar is None or self.is_old(bar) else self.to_broadcast(bar, closed=False)
 
     def touched(self, update: BookUpdate) -> None:
         self._moved = self._moved or bool(update.trades) or update.busted
         if update.busted:
             self._published, self.corrected = (0, 0), True
 
+    def prepare(self) -> None:
+        """Read the open bar. Do this before taking the closed bars, or it could overtake one that closes in between."""
+        if self._moved:
+            self._open_bar = self.backend.ask(OpenBar(self.instrument_id, self.period))
+
     def publish(self, closed: Sequence[Bar]) -> None:
         """Send subscribers the K-line bars that closed since the previous call, then the unfinished bar if it has
         changed.
         """
         for over in closed:
-            self.send(self.to_broadcast(over, closed=True))
-            self.corrected = False
-        if self._moved:
-            bar = self.backend.ask(OpenBar(self.instrument_id, self.period))
-            if bar is not None and (bar.start_ns, bar.trades) != self._published:
-                self._moved = False
-                self._published = (bar.start_ns, bar.trades)
-                self.send(self.to_broadcast(bar, closed=False))
+            if not self.is_old(over):
+                self.send(self.to_broadcast(over, closed=True))
                 self.corrected = False
+        bar = self._open_bar
+        self._open_bar = None
+        if bar is None or self.is_old(bar) or any(over.start_ns == bar.start_ns for over in closed):
+            return
+        if (bar.start_ns, bar.trades) != self._published:
+            self._moved = False
+            self._published = (bar.start_ns, bar.trades)
+            self.send(self.to_broadcast(bar, closed=False))
+            self.corrected = False
 
 
 class Klines:
@@ -95,13 +108,31 @@ class Klines:
 
     def publish(self) -> None:
         """Publish the K-line bars that changed since the previous call. A failing feed does not affect the others."""
-        closed: dict[tuple[str, int], list[Bar]] = {}
-        for bar in self._backend.ask(ClosedBars(more=True)):
-            closed.setdefault((bar.instrument_id, bar.period), []).append(bar)
         for feed in tuple(self._feeds):
-            key = feed.instrument_id, feed.period
-            try:
-                feed.publish(closed.get(key, ()))
-            except Exception:
-                log.exception("failed to publish the bars of %s (%s); disconnecting their subscribers", *key)
-                feed.abandon()
+            _run_or_abandon(feed, feed.prepare)
+        closed = self._take_closed()
+        for feed in tuple(self._feeds):
+            _run_or_abandon(feed, feed.publish, closed.get((feed.instrument_id, feed.period), ()))
+
+    def publish_closed(self) -> None:
+        """Publish the closed bars now, so that a subscriber who is about to join does not get them."""
+        if closed := self._take_closed():
+            for feed in tuple(self._feeds):
+                if bars := closed.get((feed.instrument_id, feed.period)):
+                    _run_or_abandon(feed, feed.publish, bars)
+
+    def _take_closed(self) -> dict[tuple[str, int], list[Bar]]:
+        closed: dict[tuple[str, int], list[Bar]] = {}
+        if self._feeds:
+            for bar in self._backend.ask(ClosedBars(more=True)):
+                closed.setdefault((bar.instrument_id, bar.period), []).append(bar)
+        return closed
+
+
+def _run_or_abandon(feed: KlineFeed, step: Callable[..., None], *arguments: object) -> None:
+    try:
+        step(*arguments)
+    except Exception:
+        key = feed.instrument_id, feed.period
+        log.exception("failed to publish the bars of %s (%s); disconnecting their subscribers", *key)
+        feed.abandon()

@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 
 from api.backend.interface import Backend
+from api.backend.queries import MarketSnapshotOf, TradingDay
 from api.backend.values import Announced, BookUpdate, Changed, MarketSnapshot
 from api.render import book
 from api.render import objects as render
@@ -24,7 +25,7 @@ from api.sockets.feed import Feed, FeedKey
 from api.sockets.klines import KlineFeed
 from api.sockets.market import Market
 from api.ws import messages
-from node.market.candles import Bar
+from node.market.candles import DAY, Bar, daily_start_ns
 from qaexchange.bodies.events import BookDelta, BookSnapshot
 
 
@@ -159,6 +160,20 @@ def _tick(now: MarketSnapshot, played: bool = False) -> Broadcast:
 
 class BarFeed(KlineFeed):
     """The market data feed of K-line bars. It sends the current bar when it changes, and once more when it closes."""
+
+    def __init__(self, backend: Backend, instrument_id: str, period: int) -> None:
+        super().__init__(backend, instrument_id, period)
+        # After a restart, the bars can be minutes behind the exchange's state.
+        self._opened_ns = self._day_ns() if period == DAY else backend.ask(MarketSnapshotOf(instrument_id, 0)).time_ns
+
+    def _day_ns(self) -> int:
+        day = self.backend.ask(TradingDay())
+        return daily_start_ns(day) if day else 0
+
+    def is_old(self, bar: Bar) -> bool:
+        if self.period == DAY:
+            return bar.start_ns < self._opened_ns and bar.start_ns < self._day_ns()  # the open day can be moved
+        return bar.end_ns <= self._opened_ns
 
     def to_broadcast(self, bar: Bar, *, closed: bool) -> Broadcast:
         return Broadcast(

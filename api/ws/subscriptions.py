@@ -95,6 +95,8 @@ class Subscriptions:
         named = dict.fromkeys(instruments if listed else ())
         if (total := len(self._feeds) + sum(name not in self._feeds for name in named)) > SUBSCRIPTIONS_MAX:
             raise Malformed(f"instruments: a socket may subscribe to at most {SUBSCRIPTIONS_MAX}; this makes {total}")
+        if "kline" in listed:
+            self._market.klines.publish_closed()
         self._flush()
         if "announcements" in request.channels:
             self._market.render_announcement = channels.announcement

@@ -85,6 +85,10 @@ class Bar(msgspec.Struct, array_like=True, gc=False):
         return msgspec.structs.replace(self, period=period, start_ns=start)
 
 
+def daily_start_ns(trading_day: int) -> int:
+    return moment(day_number(trading_day), 0)
+
+
 def _extend(bar: Bar, totals: Totals) -> None:
     """Add later trades to a bar. If all its trades were busted, it takes their prices."""
     if not bar.volume:
@@ -149,7 +153,7 @@ class Candles:
         days = self._open[DAY]
         bar = days.get(instrument_id)
         if bar is None:
-            start = moment(day_number(day), 0) if day else time_ns - time_ns % (DAY * SECOND_NS)
+            start = daily_start_ns(day) if day else time_ns - time_ns % (DAY * SECOND_NS)
             days[instrument_id] = Bar(instrument_id, DAY, start, *totals)
         else:
             _extend(bar, totals)
@@ -159,7 +163,7 @@ class Candles:
 
     def add_earlier(self, instrument_id: str, day: int, totals: Totals) -> None:
         """Put trades before those of the daily bar. Their times are unknown, so no intraday bar gets them."""
-        bar = Bar(instrument_id, DAY, moment(day_number(day), 0), *totals)
+        bar = Bar(instrument_id, DAY, daily_start_ns(day), *totals)
         if (later := self._open[DAY].get(instrument_id)) is not None:
             _merge(bar, later)
         self._open[DAY][instrument_id] = bar

@@ -90,6 +90,9 @@ class BarsFeed(BarSeriesFeed, KlineFeed):
         if news.trades and self._windows.base == TRADES:
             self._take([(self._of_trades(news), news.log_index)])
 
+    def prepare(self) -> None:
+        """Do nothing, because the series reads the open bar itself."""
+
     def publish(self, closed: Sequence[Bar]) -> None:
         if self._windows.base != TRADES and (closed or self._moved):
             self._moved = False

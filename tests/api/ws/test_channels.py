@@ -233,3 +233,21 @@ async def test_an_administrator_gets_alerts_and_every_liquidation_step(node: Nod
             told = await watcher.hear("liquidation")
         (kept,) = (await http.get("/admin/risk/liquidation")).json()["data"]["liquidations"]
         assert told == kept | {"type": "liquidation", "log_index": told["log_index"]}
+
+
+async def test_a_second_subscriber_gets_no_bar_that_closed_before_it(node, monkeypatch):
+    monkeypatch.setattr(klines, "PUBLISH_INTERVAL_S", 0.01)
+    alice, _ = await node.add_trader("alice")
+    wanted = {"type": "subscribe", "channels": ["kline"], "instruments": [COPPER], "period": "1d"}
+    async with Trader.connect(node, alice) as first, Trader.connect(node, alice) as second:
+        await first.ask(**wanted)
+        with monkeypatch.context() as paused:
+            paused.setattr(klines.Klines, "publish", lambda _: None)
+            await trade(node, 70_010)
+            while node.applied.candles.current(COPPER, 86_400) is None:
+                await trio.lowlevel.checkpoint()
+            node.applied.candles.close_day()
+            await second.ask(**wanted)
+        await trade(node, 70_020)
+        assert (await first.hear("kline"))["closed"]
+        assert (await second.hear("kline"))["open"] == 70_020

@@ -62,9 +62,10 @@ class Market:
         self.advance(self.feed.take)
 
 
-@pytest.mark.parametrize("failure_rate", [0, 0.2])
+@pytest.mark.parametrize("failure_rate", [0, 0.2, 0.9])
 async def test_random_reconnects(autojump_clock, monkeypatch, failure_rate):
     monkeypatch.setattr(bar_feed, "PAGE_ROWS", 6)
+    monkeypatch.setattr(bar_feed, "CATCH_UP_S", 90)  # each of these tiny pages takes a second
     for seed in range(100):
         rng = random.Random(seed)
         market = Market(rng, failure_rate)
@@ -77,9 +78,36 @@ async def test_random_reconnects(autojump_clock, monkeypatch, failure_rate):
         assert places == sorted(places), seed
         assert len(closed) == len({update.start_ns for update in closed}), seed
         if market.feed.dropped:
-            assert failure_rate, seed
+            assert failure_rate == 0.9, seed
         else:
             assert closed == market.closed[1:], seed
+
+
+async def test_old_bars_are_skipped_and_a_gap_counts_once(autojump_clock):
+    async def hang(*_, **__):
+        await trio.sleep_forever()
+
+    feed = bar_feed.BarFeed(("kline", CU, "1m"), 10 * MINUTE_NS)
+    for update in (bar(8, False), bar(9, True), bar(10, True), bar(11, False)):
+        feed.take(update)
+    feed.interrupt()
+    feed.take(bar(10, True))
+    feed.take(bar(13, False))
+    await feed.catch_up(hang, trio.CapacityLimiter(1))
+    feed.close(StopAsyncIteration())
+    assert [update async for update in feed] == [bar(10, True), bar(11, False), bar(13, False)]
+    assert feed.dropped == 1
+
+
+@pytest.mark.parametrize(("last_pruned_day", "dropped"), [(19700105, 0), (19700111, 1)])
+async def test_only_a_recent_pruned_day_is_a_gap(autojump_clock, last_pruned_day, dropped):
+    async def klines(*_, **__):
+        return QueryResult([], [], [], pruned={"klines": (19700101, last_pruned_day)})
+
+    feed = bar_feed.BarFeed(("kline", CU, "1m"), 10 * 24 * 60 * MINUTE_NS)
+    feed.interrupt()
+    await feed.catch_up(klines, trio.CapacityLimiter(1))
+    assert feed.dropped == dropped
 
 
 @pytest.mark.integration
