@@ -203,7 +203,7 @@ class QueryPool:
 
         async def query() -> QueryOutput:
             try:
-                return await self._ask(request, scope, form)
+                return await self._ask(request, scope, form, routine=requester.routine)
             except QueryRefused as refused:
                 if refused.ended:
                     self._slots.pause(requester)
@@ -212,11 +212,13 @@ class QueryPool:
         sees_all = requester.routine and all(scope.get(table.name, []) is None for table in _tables_named(request))
         return await self._queue.run(requester, query, (request, form) if sees_all else None)
 
-    async def _ask(self, request: bytes, scope: Scope, form: Form) -> QueryOutput:
+    async def _ask(self, request: bytes, scope: Scope, form: Form, *, routine: bool) -> QueryOutput:
         began = time.monotonic()
         limits = self.limits
-        with trio.move_on_after(limits.seconds):
+        with trio.move_on_after(limits.seconds) as time_limit:
             await self._history.reached(self._machine.index)
+            # Cancelling kills the worker with its cache. A new one costs more than a query that the server wrote.
+            time_limit.shield = routine
             header, body, index, gaps = await self._answer_or_retry(request, scope, form)
             return QueryOutput(
                 columns=header.columns,

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 import trio
 
-from api.ports import QueryLimits, QueryRefused
+from api.ports import QueryLimits, QueryRefused, Requester
 from node.exchange.machine import Machine
 from node.history.query_pool import QueryPool, QueryProcess
 from node.history.store import History
@@ -162,6 +162,27 @@ async def test_a_query_cancelled_while_its_worker_starts_releases_its_view_and_l
         assert built.history.lsm.stats().views == 0
         assert await built.count() == (100, 10)
         assert len(started) == 1
+
+
+@pytest.mark.parametrize(("routine", "workers"), [(True, 1), (False, 2)])
+async def test_only_a_users_own_query_ends_its_worker_when_it_is_cancelled(tmp_path, monkeypatch, routine, workers):
+    used = set()
+    attempt = trio.CancelScope()
+    ask = QueryProcess.ask
+
+    async def give_up_and_ask(process, *arguments):
+        used.add(process)
+        attempt.cancel()
+        return await ask(process, *arguments)
+
+    async with site(tmp_path) as built:
+        built.write(1, 10)
+        await built.count()
+        monkeypatch.setattr(QueryProcess, "ask", give_up_and_ask)
+        with attempt:
+            await built.queries.ask(sql("SELECT COUNT(*) FROM trades"), ALL, requester=Requester("ada", routine))
+        assert await built.count() == (100, 10)
+        assert len(used) == workers
 
 
 async def test_the_start_of_a_worker_keeps_the_callers_deadline(
