@@ -45,6 +45,8 @@ RETRY_S: Final = 10.0  # retry interval while a peer is unreachable
 FAILING_S: Final = 60.0  # how long a range is still expected from a peer that responds with errors
 UNRECOVERABLE_RETRY_S: Final = 600.0  # retry interval when all peers respond but lack the rows too
 TIMEOUT_S: Final = 30.0
+PAUSE_MAX_S: Final = 2.0  # between two chunks of rows, which may come with minutes of archived days
+WRITE_BYTES: Final = 1024 * 1024
 RESPONSE_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
@@ -201,7 +203,7 @@ class HistoryRepairer:
             missing = Missing(share.until, missing.end, missing.first_index, missing.last_index)
             if missing not in self._history.lsm.missing:  # coalesced with other ranges; left to the next round
                 return None
-            await trio.sleep(trio.current_time() - began)  # limit repair to half of the time
+            await trio.sleep(min(trio.current_time() - began, PAUSE_MAX_S))  # leaves half of the time to the peer
 
     def _note_stall(self, missing: Missing, peers: int, without: int, silent: int) -> None:
         """Stop expecting a range if all responding peers are `without` it. If none responds, this node may be the one
@@ -317,7 +319,7 @@ class HistoryRepairer:
             file = AppendFile(temporary, create=True)
             try:
                 entry = msgspec.json.decode(answer.headers.get("X-Day", ""), type=Day)
-                async for chunk in answer.aiter_bytes():
+                async for chunk in answer.aiter_bytes(WRITE_BYTES):
                     await trio.to_thread.run_sync(file.write, chunk)
                     if file.size > entry.bytes:
                         break
