@@ -1,7 +1,8 @@
 """A local TCP proxy that gives the cluster one stable address by forwarding each connection to the leader.
 
 TqSdk always reconnects to the same address. When the leader changes, the proxy closes its connections and the client
-reconnects through it. Without a leader, the proxy uses any node that responds, so the cluster page still loads.
+reconnects through it. A connection waits for an election, because TqSdk pauses for a long time after a failed attempt.
+If no leader comes, the proxy uses any node that responds, so the cluster page still loads.
 
 It listens on loopback, or for a classroom on every interface. Nodes see each client as a loopback address of its own.
 """
@@ -9,6 +10,7 @@ It listens on loopback, or for a classroom on every interface. Nodes see each cl
 from __future__ import annotations
 
 import logging
+from math import inf
 from typing import Final
 
 import trio
@@ -25,6 +27,7 @@ LOOPBACK: Final = "127.0.0.1"
 CONNECTIONS_MAX: Final = 1_000
 POLL_S: Final = 0.5
 ELECTION_S: Final = 5.0  # time that a connection waits for a responsive node
+NEW_LEADER_S: Final = 2.0  # after a leader is lost, connections wait this long for the next
 
 
 def port_of(config: ClusterConfig) -> int:
@@ -46,6 +49,7 @@ class LocalLeaderProxy:
         self._config = config
         self._trust = client_tls.trust(config)
         self._target: str | None = None  # URL of the leader or, without one, of any responsive node
+        self._saw_leader_at = -inf
         self._results: dict[str, PollResult] = {}  # the last poll of each node
         self._found = trio.Event()
         self._connections: dict[trio.CancelScope, str] = {}  # open connections and their target URLs
@@ -91,10 +95,13 @@ class LocalLeaderProxy:
         overview = Overview(tuple(self._results.values()))
         leader = overview.busy_leader if overview.leader is None else overview.leader.node
         if leader is not None:
+            self._saw_leader_at = trio.current_time()
             self._target = overview.result_for(leader).node.api_url
             for scope, url in tuple(self._connections.items()):
                 if url != self._target:
                     scope.cancel()
+        elif trio.current_time() < self._saw_leader_at + NEW_LEADER_S:
+            self._target = None
         elif len(self._results) == len(self._config.nodes):
             answering = (result for result in overview.results if result.view is not None)
             self._target = next((result.node.api_url for result in answering), None)
@@ -103,14 +110,17 @@ class LocalLeaderProxy:
             self._found = trio.Event()
 
     async def _serve(self, client: trio.SocketStream) -> None:
-        if len(self._connections) >= CONNECTIONS_MAX:
-            return
-        with trio.move_on_after(ELECTION_S):
-            while self._target is None:
-                await self._found.wait()
-        url = self._target
-        if url is None:
-            return
+        deadline = trio.current_time() + ELECTION_S
+        while trio.current_time() < deadline and len(self._connections) < CONNECTIONS_MAX:
+            if self._target is None:
+                with trio.move_on_at(deadline):
+                    await self._found.wait()
+            elif await self._forward(client, self._target):
+                return
+
+    async def _forward(self, client: trio.SocketStream, url: str) -> bool:
+        """Forward a connection until it ends. Return False if the node was not reached, so that nothing was sent."""
+        upstream = None
         with trio.CancelScope() as scope:
             self._connections[scope] = url
             try:
@@ -118,7 +128,8 @@ class LocalLeaderProxy:
                 upstream = await connect(url, self._trust, source)
             except (OSError, trio.BrokenResourceError, trio.TooSlowError) as error:
                 log.debug("cannot connect to %s: %s", url, error)
-                self._target = None
+                if self._target == url:
+                    self._target = None
             else:
                 try:
                     await tunnel(client, upstream, b"")
@@ -126,3 +137,4 @@ class LocalLeaderProxy:
                     await trio.aclose_forcefully(upstream)
             finally:
                 del self._connections[scope]
+        return upstream is not None

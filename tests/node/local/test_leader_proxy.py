@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import httpx
 import trio
 
+from node.local import leader_proxy
 from node.local.cluster import LocalCluster
 from node.local.leader_proxy import LocalLeaderProxy, port_of
 
@@ -25,6 +26,24 @@ async def test_proxy_reaches_the_remaining_node_without_a_quorum(tmp_path):
             nursery.cancel_scope.cancel()
     finally:
         await cluster.stop()
+
+
+async def test_a_connection_right_after_a_crash_reaches_the_next_leader(tmp_path, monkeypatch):
+    monkeypatch.setattr(leader_proxy, "ELECTION_S", 60)
+    monkeypatch.setattr(leader_proxy, "NEW_LEADER_S", 60)
+    async with LocalCluster.temporary(tmp_path) as cluster, trio.open_nursery() as nursery:
+        await cluster.wait_until_ready(60)
+        url = f"http://127.0.0.1:{await nursery.start(LocalLeaderProxy(cluster.config).run)}"
+        headers = {"Connection": "close"}
+        async with httpx.AsyncClient(base_url=url, trust_env=False, timeout=60, headers=headers) as http:
+            first = (await http.get("/api/cluster")).json()["data"]
+            cluster.kill(first["node"])
+            while await answers(http, cluster.config.node(first["node"]).api_url):  # noqa: ASYNC110 (another process)
+                await trio.sleep(0.01)
+            second = (await http.get("/api/cluster")).json()["data"]
+        assert second["role"] == "leader"
+        assert second["term"] > first["term"]
+        nursery.cancel_scope.cancel()
 
 
 def test_the_proxy_does_not_take_a_raft_port():
