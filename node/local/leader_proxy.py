@@ -110,21 +110,25 @@ class LocalLeaderProxy:
             self._found = trio.Event()
 
     async def _serve(self, client: trio.SocketStream) -> None:
+        try:
+            address = client.socket.getpeername()[0]
+        except OSError:  # the client has reset the connection
+            return
         deadline = trio.current_time() + ELECTION_S
         while trio.current_time() < deadline and len(self._connections) < CONNECTIONS_MAX:
             if self._target is None:
                 with trio.move_on_at(deadline):
                     await self._found.wait()
-            elif await self._forward(client, self._target):
+            elif await self._forward(client, address, self._target):
                 return
 
-    async def _forward(self, client: trio.SocketStream, url: str) -> bool:
+    async def _forward(self, client: trio.SocketStream, address: str, url: str) -> bool:
         """Forward a connection until it ends. Return False if the node was not reached, so that nothing was sent."""
         upstream = None
         with trio.CancelScope() as scope:
             self._connections[scope] = url
             try:
-                source = loopback_alias(client.socket.getpeername()[0]) if f"//{LOOPBACK}:" in url else None
+                source = loopback_alias(address) if f"//{LOOPBACK}:" in url else None
                 upstream = await connect(url, self._trust, source)
             except (OSError, trio.BrokenResourceError, trio.TooSlowError) as error:
                 log.debug("cannot connect to %s: %s", url, error)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from types import SimpleNamespace
+from unittest import mock
 
 import httpx
 import trio
@@ -44,6 +45,17 @@ async def test_a_connection_right_after_a_crash_reaches_the_next_leader(tmp_path
         assert second["role"] == "leader"
         assert second["term"] > first["term"]
         nursery.cancel_scope.cancel()
+
+
+async def test_a_client_that_has_reset_its_connection_does_not_hold_up_the_others(autojump_clock, monkeypatch):
+    monkeypatch.setattr(leader_proxy.client_tls, "trust", lambda _: None)
+    url = "http://127.0.0.1:1"
+    proxy = LocalLeaderProxy(mock.Mock(), port=0)
+    proxy._target = url
+    client = mock.Mock()
+    client.socket.getpeername.side_effect = OSError("not connected")
+    await proxy._serve(client)
+    assert proxy.forwards_to(url)
 
 
 def test_the_proxy_does_not_take_a_raft_port():
