@@ -159,7 +159,11 @@ def _is_done(view: NodeView, parts: dict[str, Any]) -> bool:
     """Return True if the members are those that a change asked for."""
     if "node" not in parts:
         return _member(view, parts["name"]) is None
-    member = _member(view, parts["node"]["name"])
+    new_name = parts["node"]["name"]
+    old_name = parts.get("name", new_name)
+    if old_name != new_name and _member(view, old_name) is not None:
+        return False
+    member = _member(view, new_name)
     return member is not None and member.disk == parts["node"]["disk"]
 
 

@@ -79,3 +79,9 @@ def test_a_change_that_its_own_retry_finds_done_is_no_failure(is_retry, disk, is
     with nullcontext() if is_done else pytest.raises(Conflict):
         members._change(None, None, "replace", name="n2", node={"name": "n2", "disk": "new"})
     assert ("changed as requested" in capsys.readouterr().out) == is_done
+
+
+@pytest.mark.parametrize(("names", "is_done"), [(["n4"], True), (["n2", "n4"], False)])
+def test_a_replacement_is_not_done_while_the_old_node_is_a_member(names, is_done):
+    view: Any = SimpleNamespace(members=[SimpleNamespace(name=name, disk=name) for name in names])
+    assert members._is_done(view, {"name": "n2", "node": {"name": "n4", "disk": "n4"}}) == is_done
