@@ -91,7 +91,8 @@ async def run_query(
     try:
         answer = await while_connected(partial(context.queries.ask, request, scope, form, requester))
     except QueryRefused as refused:
-        if fixed and refused.ended:
+        is_slow_chart = form == "series" and refused.kind == "too_long"
+        if is_slow_chart or (fixed and refused.ended):
             raise _over_limit(context, refused) from None
         if refused.kind in ("busy", "failed"):
             zh = "历史查询繁忙，请稍后重试" if refused.kind == "busy" else "历史查询失败，请重试"
@@ -136,8 +137,7 @@ async def run_select(
 
 async def run_series(context: ApiContext, request: dict[str, Any], scope: Scope, whose: str) -> QueryOutput:
     """Read the part of a chart that a `storage.queries.series.SeriesRequest` asks for. Raises ApiError."""
-    body = msgspec.json.encode(request)
-    answer = await run_query(context, body, scope, "series", routine=True, whose=whose, fixed=True)
+    answer = await run_query(context, msgspec.json.encode(request), scope, "series", routine=True, whose=whose)
     return _require_complete(answer, "query_rows_max")
 
 

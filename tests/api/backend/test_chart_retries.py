@@ -36,9 +36,12 @@ async def test_a_chart_waits_for_rows_that_are_being_fetched(autojump_clock, mon
     assert await history.rows(context, "", "ada", series={}) == is_whole
 
 
-async def test_a_chart_is_retried_after_the_time_limit_of_a_query(autojump_clock):
+async def test_a_chart_is_retried_after_the_time_limit_but_not_after_the_memory_limit(autojump_clock):
     answer = mock.Mock(truncated=False)
     context = mock.Mock(history_gaps=list)
     context.queries.limits = QueryLimits()
     context.queries.ask = mock.AsyncMock(side_effect=[QueryRefused("too_long", "too long", ended=True), answer])
     assert await history.rows(context, "", "ada", series={}) is answer
+    context.queries.ask = mock.AsyncMock(side_effect=[QueryRefused("too_much", "too large", ended=True), answer])
+    with pytest.raises(ApiError, match="too large"):
+        await history.rows(context, "", "ada", series={})
