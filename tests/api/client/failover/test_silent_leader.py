@@ -86,6 +86,30 @@ async def test_clients_leave_a_paused_leader(tmp_path, nursery, monkeypatch, way
         cluster.nodes.kill(cluster.leader)
 
 
+async def test_a_socket_retries_if_a_balancer_chooses_the_paused_node_again(tmp_path, nursery):
+    async with running(tmp_path, raft=RELAXED_TIMINGS, api={"forward_to_leader": True}) as cluster:
+        backend = cluster.leader_url
+        strays = []  # the nodes for the next handshakes
+
+        async def balance(near):
+            with suppress(OSError, trio.BrokenResourceError):
+                head = await near.receive_some()
+                url = strays.pop() if strays and head.startswith(b"GET /ws") else backend
+                async with await connect(url, None) as far:
+                    await far.send_all(head)
+                    await tunnel(near, far, b"")
+
+        async with TrioClient([await open_relay(nursery, balance)], **PATIENT) as client:
+            account = await trader(client)
+            async with client.open_socket(PATIENT_SOCKET) as socket:
+                cluster.nodes.pause(cluster.leader)
+                strays += [backend, backend]
+                backend = cluster.url(cluster.followers[0])
+                await socket.submit(order(account))
+        assert not strays
+        cluster.nodes.kill(cluster.leader)
+
+
 async def test_a_slow_leader_keeps_its_clients_unless_they_set_a_pong_timeout(tmp_path, nursery, monkeypatch):
     default_s = 3.0  # on a busy machine, the first answer may take longer than the real default
     monkeypatch.setattr("qaexchange.websocket.reconnect.PONG_TIMEOUT_S", default_s)

@@ -18,6 +18,7 @@ import trio
 
 from qaexchange import errors
 from qaexchange.codec import JSON, PACKED
+from qaexchange.failover.inquiry import ROUND_TRIPS
 from qaexchange.failover.tasks import Inquiries
 from qaexchange.models import NodeTime
 from qaexchange.retry import Target
@@ -38,6 +39,7 @@ CLOSE_REVOKED: Final = 4403
 CLOSE_TOO_BIG: Final = 1009
 CLOSE_TAKEN_OVER: Final = 4409
 BAR_QUERIES_MAX: Final = 2  # at a time, for the bars that closed during a reconnect
+SHORT_HANDSHAKES: Final = 2  # after leaving a silent node behind a load balancer, which may choose that node again
 
 _NUMBERED_EVENTS: Final = frozenset((wire.TradeEvent, wire.OrderEvent, wire.AccountEvent, wire.PackedEvents))
 _LATE_S: Final = 0.1  # if the timer is this late, this process stalled; read pending data before blaming the node
@@ -101,6 +103,7 @@ class ReconnectingSocket:
         self._inquiries = client._inquiries
         self._target: Target | None = None  # the connected node, if the others can say whether it still leads
         self._is_redirected = False  # a node has just named the one that the socket connects to
+        self._short_handshakes = 0  # that are left
         self._failures = 0  # consecutive failed connections
         self._asked: dict[int, Callable[[], None]] = {}  # callbacks that retry a subscription, by message id
         self._interrupted: dict[int, BarFeed] = {}  # by the message id of their new subscription
@@ -173,6 +176,10 @@ class ReconnectingSocket:
         link: Link | None = None
         try:
             timeout_s = self._liveness.connect_timeout_s(url, self.settings.connect_timeout_s)
+            is_short = self._short_handshakes > 0
+            if is_short:
+                self._short_handshakes -= 1
+                timeout_s = min(timeout_s, self._short_handshake_s())
             self._scope = trio.move_on_after(timeout_s)
             with self._scope, self._inquiries.watching(self._handshake_target(url), self._replaced):
                 link = await open_link(
@@ -181,7 +188,8 @@ class ReconnectingSocket:
             if self._lost is not None:
                 return self._lost
             if link is None:
-                self._liveness.handshake_timed_out(url)
+                if not is_short:
+                    self._liveness.handshake_timed_out(url)
                 return LinkLost(f"the WebSocket handshake did not finish within {timeout_s:g} s")
             async with trio.open_nursery() as nursery:
                 self._nursery, self._scope = nursery, nursery.cancel_scope
@@ -196,6 +204,10 @@ class ReconnectingSocket:
             if link is not None:
                 await link.aclose()
         return self._lost or LinkLost("the connection was lost")
+
+    def _short_handshake_s(self) -> float:
+        # The ping interval grows with the number of sockets, so a rush of reconnects keeps the usual timeout.
+        return self._liveness.idle_ping_s / 2 + ROUND_TRIPS * self._route.round_trip_s
 
     def _handshake_target(self, url: str) -> Target | None:
         # After a failover, the new leader is slow because everybody connects. Questions would add to the rush.
@@ -291,6 +303,7 @@ class ReconnectingSocket:
         self._liveness.begin(url)
         self._route.good()
         self._failures = 0
+        self._short_handshakes = 0
         if not self.settings.events:
             self._send_once("unsubscribe", channels=["account"])
         for key in self._socket_subscriptions():
@@ -327,6 +340,8 @@ class ReconnectingSocket:
             self._scope.cancel()
 
     def _replaced(self, reason: str) -> None:
+        if self._route.forwards and self._route.current == self.url:
+            self._short_handshakes = SHORT_HANDSHAKES
         self._leave(LinkLost(reason, move_on=False))
 
     def _follow(self, message: wire.LeaderChange) -> LinkLost:
