@@ -47,6 +47,8 @@ let lastMessageAt = 0
 let idlePingMs = IDLE_PING_MAX_MS
 let awaitedSince: number | undefined // time of the unanswered ping or handshake
 let stopAsking: (() => void) | undefined // set while another node is being asked who leads
+let shortHandshakesMs: number[] = [] // the time limits of the next handshakes
+let handshakeMs = Infinity
 
 function endSilence(): void {
   stopAsking?.()
@@ -69,6 +71,7 @@ export function connect(): void {
   if (connection.peek() === 'live') connection.value = 'connecting'
   target = { url: leader.value, term: term.value, isTermCurrent: term.value > 0 }
   idlePingMs = IDLE_PING_MAX_MS
+  handshakeMs = shortHandshakesMs.pop() ?? Infinity
   endSilence()
   lastMessageAt = awaitedSince = Date.now()
   current.onopen = isPublic
@@ -125,6 +128,12 @@ function reconnectNow(): void {
   reconnectLater()
 }
 
+/** A load balancer may choose the silent node again. With many sockets, the ping interval and these limits are long. */
+function leaveSilentNode(): void {
+  if (leader.value === target.url) shortHandshakesMs = [idlePingMs, idlePingMs]
+  reconnectNow()
+}
+
 /** Ping a quiet socket to detect a dead leader or connection, for example after a laptop wakes from sleep. */
 export function startHeartbeat(): void {
   setInterval(() => {
@@ -132,8 +141,9 @@ export function startHeartbeat(): void {
     const now = Date.now()
     const isLive = connection.value === 'live'
     if (now - lastMessageAt > (isLive ? SILENCE_MS : SILENCE_MS / 2)) reconnectNow()
+    else if (now - lastMessageAt > handshakeMs && socket?.readyState === WebSocket.CONNECTING) reconnectNow()
     else if (awaitedSince !== undefined) {
-      if (now - awaitedSince >= SHORT_SILENCE_MS) stopAsking ??= whenReplaced(target, reconnectNow)
+      if (now - awaitedSince >= SHORT_SILENCE_MS) stopAsking ??= whenReplaced(target, leaveSilentNode)
     } else if (isLive && now - lastMessageAt >= idlePingMs) {
       awaitedSince = now
       send({ type: 'ping' })
@@ -157,6 +167,7 @@ export function disconnect(): void {
 function goLive(): void {
   connection.value = 'live'
   tries = 0
+  shortHandshakesMs = []
   for (const subscription of subscriptions) send({ type: 'subscribe', ...subscription })
 }
 

@@ -1,7 +1,8 @@
 import './browser'
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { ApiError, NoResponse, call, leader, nextNode, nodes, term } from '../../../../api/web/src/core/session'
+import { ApiError, NoResponse, call, leader, nextNode, nodes, term, token } from '../../../../api/web/src/core/session'
+import { connect, disconnect, startHeartbeat } from '../../../../api/web/src/core/socket'
 
 const [A, B, C] = ['http://a', 'http://b', 'http://c'] as const
 const reply = (body: object) => new Response(JSON.stringify(body))
@@ -82,4 +83,32 @@ test('a late failure of the old leader does not move the page off the new one', 
   leader.value = C
   nextNode(A)
   assert.equal(leader.value, C)
+})
+
+test('a socket gives up two handshakes early after it left a silent node behind a balancer', async (context) => {
+  context.mock.timers.enable({ apis: ['setInterval', 'setTimeout', 'Date'] })
+  const opened: Silent[] = []
+  class Silent {
+    static CONNECTING = 0
+    readyState = 0
+    onmessage = (_event: object) => {}
+    constructor() {
+      opened.push(this)
+    }
+    send() {}
+    close() {}
+  }
+  globalThis.WebSocket = Silent as unknown as typeof WebSocket
+  cluster(() => ({ term: 1_001, url: null, age_ms: 0 }))
+  nodes.value = [A]
+  token.value = 'token'
+  connect()
+  startHeartbeat()
+  opened[0]!.onmessage({ data: '{"type": "auth_response", "success": true, "term": 1000, "idle_ping_ms": 500}' })
+  for (let ms = 0; ms < 4_500; ms += 50) {
+    context.mock.timers.tick(50)
+    await new Promise(setImmediate)
+  }
+  disconnect()
+  assert.equal(opened.length, 4)
 })
