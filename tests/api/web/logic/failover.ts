@@ -1,7 +1,7 @@
 import './browser'
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { ApiError, NoResponse, call, leader, nextNode, nodes, term, token } from '../../../../api/web/src/core/session'
+import { ApiError, BASE, NoResponse, call, leader, nextNode, nodes, term, token, updateMembers } from '../../../../api/web/src/core/session'
 import { connect, disconnect, startHeartbeat } from '../../../../api/web/src/core/socket'
 
 const [A, B, C] = ['http://a', 'http://b', 'http://c'] as const
@@ -100,7 +100,8 @@ test('a socket gives up two handshakes early after it left a silent node behind 
   }
   globalThis.WebSocket = Silent as unknown as typeof WebSocket
   cluster(() => ({ term: 1_001, url: null, age_ms: 0 }))
-  nodes.value = [A]
+  updateMembers({ members: [], forwards: true } as never)
+  leader.value = BASE
   token.value = 'token'
   connect()
   startHeartbeat()
