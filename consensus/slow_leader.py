@@ -20,7 +20,7 @@ from consensus.health import Arrivals
 from consensus.log.journal import Journal
 from consensus.peers import PeerSet
 
-BEHIND_S: Final = 1.5
+BEHIND_S: Final = 0.7  # one sync of half a second must not cost every user a reconnect
 PROBES: Final = 5
 
 

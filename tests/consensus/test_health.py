@@ -101,7 +101,7 @@ def cluster(tmp_path, request):
 def test_a_leader_with_a_slow_disk_hands_over_and_rejoins(cluster, sync_s):
     sick = cluster.first
     cluster.sync_s[sick.name] = sync_s
-    cluster.run(2.5, writes=True)
+    cluster.run(1.3, writes=True)
     assert cluster.leader is not sick and cluster.leader.core.raft.term == cluster.term + 1
     cluster.outcomes.clear()
     cluster.run(1.0, writes=True)
@@ -124,10 +124,10 @@ def test_one_command_is_enough_and_is_not_acknowledged_by_the_hung_leader(cluste
 
 def test_a_short_hiccup_keeps_the_leader(cluster):
     cluster.sync_s[cluster.first.name] = inf
-    cluster.run(1.3, writes=True)
+    cluster.run(0.7, writes=True)
     cluster.set_all(0.0)
     cluster.run(0.5)
-    assert cluster.has_first_leader() and cluster.acknowledged() == 13
+    assert cluster.has_first_leader() and cluster.acknowledged() == 7
 
 
 @pytest.mark.parametrize(("cluster", "hung"), [("ab", 0), ("abc", 1), ("abcde", 2)], indirect=["cluster"])
@@ -173,7 +173,7 @@ def test_nodes_that_queue_for_one_slow_disk_keep_their_leader(cluster):
 
 def test_a_paused_machine_is_neither_stalled_nor_a_reason_to_hand_over(cluster):
     cluster.sync_s[cluster.first.name] = inf
-    cluster.run(0.5, writes=True)
+    cluster.run(0.2, writes=True)
     cluster.simulation.clock.seconds += 600
     for node in cluster.nodes.values():
         node.core.stalled(600)
