@@ -32,7 +32,7 @@ async def test_a_plain_install_trades_exports_and_takes_a_backup(
 ) -> None:
     monkeypatch.chdir(tmp_path)  # so that the node imports the wheel, not the checkout
     monkeypatch.delenv("PYTHONPATH", raising=False)
-    cluster = LocalCluster.temporary(tmp_path / "cluster", 1, raft=RELAXED_TIMINGS)
+    cluster = LocalCluster.temporary(tmp_path / "cluster", 1, raft=RELAXED_TIMINGS, history={"query_seconds": 120})
     cluster.launches["n1"] = Launch(python=str(programs / "python"), environ={"QAEXCHANGE_COMPILED": "no"})
 
     async def command(*words: str | Path) -> str:
