@@ -240,9 +240,13 @@ class Answered(Record, frozen=True, gc=False, tag="answered"):
     line: int
 
 
+class LoadEnded(Record, frozen=True, gc=False, tag="load ended"):
+    """A history record for the moment at which the test clients stop sending. Silence after it is no outage."""
+
+
 AnyRecord = (
     Invoke | Done | Pushed | Fault | Seen | Held | Offered | Greed | Taken | Served | Note | Required | Restored
-    | Unchecked | Program | Connected | Sent | LostCancel | Answered
+    | Unchecked | Program | Connected | Sent | LostCancel | Answered | LoadEnded
 )  # fmt: skip
 
 

@@ -10,9 +10,10 @@ from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import zip_longest
+from math import inf
 from typing import Final
 
-from chaos.history import AnyRecord, Done, Fault, Invoke, Note, Offered, Seen, acknowledged
+from chaos.history import AnyRecord, Done, Fault, Invoke, LoadEnded, Note, Offered, Seen, acknowledged
 
 SLICES: Final = 240  # buckets on the time axis
 NOTES_MAX: Final = 200
@@ -98,6 +99,7 @@ def timeline(records: Iterable[AnyRecord]) -> Timeline:
     asked: dict[int, float] = {}  # open operations
     answered, latencies, counts = array("d"), array("d"), array("L")
     open_faults: dict[tuple[str, str], FaultSpan] = {}
+    load_end_s = inf
     for record in records:
         made.seconds = record.at_s
         match record:
@@ -122,6 +124,8 @@ def timeline(records: Iterable[AnyRecord]) -> Timeline:
                     made.builds.add("compiled" if record.compiled else "interpreted")
             case Fault():
                 _add_fault(made, open_faults, record)
+            case LoadEnded():
+                load_end_s = record.at_s
             case Offered():
                 made.overloaded = True
             case Note() if len(made.notes) < NOTES_MAX:
@@ -129,7 +133,7 @@ def timeline(records: Iterable[AnyRecord]) -> Timeline:
             case _:
                 pass
     _slice(made, answered, latencies, counts)
-    _silences(made, answered)
+    _silences(made, answered, load_end_s)
     return made
 
 
@@ -191,11 +195,12 @@ def _slice(made: Timeline, answered: Sequence[float], latencies: Sequence[float]
         made.max_ms.append(round(1_000 * within[-1], 2) if within else None)
 
 
-def _silences(made: Timeline, answered: Sequence[float]) -> None:
+def _silences(made: Timeline, answered: Sequence[float], load_end_s: float) -> None:
     """Compute the longest time without an acknowledged request, both overall and after each leader fault. `answered`
-    holds the times of the acknowledgements, sorted.
+    holds the times of the acknowledgements, sorted. Only the time until `load_end_s` counts.
     """
-    gaps = array("d", map(operator.sub, answered[1:], answered))
+    under_load = array("d", (min(at_s, load_end_s) for at_s in answered))
+    gaps = array("d", map(operator.sub, under_load[1:], under_load))
     made.silence_s = max(gaps, default=0.0)
     for span, following in zip_longest(made.blows, made.blows[1:]):
         if span.leader:

@@ -11,7 +11,7 @@ from typing import Final
 import trio
 
 from chaos import directory
-from chaos.history import AnyRecord, History, Seen
+from chaos.history import AnyRecord, History, LoadEnded, Seen
 from chaos.replicated_log import LogCollector
 from chaos.watch import seen, watch
 from chaos.workload import Size, Workload
@@ -80,6 +80,7 @@ async def traffic(
                         clients.start_soon(workload.run)
                         yield Traffic(workload, history, keeper)
                         workload.finish()
+                        history.write(LoadEnded(history.now()))
                     beside.cancel_scope.cancel()
                 if size.busy:
                     await workload.cancel_orders()

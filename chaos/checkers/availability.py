@@ -6,6 +6,8 @@ per fault.
 
 from __future__ import annotations
 
+from math import inf
+
 from chaos.checkers.base import Checker
 from chaos.checkers.privacy import UNAUTHORIZED_ACTIONS
 from chaos.history import (
@@ -14,6 +16,7 @@ from chaos.history import (
     Done,
     Fault,
     Invoke,
+    LoadEnded,
     acknowledged,
     has_idempotency_key,
     is_exchange_result,
@@ -28,7 +31,7 @@ class Availability(Checker):
 
     def __init__(self) -> None:
         super().__init__()
-        self.longest_s = 0.0  # longest gap between acknowledgements
+        self.longest_s = 0.0  # longest gap between acknowledgements, while the load ran
         self.acknowledged = 0  # number of acknowledged commands
         self.refused = 0  # rejected by the exchange
         self.failed = 0  # failed or unknown after all retries
@@ -39,6 +42,7 @@ class Availability(Checker):
         # History line and time at which the last fault was healed; cleared by the next acknowledgement.
         self._healed: tuple[int, float] | None = None
         self._asked_s = 0.0
+        self._load_end_s = inf
 
     def record(self, line: int, record: AnyRecord) -> None:
         if isinstance(record, Invoke):
@@ -48,6 +52,8 @@ class Availability(Checker):
             self._answer(record)
         elif isinstance(record, Fault) and record.phase == "healed":
             self._healed = (line, record.at_s)
+        elif isinstance(record, LoadEnded):
+            self._load_end_s = record.at_s
 
     def _answer(self, done: Done) -> None:
         _, invoke = self._open.pop(done.op)
@@ -67,7 +73,8 @@ class Availability(Checker):
         self.acknowledged += acknowledged(done)
         self.latencies_us.append(round((done.at_s - invoke.at_s) * 1e6))
         if self._last_s >= 0:
-            self.longest_s = max(self.longest_s, done.at_s - self._last_s)
+            silence_s = min(done.at_s, self._load_end_s) - self._last_s
+            self.longest_s = max(self.longest_s, silence_s)
         self._last_s = done.at_s
         self._healed = None
 

@@ -10,10 +10,11 @@ import pytest
 from msgspec import structs
 
 from chaos import directory
+from chaos.checkers.availability import Availability
 from chaos.checkers.base import Violation
 from chaos.checkers.program import Finding, ProgramVerdict
 from chaos.directory import DirectoryError, Run
-from chaos.history import Done, Fault, History, Invoke, Note, Offered, Seen, read
+from chaos.history import Done, Fault, History, Invoke, LoadEnded, Note, Offered, Seen, read
 from chaos.report import Report
 from chaos.timeline import timeline
 from chaos.verdict import Figure, Verdict
@@ -94,6 +95,21 @@ def test_outage_is_attributed_to_the_fault_that_caused_it(tmp_path: Path) -> Non
     transfer, kill = timeline(records).blows
     assert transfer.silence_s is not None and kill.silence_s is not None
     assert transfer.silence_s < 0.1 < kill.silence_s
+
+
+@pytest.mark.parametrize(("load_end_s", "silence_s"), [(12.0, 0.31), (14.0, 2.01), (20.0, 3.01)])
+def test_silence_counts_only_while_the_load_runs(tmp_path: Path, load_end_s: float, silence_s: float) -> None:
+    a_run(tmp_path / "run")
+    records = [record for _, record in read(tmp_path / "run" / directory.HISTORY)]
+    late = [Invoke(11.995, 9_999, "trader 2", "submit", {"volume": 1}), Done(15.0, 9_999, "ok"), LoadEnded(load_end_s)]
+    records += sorted(late, key=lambda record: record.at_s)
+    made = timeline(records)
+    assert made.blows[0].silence_s == made.silence_s == pytest.approx(silence_s, abs=0.02)
+    assert made.acknowledged == 1171
+    availability = Availability()
+    for line, record in enumerate(records, 1):
+        availability.record(line, record)
+    assert availability.longest_s == made.silence_s
 
 
 def test_violation_is_shown_with_its_history_lines(tmp_path: Path) -> None:
