@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Iterable
+from contextlib import closing
 from pathlib import Path
 from typing import Final
 
@@ -17,6 +18,7 @@ from storage.system import os
 
 _CANNOT_ALLOCATE: Final = (errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL)
 _ZEROS: Final = 1024 * 1024
+COPY_BYTES: Final = 1024 * 1024
 
 
 def _datasync(descriptor: int) -> None:
@@ -180,11 +182,27 @@ def remove_all(paths: Iterable[Path]) -> None:
 
 
 def link(path: Path, other: Path) -> None:
-    """Create the hard link `other` to `path`. It is durable once its directory is synced."""
+    """Create the hard link `other` to a file that no longer changes, or a copy on a disk without hard links, such as
+    exFAT. It is durable once its directory is synced.
+    """
     try:
-        other.hardlink_to(path)
+        try:
+            other.hardlink_to(path)
+        except OSError:  # each system has its own error for such a disk; other causes make the copy fail too
+            copy(path, other)
     except OSError as error:
         raise WriteFailed(other, "link", error) from error
+
+
+def copy(path: Path, target: Path) -> None:
+    """Copy `path` to the new file `target`, which is durable once its directory is synced.
+
+    Raises WriteFailed, or OSError if `path` cannot be read.
+    """
+    with system.open_shared(path) as source, closing(AppendFile(target, create=True)) as file:
+        while chunk := source.read(COPY_BYTES):
+            file.write(chunk)
+        file.datasync()
 
 
 def replace(path: Path, data: bytes) -> None:

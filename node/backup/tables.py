@@ -21,13 +21,12 @@ from storage.engine.lsm import Lsm
 from storage.engine.options import Options
 from storage.engine.truncation import truncate, unfinished_days
 from storage.errors import DamagedHistory, WriteFailed
-from storage.files import AppendFile, link, make_directory, replace, sync_directory
+from storage.files import copy, link, make_directory, replace, sync_directory
 from storage.history import TABLES
 
 PART: Final = HISTORY
 _OPTIONS: Final = Options(view_seconds=math.inf)  # no view timeout, because truncating a large history is slow
 _TRIES: Final = 3
-CHUNK_BYTES: Final = 1024 * 1024
 
 log = logging.getLogger(__name__)
 
@@ -173,18 +172,7 @@ def copy_to_nodes(lsm: Lsm, place: Path, targets: Sequence[Path]) -> None:
     for target in targets:
         for source, part in ((place / "copies", PART), (place / ARCHIVE, ARCHIVE)):
             for name, path in _files(source):
-                copy = target / part / name
-                make_directory(copy.parent)
-                _copy(path, copy)
-                sync_directory(copy.parent)
-
-
-def _copy(path: Path, target: Path) -> None:
-    file = AppendFile(target, create=True)
-    try:
-        with path.open("rb") as source:
-            while chunk := source.read(CHUNK_BYTES):
-                file.write(chunk)
-        file.datasync()
-    finally:
-        file.close()
+                destination = target / part / name
+                make_directory(destination.parent)
+                copy(path, destination)
+                sync_directory(destination.parent)

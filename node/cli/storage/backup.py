@@ -17,6 +17,7 @@ from node.cli.cluster import RequestFailed
 from node.cli.credentials import connected
 from node.config.loader import load_config
 from node.observability.cluster_status import Overview
+from storage import system
 from storage.files import sync_directory
 
 BACKUP: Final = "/admin/cluster/backup"
@@ -42,7 +43,7 @@ def run(path: Path | None, *, to: Path, node: str | None, user: str | None) -> N
                 download(http, headers, part)
             manifest = open_archive(part).manifest
             name = f"{manifest.cluster}-{manifest.node}-{manifest.index}.tar" if to.is_dir() else to.name
-            os.link(part, directory / name)  # unlike a rename, this never overwrites
+            _publish(part, directory / name)
             sync_directory(directory)
         finally:
             part.unlink(missing_ok=True)
@@ -50,6 +51,19 @@ def run(path: Path | None, *, to: Path, node: str | None, user: str | None) -> N
         raise BackupError(f"{error.filename or directory}: {error.strerror or error}; no backup was made") from error
     typer.echo(f"{directory / name}: {describe(manifest)}")
     typer.echo("The backup contains all accounts and password hashes, but no keys or certificates. Keep it private.")
+
+
+def _publish(part: Path, target: Path) -> None:
+    """Give a verified download its name. Raises OSError, and never overwrites a file."""
+    try:
+        os.link(part, target)
+    except OSError:  # the name is taken, or the disk has no hard links
+        target.touch(exist_ok=False)  # claims the name, because a rename overwrites
+        try:
+            system.rename(part, target)
+        except OSError:
+            target.unlink()
+            raise
 
 
 def describe(manifest: Manifest) -> str:

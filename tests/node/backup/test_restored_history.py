@@ -1,6 +1,8 @@
 """A restore keeps every history row up to the restored index and none after it, also when the log was trimmed."""
 
 from contextlib import closing
+from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -45,7 +47,8 @@ def assert_history(restored, records, scratch):
     assert restored.history_gaps == []
 
 
-def test_a_data_directory_keeps_its_tables_and_archive(traded, tmp_path):
+def test_a_data_directory_keeps_its_tables_and_archive_even_without_hard_links(traded, tmp_path, monkeypatch):
+    monkeypatch.setattr(Path, "hardlink_to", Mock(side_effect=PermissionError))  # as on exFAT
     records, closes = traded
     config = configure(tmp_path)
     source = open_source(write_node(config, records, closes[2], tables_to=len(records) - 20))
