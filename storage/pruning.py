@@ -8,6 +8,7 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import NamedTuple
 
+from storage import system
 from storage.archive import Archive, Day, file_name, matches_digest
 from storage.errors import StorageError
 from storage.files import make_directory, sync_directory
@@ -59,7 +60,7 @@ def export(archive: Archive, day: ArchivedDay, directory: Path) -> None:
                 os.fsync(copy.fileno())
             if not matches_digest(temporary, day.entry.digest):
                 raise StorageError(f"{target}: the copy differs from the original; check that disk")
-            temporary.rename(target)
+            system.rename(temporary, target)
         finally:
             temporary.unlink(missing_ok=True)
         sync_directory(target.parent)

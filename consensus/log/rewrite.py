@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from consensus.log.journal import Journal
+from storage import system
 from storage.errors import WriteFailed
 from storage.files import sync_directory
 
@@ -29,8 +30,8 @@ def rewrite_log(journal: Journal, directory: Path, identity: str, contents: Mapp
         shutil.rmtree(draft, ignore_errors=True)  # the disk may be full
         raise
     try:
-        directory.rename(kept)
-        draft.rename(directory)
+        system.rename(directory, kept)
+        system.rename(draft, directory)
     except OSError as error:
         raise WriteFailed(directory, "rename", error) from error
     sync_directory(directory.parent)

@@ -17,6 +17,7 @@ from typing import Final
 
 from api import private_cache
 from node.errors import OperatorError
+from storage import system
 
 BYTES_MAX: Final = 4 * 2**30  # above this, the least recently used markets are deleted
 SCRATCH_SECONDS_MAX: Final = 86_400  # an older scratch folder is left from a conversion that was killed
@@ -72,7 +73,7 @@ def _built(found: Path, build: Callable[[Path], None]) -> Path:
             (made := Path(scratch, "new")).mkdir()
             build(made)
             try:
-                made.rename(found)
+                system.rename(made, found)
             except OSError:
                 if not found.is_dir():  # otherwise another process was faster
                     raise

@@ -37,6 +37,7 @@ from node.history.pipeline import InlineRowBuilder, RowBuilder
 from node.history.worker import RowBatch
 from node.market.candles import Candles
 from node.market.quotes import Quotes
+from storage import system
 from storage.archive import Archive
 from storage.engine.lsm import Lsm
 from storage.engine.maintenance import Maintenance, yield_gil
@@ -84,7 +85,7 @@ def quarantine(directory: Path) -> list[Path]:
         if path.exists():
             place = path.with_name(path.name + QUARANTINE_SUFFIX)
             shutil.rmtree(place, ignore_errors=True)
-            path.rename(place)
+            system.rename(path, place)
             kept.append(place)
     return kept
 

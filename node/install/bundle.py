@@ -32,6 +32,7 @@ from node.install import restored_data
 from node.runtime import json_files
 from node.security import private_files, sealing
 from node.security.private_files import is_open_to_others
+from storage import system
 
 SUFFIX: Final = ".tar.gz"
 DIRECTORY: Final = "bundles"
@@ -89,7 +90,7 @@ def write(config: ClusterConfig, node: str) -> Path:
         directory.mkdir(mode=0o700, exist_ok=True)
         with TemporaryDirectory(dir=directory) as scratch:
             _pack(Path(scratch, name), files, data)
-            Path(scratch, name).replace(directory / name)
+            system.rename(Path(scratch, name), directory / name)
     except OSError as error:
         raise SecretsError(f"{directory / name}: cannot be written: {error.strerror or error}") from error
     return directory / name

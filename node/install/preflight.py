@@ -54,6 +54,8 @@ def bind_problem(node: NodeConfig) -> str:
             with socket.socket(found[0][0]) as probe:
                 reuse_address(probe)  # as the node does
                 probe.bind(found[0][4])
+        except PermissionError as error:
+            return f"{key} = {str(address)!r}: {error.strerror}; choose another port in cluster.toml"
         except OSError as error:
             why = "is not an address of this machine" if error.errno == errno.EADDRNOTAVAIL else error.strerror or error
             return f"{key} = {str(address)!r}: {why}"

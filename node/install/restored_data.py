@@ -15,6 +15,7 @@ from node.config.loader import ClusterConfig
 from node.errors import IdentityError, SecretsError
 from node.playback import opening
 from node.security import disk_identity
+from storage import system
 from storage.files import make_directory, replace, sync_directory
 
 PREFIX: Final = "data/"
@@ -50,7 +51,7 @@ def unpack(bundle: Path, config: ClusterConfig, name: str) -> None:
         if (place / opening.FILE).exists():
             replace(config.data_dir / opening.FILE, (place / opening.FILE).read_bytes())
         for part in parts:
-            part.rename(directory / part.name)
+            system.rename(part, directory / part.name)
     sync_directory(directory)
 
 

@@ -17,6 +17,7 @@ from node.doctor.disks import ownership_problem
 from node.errors import OperatorError
 from node.install.preflight import startup_problems
 from node.runtime import entropy
+from storage import system
 
 DIRECTORY: Final = Path("/etc/systemd/system")
 USER: Final = "qaexchange"
@@ -293,7 +294,7 @@ def _write(path: Path, text: str) -> None:
             file.write(text)
             file.flush()
             os.fsync(descriptor)
-        new.replace(path)
+        system.rename(new, path)
     except OSError as error:
         new.unlink(missing_ok=True)
         raise _service_error(path, error) from error

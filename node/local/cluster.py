@@ -292,7 +292,7 @@ class LocalCluster:
         try:
             log.parent.mkdir(parents=True, exist_ok=True)
             if log.exists() and log.stat().st_size > log_file.BYTES_MAX:  # left by a release without log rotation
-                log.replace(log_file.previous(log))
+                system.rename(log, log_file.previous(log))
             with system.open_shared(log, "ab") as output:
                 return start_process([*command, "--lifeline"], output, environ)
         except OSError as error:
@@ -352,7 +352,7 @@ def _non_expiring(contract: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def check_free(node: NodeConfig) -> None:
-    """Raise LocalClusterError if one of the node's addresses is in use, before starting a process that would fail."""
+    """Raise LocalClusterError if one of the node's addresses is in use or denied, so that it could not start."""
     for key, address in (("raft", node.raft_bind), ("api", node.api_bind), ("fix", node.fix_bind)):
         if address is None:
             continue
@@ -362,7 +362,9 @@ def check_free(node: NodeConfig) -> None:
             try:
                 probe.bind((address.host, address.port))
             except OSError as error:
+                advice = "is another `qaexchange up` or `serve` running?"
+                if isinstance(error, PermissionError):  # such as a port that Hyper-V has reserved
+                    advice = "choose another port in cluster.toml"
                 raise LocalClusterError(
-                    f"{node.name}: {key} address {address} cannot be used: {error.strerror or error}; "
-                    "is another `qaexchange up` or `serve` running?"
+                    f"{node.name}: {key} address {address} cannot be used: {error.strerror or error}; {advice}"
                 ) from None

@@ -73,7 +73,7 @@ def make() -> Path:
             made.chmod(0o700)
             _sync(*made.rglob("*"), made)
             shutil.rmtree(build, ignore_errors=True)  # remove a damaged build
-            made.rename(build)
+            system.rename(made, build)
             _sync(build.parent)
         _drop_old(build.parent)
     return build

@@ -10,6 +10,8 @@ from typing import Final
 
 import msgspec
 
+from storage import system
+
 FILE: Final = "plan.json"  # beside cluster.toml
 
 
@@ -22,7 +24,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 def write(directory: Path, plan: Plan) -> None:
     draft = directory / f"{FILE}.new"
     draft.write_bytes(msgspec.json.encode(plan))
-    draft.replace(directory / FILE)
+    system.rename(draft, directory / FILE)
 
 
 def read(directory: Path) -> Plan:

@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import re
 import shutil
@@ -21,8 +22,9 @@ import trio
 
 from node.config.loader import load_config
 from node.errors import LocalClusterError
+from node.install.preflight import bind_problem
 from node.local import cluster as local_cluster
-from node.local.cluster import LocalCluster, describe_exit
+from node.local.cluster import LocalCluster, check_free, describe_exit
 from node.local.ports import free_ports
 from node.observability.cluster_status import StatusPoller
 from node.runtime import log_file
@@ -92,6 +94,19 @@ async def test_reserved_port_blocks_other_searches_but_a_server_can_reuse_it():
         (listener,) = await trio.open_tcp_listeners(port, host="127.0.0.1")
         async with listener, await trio.open_tcp_stream("127.0.0.1", port), await listener.accept():
             pass
+
+
+def test_a_denied_port_is_not_blamed_on_another_exchange(tmp_path, monkeypatch):
+    node = LocalCluster.temporary(tmp_path, 1, instruments=[]).config.nodes[0]
+
+    def deny(*_):
+        raise OSError(errno.EACCES, "Permission denied")  # as for a port that Hyper-V has reserved
+
+    monkeypatch.setattr(socket.socket, "bind", deny)
+    advice = "Permission denied; choose another port in cluster.toml$"
+    with pytest.raises(LocalClusterError, match=advice):
+        check_free(node)
+    assert re.search(advice, bind_problem(node))
 
 
 async def test_address_in_use_is_reported_and_nothing_is_left_running(tmp_path):
