@@ -10,7 +10,8 @@ import typer
 
 COMPLETION_VARIABLE: Final = "_QAEXCHANGE_COMPLETE"  # set by the shell when it asks for completions
 
-EXCHANGE: Final = "Trading and administration"  # headings in the help
+FIRST_STEPS: Final = "First steps"  # headings in the help
+EXCHANGE: Final = "Trading and administration"
 OPERATION: Final = "Cluster operations"
 STORAGE: Final = "Backups and storage"
 TESTING: Final = "Testing"

@@ -12,7 +12,7 @@ from typer.models import CommandInfo
 
 from node.cli.invalid_values import add_rejected_value
 from node.cli.operations import commands as operation_commands
-from node.cli.options import EXCHANGE, OPERATION, TESTING
+from node.cli.options import EXCHANGE, FIRST_STEPS, OPERATION, TESTING
 from node.cli.storage import commands as storage_commands
 from node.cli.trading import commands as trading_commands
 
@@ -59,7 +59,18 @@ _LAZY_COMMANDS: Final = {
         "Generate Prometheus rules and configuration, and Grafana dashboards.",
     ),
 }
-_PANELS: Final = {"service": OPERATION, "monitoring": OPERATION}  # the others are listed under EXCHANGE
+# The panels of lazy commands. The others are listed under EXCHANGE.
+_PANELS: Final = {"backtest": FIRST_STEPS, "run": FIRST_STEPS, "service": OPERATION, "monitoring": OPERATION}
+# The order in the help, from what a newcomer needs first to what few need. Each panel appears with its first command.
+_ORDER: Final = (
+    "up", "status", "login", "backtest", "run",
+    "account", "order", "market", "query", "tqsdk", "ctp", "fix", "key", "limits", "announcements", "settlements",
+    "whoami", "logout", "session", "second-factor",
+    "user", "contest", "announce", "risk", "settle", "correct", "fix-session",
+    "init", "join", "check", "serve", "service", "doctor", "monitoring", "node", "transfer", "upgrade", "rotate-keys",
+    "reset-admin-password", "compile", "completion", "version",
+    "backup", "verify", "restore", "rewind", "history", "wal", "reject-command",
+)  # fmt: skip
 
 
 class _LazyGroup(TyperGroup):
@@ -70,7 +81,9 @@ class _LazyGroup(TyperGroup):
     """
 
     def list_commands(self, ctx: Any) -> list[str]:
-        return sorted([*super().list_commands(ctx), *_LAZY_COMMANDS, *_plugins()])
+        names = {*super().list_commands(ctx), *_LAZY_COMMANDS, *_plugins()}
+        ordered = [name for name in _ORDER if name in names]
+        return ordered + sorted(names.difference(_ORDER))
 
     def invoke(self, ctx: Any) -> Any:
         """Parse and run the subcommand. If an argument is invalid, name its value in the error."""

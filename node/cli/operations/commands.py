@@ -11,7 +11,7 @@ from typing import Annotated, Literal
 import typer
 
 from node.cli import STATUS_TIMEOUT_S
-from node.cli.options import OPERATION, AsOption, ConfigOption
+from node.cli.options import FIRST_STEPS, OPERATION, AsOption, ConfigOption
 
 app = typer.Typer()
 
@@ -213,7 +213,7 @@ def serve(
     raise typer.Exit(run(config, node, lifeline=lifeline, form_without=form_without or ()))
 
 
-@app.command(rich_help_panel=OPERATION, context_settings={"allow_extra_args": True, "ignore_unknown_options": True})
+@app.command(rich_help_panel=FIRST_STEPS, context_settings={"allow_extra_args": True, "ignore_unknown_options": True})
 def up(
     config: ConfigOption = None,
     no_demo: Annotated[
@@ -289,7 +289,7 @@ def up(
     raise typer.Exit(run(config, demo=not no_demo, plain=plain, seconds=seconds, play=recording, classroom=classroom))
 
 
-@app.command(rich_help_panel=OPERATION)
+@app.command(rich_help_panel=FIRST_STEPS)
 def status(
     config: ConfigOption = None,
     json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,

@@ -9,7 +9,7 @@ from typing import Annotated
 
 import typer
 
-from node.cli.options import EXCHANGE, AsOption, ConfigOption
+from node.cli.options import EXCHANGE, FIRST_STEPS, AsOption, ConfigOption
 
 app = typer.Typer()
 
@@ -48,7 +48,7 @@ def fix(
     run(config, sender, drop_copy)
 
 
-@app.command(rich_help_panel=EXCHANGE)
+@app.command(rich_help_panel=FIRST_STEPS)
 def login(
     name: Annotated[str | None, typer.Argument(metavar="[USER]", help="User name; prompted for if omitted.")] = None,
     config: ConfigOption = None,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -169,6 +170,15 @@ def test_lifeline_must_be_a_pipe(config_path, capsys, monkeypatch):
     assert read.stderr == (
         "qaexchange: --lifeline needs a pipe as standard input; it is for processes that start nodes\n"
     )
+
+
+def test_help_starts_with_up_and_ends_with_the_testing_commands(capsys):
+    assert main(["--help"]) == 0
+    listed = re.findall(r"^[│|] ([a-z][a-z-]+) ", capsys.readouterr().out, re.MULTILINE)
+    assert listed[:3] == ["up", "status", "login"]
+    assert listed.index("account") < listed.index("order") < listed.index("init") < listed.index("backup")
+    assert listed[-2:] == ["chaos", "replay"]
+    assert set(listed) - set(root._ORDER) == {"chaos", "replay"}
 
 
 def test_entry_point_commands_are_listed(capsys):
