@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import math
 import os
 import re
@@ -36,6 +37,7 @@ from node.playback import opening
 from node.runtime import logs, processes
 from node.runtime.clock import SystemClock
 from node.security import api_tls, certificates, sealing, secrets
+from qaexchange.output_queue import OUTPUT
 from storage import system
 
 if TYPE_CHECKING:
@@ -84,7 +86,30 @@ def run(
             certificates.load(config, node.name)
             api_tls.load(config, node.name)
         with demo_lock.keep(config.data_dir) if _wants_demo(config, demo) and seconds != 0 else nullcontext():
-            return trio.run(_run, config, console, screen, demo, seconds)
+            return _run_with_queued_output(config, console, screen, demo, seconds)
+
+
+def _run_with_queued_output(
+    config: ClusterConfig, console: Console, screen: Screen, demo: bool, seconds: float | None
+) -> int:
+    """Run the event loop. It also serves the proxy and the CTP front, so it must never wait for the terminal."""
+    root = logging.getLogger()
+    handlers = root.handlers
+    root.handlers = [_QueuedHandler(handler) for handler in handlers]
+    try:
+        return trio.run(_run, config, console, screen, demo, seconds)
+    finally:
+        root.handlers = handlers
+        OUTPUT.flush()
+
+
+class _QueuedHandler(logging.Handler):
+    def __init__(self, target: logging.Handler) -> None:
+        super().__init__()
+        self._target = target
+
+    def emit(self, record: logging.LogRecord) -> None:
+        OUTPUT.put(partial(self._target.handle, record))
 
 
 def _wants_demo(config: ClusterConfig, demo: bool) -> bool:
@@ -127,14 +152,17 @@ class TableScreen:
         self._live = Live(console=console, auto_refresh=False)
 
     def __enter__(self) -> Self:
-        self._live.start()
+        OUTPUT.put(self._live.start, may_drop=False)
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._live.stop()
+        OUTPUT.put(self._live.stop, may_drop=False)  # shows the cursor again
 
     def show(self, overview: Overview, dead: dict[str, str], below: list[str]) -> None:
-        self._live.update(live_panel(overview, dead, [*below, _hint(overview, self.address)]), refresh=True)
+        if OUTPUT.is_busy:
+            return  # the table would be outdated when it appears
+        panel = live_panel(overview, dead, [*below, _hint(overview, self.address)])
+        OUTPUT.put(partial(self._live.update, panel, refresh=True))
 
 
 class PlainScreen:
@@ -189,8 +217,18 @@ def _without_counters(overview: Overview, below: list[str]) -> object:
 
 
 def say(console: Console, text: str) -> None:
-    """Print a line without markup or wrapping."""
-    console.print(text, markup=False, highlight=False, soft_wrap=True)
+    """Print a line without markup or wrapping, or queue it if the output is blocked."""
+    OUTPUT.put(partial(console.print, text, markup=False, highlight=False, soft_wrap=True))
+
+
+@contextmanager
+def _spinner(console: Console, text: str) -> Iterator[None]:
+    status = console.status(text)
+    OUTPUT.put(status.start, may_drop=False)
+    try:
+        yield
+    finally:
+        OUTPUT.put(status.stop, may_drop=False)
 
 
 async def _run(config: ClusterConfig, console: Console, screen: Screen, demo: bool, seconds: float | None) -> int:
@@ -203,7 +241,7 @@ async def _run(config: ClusterConfig, console: Console, screen: Screen, demo: bo
         cluster.launches = {node.name: Launch(environ={faults.SWITCH: "yes"}) for node in config.nodes}
         try:
             async with cluster:
-                with console.status("Waiting for a leader") if isinstance(screen, TableScreen) else nullcontext():
+                with _spinner(console, "Waiting for a leader") if isinstance(screen, TableScreen) else nullcontext():
                     await cluster.wait_until_ready(READY_TIMEOUT_S)
                 await _trade_and_show(cluster, console, screen, demo, seconds)
         finally:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import signal
+import threading
 from collections.abc import Callable
 from contextlib import redirect_stdout
 from types import SimpleNamespace as Body
@@ -239,6 +240,30 @@ def test_a_strategy_that_uses_only_ids_stays_in_its_month_unless_asked(uses_code
 class Stopped(Strategy):
     def on_start(self):
         self.submit_stop(NAME, "SELL", "CLOSE", 2, 10**12)
+
+
+def test_a_stop_triggers_while_the_output_is_blocked():
+    has_ordered = threading.Event()
+    written = []
+
+    class Chatty(Stopped):
+        def on_start(self):
+            self.log("first")
+            self.log("second")
+            super().on_start()
+
+    class Watched(Client):
+        def submit(self, new):
+            has_ordered.set()
+            return super().submit(new)
+
+    def write(text):
+        assert has_ordered.wait(60), "the strategy waited for its output"
+        written.append(text)
+
+    with redirect_stdout(Body(write=write, flush=lambda: None)):
+        run(Chatty, Watched(id))
+    assert [line.split()[-1] for line in "".join(written).splitlines()] == ["first", "second"]
 
 
 def test_a_stop_loss_survives_a_rejection_and_tries_again_a_minute_later():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from io import StringIO
 from typing import Any
 
 import msgspec
@@ -21,6 +22,7 @@ from node.observability.cluster_status import (
     PollResult,
     explain,
 )
+from qaexchange.output_queue import OUTPUT
 
 NODES = [
     NodeConfig(name=f"n{i}", raft=Address(f"127.0.0.1:710{i}"), api=Address(f"127.0.0.1:810{i}")) for i in (1, 2, 3)
@@ -196,33 +198,33 @@ def test_plain_output_is_one_complete_line():
 
 
 def test_piped_output_shows_only_changes():
-    console = Console(width=200)
-    screen = PlainScreen(console, changes_only=True)
-    with console.capture() as captured:
-        for count, third in enumerate([view("n3")] * 3 + ["not running"] * 3 + [view("n3")] * 3):
-            leader = replace(LEADER, commit_index=10 + count)
-            screen.show(overview(leader, view("n2"), third), {}, [f"{count * 500:,} acknowledged"])
-    assert ["n3 down" in line for line in captured.get().splitlines()] == [False, True, False]
+    output = StringIO()
+    screen = PlainScreen(Console(file=output, width=200), changes_only=True)
+    for count, third in enumerate([view("n3")] * 3 + ["not running"] * 3 + [view("n3")] * 3):
+        leader = replace(LEADER, commit_index=10 + count)
+        screen.show(overview(leader, view("n2"), third), {}, [f"{count * 500:,} acknowledged"])
+    OUTPUT.flush()
+    assert ["n3 down" in line for line in output.getvalue().splitlines()] == [False, True, False]
 
 
 def test_piped_output_ends_with_the_address():
-    console = Console(width=200)
-    screen = PlainScreen(console, changes_only=True)
+    output = StringIO()
+    screen = PlainScreen(Console(file=output, width=200), changes_only=True)
     screen.address = "http://127.0.0.1:8100"
-    with console.capture() as captured:
-        screen.show(overview(LEADER, view("n2"), view("n3")), {}, [])
-    assert "; Open http://127.0.0.1:8100 in a browser" in captured.get()
+    screen.show(overview(LEADER, view("n2"), view("n3")), {}, [])
+    OUTPUT.flush()
+    assert "; Open http://127.0.0.1:8100 in a browser" in output.getvalue()
 
 
 def test_up_shows_each_step_of_compiling():
-    console = Console(width=200)
-    screen = PlainScreen(console)
+    output = StringIO()
+    screen = PlainScreen(Console(file=output, width=200))
     steps = [[view(name, compiled=False, interpreted_because=why) for name in ("n1", "n2", "n3")] for why in "AB"]
-    with console.capture() as captured:
-        for views in (steps[0], steps[0], [*steps[0][:2], "not running"], steps[1]):
-            screen.show(overview(*views), {}, [])
+    for views in (steps[0], steps[0], [*steps[0][:2], "not running"], steps[1]):
+        screen.show(overview(*views), {}, [])
+    OUTPUT.flush()
     expected = [f"n1, n2, n3: the exchange runs interpreted: {why}" for why in "AB"]
-    assert [line for line in captured.get().splitlines() if "interpreted" in line] == expected
+    assert [line for line in output.getvalue().splitlines() if "interpreted" in line] == expected
     assert expected[1] in shown(live_panel(overview(*steps[1]), {}, []))
 
 

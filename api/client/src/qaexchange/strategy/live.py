@@ -22,6 +22,7 @@ import msgspec
 from msgspec import UNSET
 
 from qaexchange import errors, models
+from qaexchange.output_queue import OUTPUT
 from qaexchange.random_pool import random_id
 from qaexchange.rest import SyncClient
 from qaexchange.strategy import loading, retries
@@ -43,7 +44,7 @@ from qaexchange.strategy.records import (
     Tick,
     time_of,
 )
-from qaexchange.strategy.trader import Trader, checked_period
+from qaexchange.strategy.trader import Trader, checked_period, print_line
 
 T = TypeVar("T")
 
@@ -86,14 +87,21 @@ def run(
         if issubclass(kind, Strategy):
             values["period"] = period
     created = loading.create(kind, values, instruments, period or "", adjust)
-    Live(created, client, _account(client, account_id), roll=roll).run(step)
+    try:
+        Live(created, client, _account(client, account_id), roll=roll).run(step)
+    finally:
+        OUTPUT.flush()
+
+
+def _queue_line(line: str) -> None:
+    OUTPUT.put(partial(print_line, line))
 
 
 def _log_wait(text: str) -> None:
     """Print a line with the real time, because the market's time stands still while a run waits."""
     clock = f"{time_of(time.time_ns()):%Y-%m-%d %H:%M:%S.%f}"[:-3]
-    with suppress(OSError):  # a run whose terminal was closed must still cancel its orders
-        print(clock, text, flush=True)  # noqa: T201
+    with suppress(OSError):  # a run whose pipe was closed must still cancel its orders
+        _queue_line(f"{clock} {text}")
 
 
 def _may_be_new_day(old: models.Tick, new: models.Tick) -> bool:
@@ -155,6 +163,7 @@ class Live:
             raise StrategyError("name a contract with --trade, or in the strategy's `instruments`")
         contracts = {name: _as(Contract, self._ask(client.instrument, name)) for name in names}
         self._trader = Trader(strategy, self, contracts, roll=roll)
+        self._trader.print_line = _queue_line
         self._trader.due_bars = partial(self._due_bars, for_all_bars=False)
         self._trader.due_all_bars = partial(self._due_bars, for_all_bars=True)
         self._postponed = _Postponed()

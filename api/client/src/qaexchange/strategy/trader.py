@@ -48,6 +48,14 @@ _DIRECTIONS: Final = get_args(Direction)
 _OFFSETS: Final = get_args(Offset)
 
 
+def print_line(line: str) -> None:
+    try:
+        print(line, flush=True)  # noqa: T201
+    except OSError as error:
+        if error.errno != errno.EIO:  # a run whose terminal was closed must still cancel its orders
+            raise
+
+
 class Trader:
     """One strategy on one host. `contracts` maps each of the strategy's `instruments` to its contract, or for a
     product to any of its months. Without `roll`, a product rolls only once the strategy has used its code, because
@@ -87,6 +95,7 @@ class Trader:
         # These read the bars for `on_bar` and `on_all_bars`. A live host replaces them.
         self.due_bars: Callable[[str, str, int, int], list[Bar]] = host.bars
         self.due_all_bars = self.due_bars
+        self.print_line: Callable[[str], None] = print_line  # a live host queues the lines
         # Set only during a live run's `on_start`. It returns the time from which a period's bars are still due.
         self.history_end_ns: Callable[[Watch, str], int] | None = None
         self._all_due_ns = 0
@@ -450,11 +459,7 @@ class Trader:
         return self.host.book(self.watch(name).contract.instrument_id, _within("depth", depth, DEPTH_MAX))
 
     def log(self, text: object) -> None:
-        try:
-            print(self._clock(), text, flush=True)  # noqa: T201
-        except OSError as error:
-            if error.errno != errno.EIO:  # a run whose terminal was closed must still cancel its orders
-                raise
+        self.print_line(f"{self._clock()} {text!s}")
 
     def _clock(self) -> str:
         return f"{time_of(self.host.now_ns()):%Y-%m-%d %H:%M:%S.%f}"[:-3]
