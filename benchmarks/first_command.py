@@ -59,7 +59,9 @@ class Terminal:
 
 
 def readme_command(clone: Path) -> str:
-    return re.findall(r"```sh\n(.*)\n", (clone / "README.md").read_text("utf-8"))[0]
+    readme = (clone / "README.md").read_text("utf-8")
+    joined = re.sub(r"\\\n *", "", readme)
+    return re.findall(r"```sh\n(.*)\n", joined)[0]
 
 
 def measure(command: str | None) -> list[Figure]:

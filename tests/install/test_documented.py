@@ -30,6 +30,8 @@ LARGE = {  # hundreds of megabytes each
     ("'.[vnpy]'",): f"{GATEWAY}; {EXCHANGE}",
     ("-q -c constraints.txt .",): EXCHANGE,
     ("-c constraints.txt uv", "-c constraints.txt -e ."): EXCHANGE,
+    ("-c constraints.txt uv", "-c constraints.txt ."): EXCHANGE,
+    ("-c constraints.txt uv", "-c constraints.txt '.[dev]'"): f"import pytest; {EXCHANGE}",
     ("-c constraints.txt -e .",): EXCHANGE,
     ("-e .",): EXCHANGE,
     ("-c constraints.txt -e '.[live]'",): f"from node.live.ctp_feed import load_api; load_api(); {EXCHANGE}",
@@ -44,7 +46,8 @@ def documented() -> set[tuple[str, ...]]:
     """Return the arguments of the `pip install` commands on each line of the manual, except placeholders."""
     found = set()
     for name in run("git", "ls-files", "*.md", cwd=ROOT).splitlines():
-        for line in (ROOT / name).read_text("utf-8").splitlines():
+        joined = re.sub(r" [\\`]\n", " ", (ROOT / name).read_text("utf-8"))  # the continued lines of sh and PowerShell
+        for line in joined.splitlines():
             commands = tuple(words.strip() for words in re.findall(r"pip install ([^`&;\n]+)", line))
             if commands and "…" not in line and name != "CHANGELOG.md":
                 found.add(commands)
