@@ -59,7 +59,6 @@ BENCHMARKS: Final = {
         _of("ctp", "--rounds 1 --orders 20 --programs 3 --seconds 1", arguments="--rounds 25"),
         _of("live", "--contracts 10 20 --seconds 1 --rounds 1", 1_200),
         _of("whole_market", "--years 1 --entrants 5 --rounds 1", 1_800),
-        _of("class_reports", "--students 5"),
         _of("peers", "--workload synth --commands 20000"),
     )
 }
@@ -84,6 +83,18 @@ KILL: Final = Row("Outage when the leader is killed, median", "failover", "SIGKI
 PAUSE: Final = Row("Outage when it is paused, median", "failover", "SIGSTOP, p50", "etcd, SIGSTOP, p50")
 HUNG_DISK: Final = Row("Outage when its disk hangs, median", "hung_disk", "hung disk, p50", "etcd, hung disk, p50")
 IN_README: Final = (RATE, LONE, FAR, KILL, PAUSE, HUNG_DISK)
+IN_SHORT: Final = (
+    Row("Orders and cancels in batches of 100", "headline", "batches of 100"),
+    Row("A node's memory after three minutes of that", "headline", "batches of 100: memory of a node at the end"),
+    Row("Single orders through the Python client, 400 in flight", "headline", "single orders on 50 sockets"),
+    Row("Median latency of 1,000 orders per second from 10,000 subscribers", "users", "10,000 .*: median latency"),
+    RATE,
+    LONE,
+    KILL,
+    PAUSE,
+    HUNG_DISK,
+)
+BLOCKED: Final = "hold: "  # begins the name of a figure that says how long an operation blocked a node
 BESIDE_ETCD: Final = (
     RATE,
     Row("Their median latency", "alternatives", "cluster: p50", "etcd: p50"),

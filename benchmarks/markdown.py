@@ -11,15 +11,17 @@ def capital(text: str) -> str:
     return text if text.startswith(("qaexchange", "etcd")) else text[:1].upper() + text[1:]
 
 
-def measured(figure: Figure) -> str:
-    """Format a figure with its unit, and with its goal if it misses that."""
+def amount(figure: Figure) -> str:
+    """Format a figure with its unit."""
     unit = "per s" if figure.unit in ("1/s", "requests/s") else figure.unit
-    text = f"{number(figure.value)} {unit}".strip()
-    if figure.gate is None or not figure.misses_goal:
-        return text
-    goal = number(figure.gate)
-    misses = "just misses" if goal == number(figure.value) else "misses"
-    return f"{text} (**{misses}** the goal of {goal})"
+    return f"{number(figure.value)} {unit}".strip()
+
+
+def measured(figure: Figure) -> str:
+    """Format a figure with its unit, and with its goal if it misses that by more than the noise."""
+    if figure.gate is None or not figure.misses_goal or figure.misses_within_noise:
+        return amount(figure)
+    return f"{amount(figure)} (**misses** the goal of {number(figure.gate)})"
 
 
 def ratio(ours: Figure, theirs: Figure) -> str:

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from benchmarks import catalogue
+from benchmarks import catalogue, newer
 from benchmarks.catalogue import Row
 from benchmarks.markdown import ratio, table
 from benchmarks.report import Figure, number
@@ -21,7 +21,10 @@ class Language(NamedTuple):
     labels: Sequence[str]  # one for each row of `catalogue.IN_README`
     not_measured: str
     missed: str  # follows a figure that misses its goal
+    missed_ratio: str  # the same, if the goal is a multiple of etcd's figure
     headline: str
+    older: str  # names the release that was measured
+    newer: str  # labels a newer measurement of the row above
 
 
 _HEADLINE_FIGURES: Final = {
@@ -43,6 +46,9 @@ _LANGUAGES: Final = {
         ),
         not_measured="not measured",
         missed=" (misses the goal of {goal})",
+        missed_ratio=" (misses the goal of {ratio} times etcd's)",
+        older="These figures are from release {measured}, except for the rows that name {release}.",
+        newer="The same [in {release}](benchmarks/README.md#failovers)",
         headline=(
             "With three nodes and the Python client on one machine, {machine} "
             "([all results](benchmarks/RESULTS.md)):\n\n"
@@ -64,6 +70,9 @@ _LANGUAGES: Final = {
         ),
         not_measured="未测量",
         missed="（未达到目标 {goal}）",
+        missed_ratio="（目标为 etcd 的 {ratio} 倍，未达到）",
+        older="除注明 {release} 的行以外，本节数据均测自 {measured} 版。",
+        newer="同上，[{release} 版](benchmarks/README.md#failovers)",
         headline=(
             "三个节点和 Python 客户端同在一台机器上（{machine}，[全部结果](benchmarks/RESULTS.md)）：\n\n"
             "* 批量下单和撤单每秒持久化 {batches} 笔，持续三分钟；单节点每秒 {alone} 笔。\n"
@@ -73,8 +82,11 @@ _LANGUAGES: Final = {
 }
 
 
-def sections(find: Find, machine: str) -> dict[str, str]:
-    """Return the section for each README by file name, or nothing if a headline figure was not measured."""
+def sections(find: Find, machine: str, older: Collection[str]) -> dict[str, str]:
+    """Return the section for each README by file name, or nothing if a headline figure was not measured.
+
+    `older` names the benchmarks whose saved runs precede the changes in `benchmarks.newer`.
+    """
     values = {}
     for key, name in _HEADLINE_FIGURES.items():
         figure = find("headline", name)
@@ -83,16 +95,21 @@ def sections(find: Find, machine: str) -> dict[str, str]:
         values[key] = number(figure.value)
     texts = {}
     for file_name, language in _LANGUAGES.items():
-        beside_etcd = table(("", "qaexchange", "etcd", language.ratio), _beside_etcd(find, language))
+        beside_etcd = table(("", "qaexchange", "etcd", language.ratio), _beside_etcd(find, language, older))
         headline = language.headline.format(machine=machine, **values)
-        texts[file_name] = "\n\n".join((language.introduction, beside_etcd, headline))
+        paragraphs = [language.introduction, beside_etcd, headline]
+        if older:
+            paragraphs.insert(0, language.older.format(measured=newer.MEASURED_RELEASE, release=newer.RELEASE))
+        texts[file_name] = "\n\n".join(paragraphs)
     return texts
 
 
-def _beside_etcd(find: Find, language: Language) -> Iterator[Sequence[str]]:
+def _beside_etcd(find: Find, language: Language, older: Collection[str]) -> Iterator[Sequence[str]]:
     """Yield every row, also without a measurement, so that the table cannot show only our wins."""
     for label, row in zip(language.labels, catalogue.IN_README, strict=True):
         yield label, *(_cells(find, row, language) or (language.not_measured, "", ""))
+        if row.benchmark in older and row in newer.OUTAGES:
+            yield language.newer.format(release=newer.RELEASE), *newer.OUTAGES[row]
 
 
 def _cells(find: Find, row: Row, language: Language) -> Sequence[str]:
@@ -102,6 +119,8 @@ def _cells(find: Find, row: Row, language: Language) -> Sequence[str]:
         return ()
     unit = "" if row is catalogue.RATE else f" {ours.unit}"
     own = number(ours.value) + unit
-    if ours.gate is not None and ours.misses_goal:
+    if ours.misses_goal and ours.goal_as_ratio_to_etcd is not None:
+        own += language.missed_ratio.format(ratio=number(ours.goal_as_ratio_to_etcd))
+    elif ours.misses_goal and ours.gate is not None:
         own += language.missed.format(goal=number(ours.gate))
     return own, number(theirs.value) + unit, ratio(ours, theirs)

@@ -14,8 +14,18 @@ from typing import Final
 
 import msgspec
 
-from benchmarks import chart, readme
-from benchmarks.catalogue import BENCHMARKS, BESIDE_CLAIMS, BESIDE_ETCD, IN_README, OTHERS, OVERLOAD, Row
+from benchmarks import chart, misses, newer, readme
+from benchmarks.catalogue import (
+    BENCHMARKS,
+    BESIDE_CLAIMS,
+    BESIDE_ETCD,
+    BLOCKED,
+    IN_README,
+    IN_SHORT,
+    OTHERS,
+    OVERLOAD,
+    Row,
+)
 from benchmarks.markdown import capital, measured, ratio, section, table
 from benchmarks.report import Figure, number
 from benchmarks.run import Run
@@ -63,7 +73,11 @@ class Results:
         """Return the headline figures for each of the project's READMEs, if they were measured."""
         if "headline" not in self.runs:
             return {}
-        return readme.sections(self.figure, self.runs["headline"].machine)
+        return readme.sections(self.figure, self.runs["headline"].machine, self._older())
+
+    def _older(self) -> set[str]:
+        """Return the benchmarks whose saved runs precede the changes in `benchmarks.newer`."""
+        return {name for name, run in self.runs.items() if run.commit == newer.COMMIT}
 
     def figure(self, benchmark: str, name: str) -> Figure | None:
         """Return the first figure of a benchmark's saved run whose name matches the regular expression."""
@@ -72,7 +86,8 @@ class Results:
     def missing(self, benchmark: str) -> list[str]:
         """Return the figures that the page or the READMEs want from a benchmark, and that its saved run lacks."""
         pairs = dict.fromkeys((*BESIDE_ETCD, *IN_README))
-        wanted = [(row.benchmark, row.figure) for row in (*pairs, *BESIDE_CLAIMS, *OVERLOAD, *OTHERS)]
+        rows = (*pairs, *IN_SHORT, *BESIDE_CLAIMS, *OVERLOAD, *OTHERS)
+        wanted = [(row.benchmark, row.figure) for row in dict.fromkeys(rows)]
         wanted += [(row.benchmark, row.beside) for row in pairs]
         return [name for source, name in wanted if source == benchmark and self.figure(source, name) is None]
 
@@ -87,7 +102,10 @@ class Results:
 
     def page(self) -> str:
         parts = [
-            *section("Beside etcd", self._beside_etcd(), ("", "qaexchange", "etcd", "ratio"), _ETCD),
+            *section("In short", self._beside_etcd(IN_SHORT), _WITH_ETCD, self._in_short()),
+            *section("Large misses", misses.rows(self.runs, within_noise=False), misses.HEAD, _LARGE_MISSES),
+            *self._failed_orders(),
+            *section("Beside etcd", self._beside_etcd(BESIDE_ETCD), _WITH_ETCD, _ETCD),
             *section("Outages by client", self._all("outages"), _ALL, _OUTAGES),
             *section("Across cities", self._distance(), _ALL, _DISTANCE),
             *self._headline(),
@@ -100,16 +118,24 @@ class Results:
             *section("Backtests on bars", self._bars(), _ALONE, _BARS),
             *section("Other figures", [*self._others(), *self._all("async_client")], _ALL),
             *section("Beside qaexchange-rs", self._beside_claims(), ("", "measured here", "its claim"), _CLAIMS),
+            *section("Misses within the noise", misses.rows(self.runs, within_noise=True), misses.HEAD, _SMALL_MISSES),
         ]
-        parts += section("Other missed goals", self._misses_outside("\n".join(parts)), ("run", *_ALONE))
-        return "\n\n".join(["# Benchmark results", _INTRODUCTION, *parts, *self._conditions()]) + "\n"
+        introduction = f"{_OLDER} {_INTRODUCTION}" if self._older() else _INTRODUCTION
+        return "\n\n".join(["# Benchmark results", introduction, *parts, *self._conditions()]) + "\n"
 
-    def _misses_outside(self, shown: str) -> Iterator[Sequence[str]]:
-        """Yield the missed goals that the page's selection leaves out."""
-        for name, run in self.runs.items():
-            for figure in run.report.figures:
-                if figure.misses_goal and measured(figure) not in shown:
-                    yield name, capital(figure.name), measured(figure)
+    def _in_short(self) -> str:
+        machines = sorted({run.machine for run in self.runs.values()})
+        return _IN_SHORT.format(machine=" or ".join(machines))
+
+    def _failed_orders(self) -> Iterator[str]:
+        """Say at which load orders failed, if any did."""
+        failures = self.figure("users", "failed orders and lost sockets")
+        if failures is None or not failures.misses_goal:
+            return
+        if failures.note:
+            yield f"Orders failed at these loads: {failures.note}."
+        elif "users" in self._older():
+            yield newer.FAILED_ORDERS
 
     def _conditions(self) -> Iterator[str]:
         links: defaultdict[str, list[str]] = defaultdict(list)
@@ -151,9 +177,9 @@ class Results:
 
     def _whole_market(self) -> Iterator[str]:
         rows = [*self._all("live", "Live prices, "), *self._all("whole_market")]
-        rows = [row for row in rows if not row[0].startswith(capital(_BLOCKED))]
+        rows = [row for row in rows if not row[0].startswith(capital(BLOCKED))]
         yield from section("The whole market", rows, _ALL, _WHOLE_MARKET)
-        blocked = [figure for figure in self._figures("whole_market") if figure.name.startswith(_BLOCKED)]
+        blocked = [figure for figure in self._figures("whole_market") if figure.name.startswith(BLOCKED)]
         if blocked:
             longest = max(blocked, key=lambda figure: figure.value)
             timeout = number(longest.peer_value or 0)
@@ -199,11 +225,18 @@ class Results:
                 compared = "" if _RELEASE.match(figure.peer) else figure.beside or figure.note
                 yield capital(prefix + figure.name), measured(figure), compared
 
-    def _beside_etcd(self) -> Iterator[Sequence[str]]:
-        for row in BESIDE_ETCD:
-            ours, theirs = self.figure(row.benchmark, row.figure), self.figure(row.benchmark, row.beside)
-            if ours and theirs:
+    def _beside_etcd(self, rows: Iterable[Row]) -> Iterator[Sequence[str]]:
+        for row in rows:
+            ours = self.figure(row.benchmark, row.figure)
+            if ours is None:
+                continue
+            theirs = self.figure(row.benchmark, row.beside)
+            if theirs is not None:
                 yield row.label, measured(ours), measured(theirs), ratio(ours, theirs)
+            elif not row.beside:
+                yield row.label, measured(ours), "", ""
+            if row.benchmark in self._older() and row in newer.OUTAGES:
+                yield f"The same [in {newer.RELEASE}](README.md#failovers)", *newer.OUTAGES[row]
 
     def _beside_claims(self) -> Iterator[Sequence[str]]:
         for row in BESIDE_CLAIMS:
@@ -230,8 +263,21 @@ def _claim(figure: Figure, claim: str) -> str:
 
 _INTRODUCTION: Final = (
     "The nodes and their clients share [a machine](#how-they-were-measured), and both rates and ratios "
-    "[depend on it](README.md#reading-the-results). Many figures have a goal, and each one that misses it is marked."
+    "[depend on it](README.md#reading-the-results)."
 )
+_OLDER: Final = (
+    f"**These figures are from release {newer.MEASURED_RELEASE},** except for the rows that name {newer.RELEASE}."
+)
+_IN_SHORT: Final = (
+    "Three durable nodes and their clients run on {machine}. etcd is measured in the same run, "
+    "[through raw sockets](#beside-etcd). [Sizing](../docs/sizing.md) says what to do at each limit."
+)
+_LARGE_MISSES: Final = (
+    "Many figures have a goal. These miss it by more than a fifth, and are also marked in the other tables. "
+    "[Smaller misses](#misses-within-the-noise) are listed apart."
+)
+_SMALL_MISSES: Final = "These miss their goal by at most a fifth, and runs of the same code differ by about that much."
+_WITH_ETCD: Final = ("", "qaexchange", "etcd", "ratio")
 _HEADLINE: Final = (
     "Through the Python client, market makers rest and cancel orders, takers cross the spread, and all follow their "
     "fills and close positions. Rates count orders and cancels that a majority of three nodes has synced to disk. "
@@ -260,7 +306,6 @@ _WHOLE_MARKET: Final = (
     "Every live contract ticks twice a second, all at the same moment, so a tick waits for half of the others. "
     "The feed's process and three nodes share the cores."
 )
-_BLOCKED: Final = "hold: "  # begins the name of a figure that says how long an operation blocked a node
 _LONGEST_BLOCK: Final = (
     "With five years of contracts and a contest of 1,000, the slowest of {count} kinds of operation blocked a node for "
     "{longest}. The election timeout is {timeout} ms."

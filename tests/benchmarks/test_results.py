@@ -15,6 +15,7 @@ import pytest
 from msgspec import structs
 
 from benchmarks import __main__ as runner
+from benchmarks import newer
 from benchmarks.catalogue import BENCHMARKS, BESIDE_ETCD
 from benchmarks.headline import summary
 from benchmarks.headline.load import Sample
@@ -98,24 +99,77 @@ def test_the_readmes_mark_a_missed_goal(tmp_path: Path) -> None:
     assert "| 3.5 s（未达到目标 3） | 0.35 s |" in results.summaries()["README.zh.md"]
 
 
+def test_the_readmes_give_a_goal_beside_etcd_as_a_ratio(tmp_path: Path) -> None:
+    results = Results(tmp_path)
+    results.save(headline())
+    slow = Figure("hung disk, p50", 1.4, "s", gate=1.05, less_is_better=True, peer="etcd", peer_value=0.35)
+    results.save(made("hung_disk", Report("", [slow, Figure("etcd, hung disk, p50", 0.35, "s")])))
+    assert "| 1.4 s (misses the goal of 3 times etcd's) |" in results.summaries()["README.md"]
+    assert "etcd 的 3 倍" in results.summaries()["README.zh.md"]
+
+
+def section(page: str, title: str) -> str:
+    return page.partition(f"\n## {title}\n")[2].partition("\n## ")[0]
+
+
+def listed_goals(page: str, title: str) -> list[int]:
+    goals = re.findall(r"^\| \[.* \| (\d+)(?:, or [^|]+)? \|$", section(page, title), re.MULTILINE)
+    return sorted(map(int, goals))
+
+
 @pytest.mark.parametrize("seed", range(10))
-def test_the_page_marks_each_missed_goal_once_and_no_other(tmp_path: Path, seed: int) -> None:
+def test_the_page_lists_each_missed_goal_once_and_no_other(tmp_path: Path, seed: int) -> None:
     rng = random.Random(seed)
     results = Results(tmp_path)
-    missed = []
+    large: list[int] = []
+    small: list[int] = []
     goals = itertools.count(101)
     for name, saved in Results().runs.items():
         figures = []
         for figure in saved.report.figures:
             goal = next(goals)
             misses = rng.random() < 0.3
-            is_above = misses == figure.less_is_better
-            figures.append(replace(figure, value=goal + (5 if is_above else -5), gate=goal, aim=None))
+            share = rng.choice((0.19, 0.21))
+            sign = 1 if misses == figure.less_is_better else -1
+            figures.append(replace(figure, value=goal * (1 + sign * share), gate=goal, aim=None))
             if misses:
-                missed.append(goal)
+                (large if share > 0.2 else small).append(goal)
         results.runs[name] = made(name, Report("", figures))
-    marked = re.findall(r"\*\*misses\*\* the goal of (\d+)", results.page())
-    assert sorted(map(int, marked)) == missed
+    page = results.page()
+    assert listed_goals(page, "Large misses") == large
+    assert listed_goals(page, "Misses within the noise") == small
+    marked = re.findall(r"\*\*misses\*\* the goal of (\d+)", page)
+    assert marked
+    assert set(map(int, marked)) <= set(large)
+
+
+def test_the_page_opens_with_the_main_figures_and_says_at_which_load_orders_failed(tmp_path: Path) -> None:
+    results = Results(tmp_path)
+    results.save(headline())
+    load = "10,000 users at 1,000 orders per second: 7 unanswered"
+    failures = Figure("failed orders and lost sockets", 7, "", gate=0, less_is_better=True, note=load)
+    results.runs["users"] = made("users", Report("", [failures]))
+    page = results.page()
+    assert re.findall(r"^## (.+)", page, re.MULTILINE)[:2] == ["In short", "Large misses"]
+    assert "28,000 per s" in section(page, "In short")
+    assert "| Failed orders and lost sockets | 7 | 0 |" in section(page, "Large misses")
+    assert load in section(page, "Large misses")
+
+
+@pytest.mark.parametrize("commit", [newer.COMMIT, "abc1234"])
+def test_newer_outages_stand_only_beside_the_runs_that_they_outdate(tmp_path: Path, commit: str) -> None:
+    results = Results(tmp_path)
+    hung = [Figure("hung disk, p50", 1.8, "s"), Figure("etcd, hung disk, p50", 0.36, "s")]
+    for saved in (headline(), made("hung_disk", Report("", hung))):
+        results.save(structs.replace(saved, commit=commit))
+    for text in (results.page(), *results.summaries().values()):
+        assert ("| 0.99 s | 0.35 s | 2.8 |" in text) == (commit == newer.COMMIT)
+        assert (newer.MEASURED_RELEASE in text) == (commit == newer.COMMIT)
+
+
+def test_newer_outages_are_those_of_the_manual() -> None:
+    failovers = section((HERE / "README.md").read_text("utf-8"), "Failovers")
+    assert [cells for cells in newer.OUTAGES.values() if " | ".join(cells) not in failovers] == []
 
 
 def test_the_page_says_which_run_is_of_which_machine(tmp_path: Path) -> None:
