@@ -111,6 +111,9 @@ def judge(place: Path, console: Console) -> Outcome:
     if (place / directory.HISTORY).exists() and not ended.skipped:
         try:
             result = verdict.judge(place)
+            warning = directory.starvation(ended, result)
+            if warning:
+                result.notes.append(warning)
             result.write(place)
         except HistoryError as error:  # the process was killed while writing the history
             reason = f"{reason}; {error}"
@@ -120,7 +123,11 @@ def judge(place: Path, console: Console) -> Outcome:
         f"  {'the exchange: ' if of_program else ''}[{_STYLES[outcome]}]{outcome}[/]",
         f": {reason}" if reason else "",
     )
-    if result is not None:
+    if result is None:
+        warning = directory.starvation(ended, None)
+        if warning:
+            _print(console, "", f"  {warning}")
+    else:
         is_brief = of_program is not None and outcome == "passed"
         if not is_brief:
             acknowledged = result.figures.get("commands acknowledged", verdict.Figure(0)).value

@@ -30,6 +30,7 @@ CLUSTER: Final = "cluster"
 LOG: Final = "log"
 PRINTED: Final = "logs"
 TRACEBACK: Final = "traceback.txt"  # written if chaos itself crashes
+STARVED_LOAD_PER_CORE: Final = 4
 
 Outcome = Literal["passed", "failed", "invalid", "skipped"]
 
@@ -58,6 +59,8 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     skipped: str = ""  # why the run was skipped
     broken: str = ""  # why a fault could not be injected
     stuck: str = ""  # how the cluster failed to recover after all faults were healed
+    load_max: float = 0.0  # the machine's highest one-minute load average during the run
+    cores: int = 0  # of the machine
 
 
 def outcome(run: Run, verdict: Verdict | None) -> Outcome:
@@ -70,6 +73,18 @@ def caveat(verdicts: Iterable[Verdict | None]) -> str:
     """Return the words that must follow "passed" if these verdicts suspect a program of anything."""
     count = sum(one.program.suspected for one in verdicts if one is not None and one.program is not None)
     return f", with {count} suspected finding{'s' if count > 1 else ''}" if count else ""
+
+
+def starvation(run: Run, verdict: Verdict | None) -> str:
+    """Return a warning if a run failed or is invalid, and its machine had far more work than cores."""
+    is_starved = run.cores > 0 and run.load_max >= STARVED_LOAD_PER_CORE * run.cores
+    if not is_starved or outcome(run, verdict) in ("passed", "skipped"):
+        return ""
+    cores = "1 core" if run.cores == 1 else f"{run.cores} cores"
+    return (
+        f"the machine was starved of CPU time (load average {run.load_max:.0f} on {cores}), which can cause timeouts "
+        "and late events, but no wrong or lost data; repeat the run on a quieter machine"
+    )
 
 
 def program_outcome(run: Run, verdict: Verdict | None) -> Outcome | None:

@@ -1,4 +1,4 @@
-"""Finds the time, git commit and machine description that are saved with each chaos run."""
+"""Finds the time, git commit, machine description and load that are saved with each chaos run."""
 
 from __future__ import annotations
 
@@ -34,4 +34,9 @@ def machine() -> str:
         if line.startswith("model name"):
             model = line.partition(":")[2].strip()
             break
-    return f"{len(os.sched_getaffinity(0))} × {model}, load {os.getloadavg()[0]:.1f}"
+    return f"{len(os.sched_getaffinity(0))} × {model}, load {load_average():.1f}"
+
+
+def load_average() -> float:
+    """Return the whole machine's load average over the last minute."""
+    return os.getloadavg()[0]

@@ -105,6 +105,10 @@ class RunView:
         return directory.caveat([self.verdict]) if self.outcome == "passed" else ""
 
     @property
+    def starvation(self) -> str:
+        return directory.starvation(self.run, self.verdict)
+
+    @property
     def is_brief(self) -> bool:
         """Return True if the run is about a user's program, and there is nothing to say about the exchange."""
         return self.program is not None and self.exchange_outcome == "passed"

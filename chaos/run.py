@@ -5,6 +5,7 @@ Every run ends the same way: faults are healed, all nodes reach the same log ind
 
 from __future__ import annotations
 
+import os
 import random
 import shlex
 import traceback
@@ -22,7 +23,7 @@ from chaos.backups import fetch_logs
 from chaos.capabilities import CapabilityMissing, detect
 from chaos.context import ScenarioContext
 from chaos.directory import Run
-from chaos.environment import commit, machine, now
+from chaos.environment import commit, load_average, machine, now
 from chaos.faults import NotInjected
 from chaos.harness import Harness, NoLeader
 from chaos.history import AnyRecord, Done, History, Unchecked
@@ -38,6 +39,7 @@ from qaexchange import ClientError, TrioClient
 
 COMMAND: Final = ("qaexchange", "chaos")
 UNFINISHED: Final = "the run was interrupted"
+LOAD_INTERVAL_S: Final = 5.0  # Linux updates the load average this often
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,9 +169,12 @@ async def _recorded(run: Run, to: Path, act: Callable[[Watcher], Awaitable[None]
     run = replace(run, started=now(), commit=commit(), machine=machine(), means=means)
     directory.save(to, replace(run, broken=UNFINISHED))
     seconds, interrupted = 0.0, False
+    loads = [load_average()]
 
     def watched(line: int, record: AnyRecord) -> None:
         nonlocal seconds
+        if record.at_s >= len(loads) * LOAD_INTERVAL_S:
+            loads.append(load_average())
         seconds = record.at_s
         if watcher is not None:
             watcher(line, record)
@@ -188,7 +193,8 @@ async def _recorded(run: Run, to: Path, act: Callable[[Watcher], Awaitable[None]
         (to / directory.TRACEBACK).write_text("".join(traceback.format_exception(group)), "utf-8")
     except* KeyboardInterrupt:
         run, interrupted = replace(run, broken=UNFINISHED), True
-    run = replace(run, seconds=seconds)
+    loads.append(load_average())
+    run = replace(run, seconds=seconds, load_max=round(max(loads), 1), cores=os.cpu_count() or 0)
     directory.save(to, run)
     if interrupted:
         raise KeyboardInterrupt  # unwrapped from trio's exception groups

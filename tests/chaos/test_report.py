@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import random
 import re
+from io import StringIO
 from pathlib import Path
 
 import pytest
 from msgspec import structs
+from rich.console import Console
 
-from chaos import directory
+from chaos import campaign, directory
 from chaos.checkers.availability import Availability
 from chaos.checkers.base import Violation
 from chaos.checkers.program import Finding, ProgramVerdict
 from chaos.directory import DirectoryError, Run
 from chaos.history import Done, Fault, History, Invoke, LoadEnded, Note, Offered, Seen, read
 from chaos.report import Report
+from chaos.run import _recorded
 from chaos.timeline import timeline
+from chaos.traffic import Watcher
 from chaos.verdict import Figure, Verdict
 
 RUN = Run(
@@ -110,6 +114,35 @@ def test_silence_counts_only_while_the_load_runs(tmp_path: Path, load_end_s: flo
     for line, record in enumerate(records, 1):
         availability.record(line, record)
     assert availability.longest_s == made.silence_s
+
+
+@pytest.mark.parametrize(
+    ("load_max", "is_late", "warns"), [(37.0, True, True), (3.0, True, False), (37.0, False, False)]
+)
+def test_the_verdict_of_a_failed_run_mentions_a_starved_machine(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, load_max: float, is_late: bool, warns: bool
+) -> None:
+    a_run(tmp_path / "run", run=structs.replace(RUN, load_max=load_max, cores=2))
+    violations = [Violation("streams", "an event came late")] if is_late else []
+    monkeypatch.setattr("chaos.verdict.judge", lambda _: said(*violations))
+    printed = StringIO()
+    assert campaign.judge(tmp_path / "run", Console(file=printed)) == ("failed" if is_late else "passed")
+    header = Report.of(tmp_path).page().partition("</header>")[0]
+    for text in (printed.getvalue(), (tmp_path / "run/verdict.json").read_text("utf-8"), header):
+        assert ("starved of CPU time (load average 37 on 2 cores)" in text) == warns
+
+
+async def test_a_run_saves_its_highest_load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def act(watched: Watcher) -> None:
+        for at_s, load in ((6.0, 37.0), (12.0, 1.0)):
+            monkeypatch.setattr("chaos.run.load_average", lambda load=load: load)
+            watched(1, Note(at_s, "trading"))
+
+    monkeypatch.setattr("chaos.run.load_average", lambda: 0.5)
+    await _recorded(RUN, tmp_path / "run", act, None)
+    saved = directory.load_run(tmp_path / "run")
+    assert saved.load_max == 37
+    assert saved.cores > 0
 
 
 def test_violation_is_shown_with_its_history_lines(tmp_path: Path) -> None:
