@@ -1,9 +1,16 @@
-"""A minimal HTTP/1.1 server (the fast path) that serves simple REST requests with a tenth of the usual CPU time.
+"""A minimal HTTP/1.1 server (the fast path) that serves simple REST requests with less CPU time than Quart.
 
-Hypercorn and Quart cost a millisecond per request, so this module calls `api.http.dispatch` directly. It takes a
-request only if it is for a common route, has no escape in its path and no repeated header, is not chunked, and arrives
+It calls `api.http.dispatch` directly; "Other figures" in benchmarks/RESULTS.md shows the saving. It takes a request
+only if it is for a common route, has no escape in its path and no repeated header, is not chunked, and arrives
 promptly. Anything else passes to Hypercorn, and reaches the same dispatcher. This module therefore never rejects a
 request itself. Hypercorn returns the connection at its next simple request.
+
+With `[api] fast_path = false`, Hypercorn serves everything, including WebSockets. These things then differ:
+
+* Orders in separate frames share a log entry less often. An array keeps them together.
+* A node reads up to about 20 more messages ahead before it pushes back on a client.
+* An idle connection's timeout also covers the headers of its next request.
+* Pings and pongs can overtake queued messages. A close frame for a protocol error has the same code but no reason text.
 """
 
 from __future__ import annotations
