@@ -39,6 +39,15 @@ def write(directory: Path, pages: dict[str, str]) -> Path:
     return directory
 
 
+def public_modules() -> list[str]:
+    return re.findall(r"^\| `(qaexchange[\w.]*)` \|", (ROOT / "docs/compatibility.md").read_text("utf-8"), re.MULTILINE)
+
+
+def test_each_public_module_has_a_page_in_the_python_reference() -> None:
+    assert sorted(page.stem for page in (ROOT / "docs/python").glob("*.md")) == sorted(public_modules())
+    assert "qaexchange.backtest" in public_modules()
+
+
 @pytest.mark.timeout(900)
 def test_the_manual_builds_with_the_python_reference_and_loads_nothing_from_other_hosts(tmp_path: Path) -> None:
     result = build(ROOT, tmp_path)
@@ -49,7 +58,14 @@ def test_the_manual_builds_with_the_python_reference_and_loads_nothing_from_othe
     assert sections[:3] == ["Quick start", "Tutorials", "Trading guides"] and sections[-2] == "Reference"
 
     assert "--no-export" in (tmp_path / "docs/commands.html").read_text("utf-8")
-    described = set(re.findall(r'id="([\w.]+)"', (tmp_path / "docs/python.html").read_text("utf-8")))
+    pages = {module: (tmp_path / f"docs/python/{module}.html").read_text("utf-8") for module in public_modules()}
+    assert [module for module, page in pages.items() if f'id="module-{module}"' not in page] == []
+    assert 'id="qaexchange.AsyncClient"' in pages["qaexchange"]
+    assert "days_per_year" in pages["qaexchange.backtest"]
+    assert "night_date" in pages["qaexchange.backtest"]  # a field of ReadOptions
+    described = set(re.findall(r'id="([\w.]+)"', "".join(pages.values())))
+    assert {f"qaexchange.backtest.{name}" for name in ("ReadOptions", "Result", "backtest", "sweep")} <= described
+    assert {"qaexchange.market_file.MarketFile.read", "qaexchange.vnpy.QaexchangeGateway.connect"} <= described
     members = {name: getattr(qaexchange.SyncClient, name) for name in dir(qaexchange.SyncClient)}
     calls = {f"SyncClient.{call.__name__}" for call in members.values() if isinstance(call, Operation)}
     assert len(calls) > 100

@@ -26,6 +26,7 @@ suppress_warnings = ["misc.highlighting_failure"]
 default_role = "literal"  # docstrings quote code as Markdown does
 add_module_names = False
 autodoc_member_order = "bysource"
+autodoc_mock_imports = ["vnpy"]  # the site builds without that extra
 autodoc_preserve_defaults = True
 toc_object_entries = False  # the theme would copy hundreds of entries for every page
 python_maximum_signature_line_length = 100

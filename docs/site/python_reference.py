@@ -1,10 +1,12 @@
-"""Appends the public Python names, with their signatures and docstrings, to docs/python.md."""
+"""Appends the public Python names, with their signatures and docstrings, to each module's page in docs/python."""
 
+import dataclasses
 import inspect
 import pkgutil
 import re
 import textwrap
 from collections.abc import Iterable, Iterator
+from functools import cache
 from importlib import import_module
 from types import ModuleType
 from typing import get_origin
@@ -15,15 +17,18 @@ from sphinx.util.inspect import signature, stringify_signature
 
 import qaexchange
 import qaexchange.admin
+import qaexchange.backtest
 import qaexchange.bodies
+import qaexchange.errors
 import qaexchange.live
+import qaexchange.market_file
 import qaexchange.models
 import qaexchange.strategy
 import qaexchange.testing
 from qaexchange.calls import Calls
 from qaexchange.operation import Operation
 
-PAGE = "docs/python"
+INDEX = "docs/python"
 CLIENTS = (qaexchange.SyncClient, qaexchange.TrioClient, qaexchange.AsyncClient)
 CALLS = {name: call for base in Calls.__mro__ for name, call in vars(base).items() if isinstance(call, Operation)}
 
@@ -44,8 +49,16 @@ def calls() -> Iterator[str]:
             yield f".. py:method:: SyncClient.{name}{stringify_signature(declared)}\n\n{text}"
 
 
+def is_record(kind: type) -> bool:
+    """Return True if a class is best described by its fields."""
+    if issubclass(kind, msgspec.Struct | dict):
+        return True
+    methods = [name for name, _ in inspect.getmembers(kind, inspect.isroutine) if not name.startswith("_")]
+    return dataclasses.is_dataclass(kind) and not methods
+
+
 def describe(name: str, kind: type) -> str:
-    if issubclass(kind, msgspec.Struct | dict):  # show the declaration, whose comments explain the fields
+    if is_record(kind):  # show the declaration, whose comments explain the fields
         source = textwrap.indent(inspect.getsource(kind), "      ")
         home = f"{kind.__module__}.{kind.__name__}"
         return f".. py:class:: {name}\n   :canonical: {home}\n\n   .. code-block:: python\n\n{source}"
@@ -55,21 +68,25 @@ def describe(name: str, kind: type) -> str:
     return f".. autoclass:: {name}\n   :members:\n   {options}"
 
 
-def classes(module: ModuleType, names: list[str], described: set[type]) -> Iterator[str]:
-    """Describe a module's classes and type aliases. A class that has a description already is only linked."""
+def members(module: ModuleType, names: Iterable[str], described: set[type]) -> Iterator[str]:
+    """Describe a module's functions, classes and type aliases. A class that another page describes is only linked."""
     yield f".. py:module:: {module.__name__}"
     links = []
     for name in names:
         value = getattr(module, name)
-        if not inspect.isclass(value):
+        if inspect.isfunction(value):
+            yield f".. autofunction:: {name}"
+        elif not inspect.isclass(value):
             yield f".. py:type:: {name}\n   :canonical: {value!r}"
-        elif value in described:
-            links.append(f":py:class:`~{value.__module__}.{value.__name__}`")
-        else:
+        elif value not in described:
             described.add(value)
             yield describe(name, value)
+        elif issubclass(value, Exception):  # short enough to repeat
+            yield f"{describe(name, value)}\n   :no-index:"
+        else:
+            links.append(f":py:class:`~{value.__module__}.{value.__name__}`")
     if links:
-        yield f"Described above: {', '.join(links)}.\n"
+        yield f"This module also has {', '.join(links)}.\n"
 
 
 def type_names(module: ModuleType, *packages: str) -> list[str]:
@@ -83,33 +100,54 @@ def type_names(module: ModuleType, *packages: str) -> list[str]:
     ]
 
 
-def reference() -> Iterator[str]:
+def bodies(described: set[type]) -> Iterator[str]:
+    yield rst([".. py:module:: qaexchange.bodies"])
+    for submodule in pkgutil.walk_packages(qaexchange.bodies.__path__, "qaexchange.bodies."):
+        module = import_module(submodule.name)
+        names = type_names(module, submodule.name)
+        if names:
+            yield f"## `{submodule.name}`\n"
+            yield rst(members(module, names, described))
+
+
+@cache
+def references() -> dict[str, str]:
+    """Return the generated text for each public module. A class is described under the first one that exports it."""
     described: set[type] = set()
     clients = [client.__name__ for client in CLIENTS]
-    yield "## `qaexchange`\n"
-    yield rst(classes(qaexchange, [*clients, *(name for name in qaexchange.__all__ if name not in clients)], described))
-    yield "## Calls\n"
-    yield rst(calls())
-    for module in (qaexchange.models, qaexchange.admin):
-        yield f"## `{module.__name__}`\n"
-        yield rst(classes(module, type_names(module, module.__name__, "qaexchange.bodies"), described))
-    yield "## `qaexchange.strategy`\n"
-    yield rst(classes(qaexchange.strategy, [name for name in qaexchange.strategy.__all__ if name != "run"], described))
-    yield "## `qaexchange.live`\n"
-    yield rst(classes(qaexchange.live, qaexchange.live.__all__, described))
-    yield "## `qaexchange.testing`\n"
-    yield rst(classes(qaexchange.testing, qaexchange.testing.__all__, described))
-    yield "## `qaexchange.bodies`\n"
-    for found in pkgutil.walk_packages(qaexchange.bodies.__path__, "qaexchange.bodies."):
-        module = import_module(found.name)
-        if names := type_names(module, found.name):
-            yield f"### `{found.name}`\n"
-            yield rst(classes(module, names, described))
+    exports = {
+        qaexchange: [*clients, *(name for name in qaexchange.__all__ if name not in clients)],
+        qaexchange.models: type_names(qaexchange.models, "qaexchange.models", "qaexchange.bodies"),
+        qaexchange.admin: type_names(qaexchange.admin, "qaexchange.admin", "qaexchange.bodies"),
+        qaexchange.errors: [*type_names(qaexchange.errors, "qaexchange.errors"), "from_body"],
+        qaexchange.market_file: ["MarketFile", "Missed", "newest"],
+        qaexchange.strategy: qaexchange.strategy.__all__,
+        qaexchange.backtest: qaexchange.backtest.__all__,
+        qaexchange.live: qaexchange.live.__all__,
+        qaexchange.testing: qaexchange.testing.__all__,
+    }
+    texts = {module.__name__: rst(members(module, names, described)) for module, names in exports.items()}
+    texts["qaexchange.calls"] = rst(
+        [".. py:module:: qaexchange.calls", ".. autoclass:: Calls", ".. py:currentmodule:: qaexchange", *calls()]
+    )
+    # Only autodoc imports this module, with a mock in place of vn.py.
+    texts["qaexchange.vnpy"] = rst([".. py:module:: qaexchange.vnpy", ".. autoclass:: QaexchangeGateway\n   :members:"])
+    texts["qaexchange.bodies"] = "\n".join(bodies(described))
+    return texts
 
 
 def add_reference(app: Sphinx, page: str, source: list[str]) -> None:
-    if page == PAGE:
-        source[0] = "\n".join([source[0], *reference()])
+    folder, _, module = page.rpartition("/")
+    if folder == INDEX:
+        source[0] += f"\n{references()[module]}"
+    elif page == INDEX:
+        pages = dict.fromkeys(re.findall(r"\((python/[\w.]+)\.md\)", source[0]))
+        source[0] += "\n".join(["", "```{toctree}", ":hidden:", "", *pages, "```", ""])
+
+
+def generated_pages(*_: object) -> list[str]:
+    """Return the pages to build every time, because Sphinx does not know which source files they come from."""
+    return [f"{INDEX}/{module}" for module in references()]
 
 
 def mark_examples(app: Sphinx, what: str, name: str, value: object, options: object, lines: list[str]) -> None:
@@ -124,4 +162,4 @@ def mark_examples(app: Sphinx, what: str, name: str, value: object, options: obj
 def setup(app: Sphinx) -> None:
     app.connect("source-read", add_reference)
     app.connect("autodoc-process-docstring", mark_examples)
-    app.connect("env-get-outdated", lambda *_: [PAGE])  # Sphinx does not know which source files the calls come from
+    app.connect("env-get-outdated", generated_pages)
