@@ -181,6 +181,53 @@ def test_ctrl_c_ends_a_run_whose_queries_keep_failing():
     assert (seen, client.resting) == ([1], {})
 
 
+def test_on_stop_may_wait_for_a_query_after_ctrl_c():
+    client = Client(id)
+    failures = [TOO_SLOW]
+    sent = []
+
+    def fail_first(*_, **__):
+        if failures:
+            raise failures.pop()
+        return Body(columns=[], rows=[])
+
+    class Closer(Strategy):
+        def on_tick(self, tick):
+            signal.raise_signal(signal.SIGINT)
+
+        def on_stop(self):
+            client.klines = fail_first
+            self.history(NAME, 1)
+            self.submit(NAME, "SELL", "CLOSE", 2, 5)
+
+    def submit(new):
+        sent.append(new.direction)
+        return Client.submit(client, new)
+
+    client.submit = submit
+    run(Closer, client)
+    assert sent == ["SELL"]
+
+
+def test_a_busted_last_bar_does_not_turn_the_history_into_new_bars():
+    seen = []
+
+    class Busted(Closed):
+        def klines(self, *arguments, **named):
+            answer = super().klines(*arguments, **named)
+            for row in answer.rows:
+                if row[0] == at("11 11:29"):
+                    row[COLUMNS.index("volume")] = 0
+            return answer
+
+    class Recorder(Strategy):
+        def on_bar(self, bar):
+            seen.append(bar.start_ns)
+
+    run(Recorder, Busted({"1m": ["01 09:00", "04 09:00", "11 11:28", "11 11:29"]}, ["11 11:29"]))
+    assert seen == []
+
+
 def test_a_wrong_address_ends_the_run():
     client = Client()
     client.accounts = Mock(side_effect=[errors.Unavailable("connection refused")])

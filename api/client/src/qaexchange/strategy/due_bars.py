@@ -14,7 +14,7 @@ from qaexchange import errors, models
 from qaexchange.rest import SyncClient
 from qaexchange.strategy.host import NEVER, Watch
 from qaexchange.strategy.products import evening_ns
-from qaexchange.strategy.records import PERIODS, SECOND_NS, Bar
+from qaexchange.strategy.records import HISTORY_MAX, PERIODS, SECOND_NS, Bar
 from qaexchange.strategy.trader import Trader, checked_period
 
 DAY_NS: Final = PERIODS["1d"] * SECOND_NS
@@ -95,6 +95,8 @@ class DueBars:
         """Return a contract's newest finished bar and its end. Its trades have followed all older bars."""
         host = self._trader.host
         bars = host.bars(name, checked_period(period), 1)
+        if not bars:  # a bar whose trades were all busted is left out
+            bars = host.bars(name, period, HISTORY_MAX)
         if not bars:
             return None, 0
         bar = bars[-1]

@@ -175,6 +175,7 @@ class Live:
         self._requests: deque[Request] = deque()
         self._own: set[Order] = set()  # the live orders of this run
         self._stopping = False
+        self._has_ended = False  # `on_stop` is due or running, and may wait for its queries
         self._now_ns = 0
         self._fills_index = -1  # fills up to this log index were delivered, or precede this run
         self._seen = defaultdict[str, tuple[int, int]](lambda: (-1, 0))  # the log index and time of the newest tick
@@ -188,6 +189,7 @@ class Live:
                 self._begin()
                 with suppress(_Interrupted):
                     self._step(step) if step else self._listen()
+                self._has_ended = True
                 self._refresh()
                 trader.strategy.on_stop()
                 self._execute()
@@ -360,7 +362,7 @@ class Live:
 
         def meanwhile() -> None:
             now = time.monotonic()
-            if self._stopping and now >= began_at + EXIT_WAIT_S:
+            if self._stopping and not self._has_ended and now >= began_at + EXIT_WAIT_S:
                 _log_wait("stopping without the answer to a query, so the strategy may have missed bars")
                 raise _Interrupted
             if guard and self._guards_stops and not self._stopping and now >= self._advanced_at + STOPS_WAIT_S:
