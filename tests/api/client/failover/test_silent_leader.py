@@ -1,5 +1,6 @@
 """Every client leaves a paused leader, and stays with a slow one. Their timeouts are too long to play a part."""
 
+import asyncio
 import os
 import re
 from contextlib import AsyncExitStack, suppress
@@ -12,7 +13,7 @@ from api.http.leader_proxy import connect, tunnel
 from api.ws.document import PATH as PROTOCOL
 from node.local.leader_proxy import LocalLeaderProxy
 from node.security import client_tls
-from qaexchange import OrderEvent, SocketSettings, SyncClient, TrioClient, attempts
+from qaexchange import AsyncClient, OrderEvent, SocketSettings, SyncClient, TrioClient, attempts
 from qaexchange.failover import inquiry
 from tests.api.client.real import all_orders, order, running, trader, until
 from tests.raft_timings import RELAXED_TIMINGS
@@ -69,10 +70,22 @@ async def test_clients_leave_a_paused_leader(tmp_path, nursery, monkeypatch, way
             async with connecting.open_socket(PATIENT_SOCKET) as socket:
                 await socket.submit(request)
 
+        def under_asyncio(call, *arguments):
+            async def main():
+                return await call(*arguments)
+
+            return in_thread(lambda: asyncio.run(main()))
+
+        awaiting = AsyncClient(urls, ssl_context=trust, **PATIENT)
+        awaiting.use_token(owner.token)
+        stack.push_async_callback(under_asyncio, awaiting.aclose)
+        awaiting_socket = await under_asyncio(awaiting.open_socket, PATIENT_SOCKET)
+
         cluster.nodes.pause(cluster.leader)
         backend = cluster.url(cluster.followers[0])
         senders = [owner.submit, owner.submit, new.submit, sender.submit, connect_and_submit]
         senders += [partial(in_thread, client.submit) for client in (blocking, new_blocking)]
+        senders += [partial(under_asyncio, client.submit) for client in (awaiting, awaiting_socket)]
         async with trio.open_nursery() as orders:
             for lots, submit in enumerate(senders, 1):
                 orders.start_soon(submit, order(account, lots=lots))
@@ -81,6 +94,12 @@ async def test_clients_leave_a_paused_leader(tmp_path, nursery, monkeypatch, way
             event = await anext(listener.events)
             if isinstance(event, OrderEvent):
                 heard.append(event.volume)
+        awaited = []
+        while len(awaited) < len(senders):
+            event = await under_asyncio(anext, awaiting_socket.events)
+            if isinstance(event, OrderEvent):
+                awaited.append(event.volume)
+        assert awaited == heard
         placed = [placed.volume for placed in await all_orders(owner, account)]
         assert sorted(heard) == sorted(placed) == list(range(1, len(senders) + 1))
         cluster.nodes.kill(cluster.leader)
