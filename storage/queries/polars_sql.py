@@ -54,6 +54,7 @@ _REMEDIES: Final = {  # by a part of the error of polars
     "duplicate output name": "name each column with AS",
     "datatypes of join keys": "cast both keys to one type",
     "expression Tuple": "compare the columns one by one, joined by AND",
+    "EXISTS subquery is not": "join the two tables on their equal columns, and put the other conditions in WHERE",
     "negative decimals": "write ROUND(x / 10) * 10",
     "cannot compare string with numeric": "write numbers without quotes, and text in single quotes",
     "appropriate format to parse": "write a day like '2026-12-21' or a time like '2026-12-21 09:30:00'",

@@ -47,6 +47,8 @@ _A_TIME: Final = "write a day like '2026-12-21' or a time like '2026-12-21 09:30
 
 def coerce(node: exp.Expr, names: NameResolver) -> exp.Expr:
     """Convert the operands of `node`, which have their types. Return the node or its replacement. Raises BadSql."""
+    if isinstance(node, exp.EQ | exp.NEQ | exp.In):
+        node = _match_both_spellings(node, names)
     if isinstance(node, _COMPARISONS):
         _compare(list(node.iter_expressions()), names)
         return _column_first(node)
@@ -98,6 +100,23 @@ def _is_string(node: exp.Expr) -> bool:
     return _is_string(node.this) if isinstance(node, exp.Paren) else node.is_string
 
 
+def _match_both_spellings(node: exp.Expr, names: NameResolver) -> exp.Expr:
+    """Compare a computed column named `instrument_id` with each name and its full id, because it may hold either."""
+    column, *strings = sorted(node.iter_expressions(), key=_is_string)
+    is_named = isinstance(column, exp.Column) and column.name == "instrument_id"
+    if not is_named or type_of(column).column or not all(map(_is_string, strings)):
+        return node
+    written = [string.unnest().name for string in strings]
+    full_ids = [names.read(column.name, name) for name in written]
+    if full_ids == written or (isinstance(node, exp.In) and column is not node.this):
+        return node
+    literals = [typed(exp.Literal.string(name)) for name in written + full_ids]
+    match = typed(exp.In(this=column.copy(), expressions=literals))
+    if isinstance(node, exp.NEQ):
+        match = typed(exp.Not(this=match))
+    return node.replace(exp.Paren(this=match))
+
+
 def _compare(operands: Sequence[exp.Expr], names: NameResolver) -> None:
     """Convert values that are compared with each other."""
     values = [operand for operand in operands if not _is_string(operand)]
@@ -120,11 +139,11 @@ def _compare(operands: Sequence[exp.Expr], names: NameResolver) -> None:
 
 
 def _formats_of(value: exp.Expr) -> Type:
-    """Return the type of a compared value. A computed column that is named like a stored one takes its formats."""
+    """Return the type of a compared value. A computed number that is named like a stored one takes its formats."""
     known = type_of(value)
     if known.column or known.is_stored_moment or not isinstance(value, exp.Column):
         return known
-    if known.base in NUMBERS or value.name == "instrument_id":
+    if known.base in NUMBERS:
         return known._replace(column=value.name)
     return known
 

@@ -127,6 +127,7 @@ def test_constants_take_the_stored_form_by_which_files_are_skipped(written, stor
         ("turnover / 0", "NULLIF"),
         ("price[1]", "ask_prices[1]"),
         ("NOW()", "MAX(timestamp)"),
+        ("EXISTS (SELECT 1 FROM fills WHERE fills.price > trades.price + 4)", "join the two tables"),
         ("CAST(trading_day AS DATE) + 99999999", "years 1 to 9999"),
         ("timestamp + INTERVAL '9000 years'", "years 1 to 9999"),
         ("volume" + " ^ seq" * 40, "WITH subquery"),
@@ -135,6 +136,18 @@ def test_constants_take_the_stored_form_by_which_files_are_skipped(written, stor
 def test_an_error_says_what_to_write(databases, expression, remedy):
     with pytest.raises(BadQuery, match=re.escape(remedy)):
         databases.ours(f"SELECT {expression} FROM trades")
+
+
+@pytest.mark.parametrize("column", ["SUBSTRING(instrument_id, 6)", "'SHFE.' || SUBSTRING(instrument_id, 6)"])
+@pytest.mark.parametrize(
+    ("condition", "operator"),
+    [("= 'cu2701'", "="), ("<> 'cu2701'", "<>"), ("IN ('cu2701', 'x')", "="), ("NOT IN ('cu2701')", "<>")],
+)
+def test_a_computed_instrument_id_may_hold_short_names_or_ids(databases, column, condition, operator):
+    computed = f"SELECT {column} AS instrument_id FROM trades"
+    count = databases.ours(f"SELECT COUNT(*) FROM ({computed}) t WHERE instrument_id {condition}").item()
+    stored = databases.ours(f"SELECT COUNT(*) FROM trades WHERE instrument_id {operator} 'SHFE.cu2701'").item()
+    assert count == stored > 0
 
 
 @pytest.mark.parametrize("form", ["rows", "json", "csv", "parquet"])
