@@ -65,9 +65,16 @@ def test_a_revoked_session_returns_to_the_login_page(open_page: OpenPage, market
     _, trader, _ = market.trader()
     page = open_page("market", trader)
     expect(page.locator("#link")).to_have_text("connected")
+    page.route(lambda url: url.endswith("/"), lambda route: route.abort())  # the login page's first request
     call(trader, "POST", "/api/auth/logout")
     expect(page.get_by_role("alert")).to_contain_text("Your session has expired")
     expect(page.get_by_label("Username")).to_be_visible()
+
+    page.clock.set_system_time(time.time() + 60)  # that request is retried for ten seconds
+    expect(page.locator(".login")).to_contain_text("No node is reachable")
+    page.unroute_all()
+    expect(page.get_by_role("button", name="Try it now")).to_be_visible()
+    expect(page.locator(".login")).not_to_contain_text("No node is reachable")
 
 
 def test_clock_skew_shows_a_warning(open_page: OpenPage, market: Market) -> None:

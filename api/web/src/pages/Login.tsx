@@ -1,6 +1,7 @@
 /** Login, registration and password reset. On a demo, one button creates a user with a funded account. */
-import { useEffect, useState } from 'preact/hooks'
+import { useState } from 'preact/hooks'
 import type { About, Contest, LoginAnswer } from '../core/api'
+import { useQuery } from '../core/queries'
 import { go, route } from '../core/route'
 import { call, sessionExpired, newId, ApiError, setToken, demoUser } from '../core/session'
 import { t } from '../core/words'
@@ -88,7 +89,7 @@ function PasswordReset() {
 }
 
 export default function Login({ path, embedded }: { path: string[]; embedded?: boolean }) {
-  const [about, setAbout] = useState<About>()
+  const { data: about, error: aboutError } = useQuery<About>('/')
   const [state, set] = useState({ busy: false, message: '' })
   const [needsCode, ask] = useState(false) // a two-factor code is required
   const fresh = path[0] === 'register'
@@ -101,9 +102,7 @@ export default function Login({ path, embedded }: { path: string[]; embedded?: b
       return t('codeNeeded')
     }
   }
-  useEffect(() => {
-    call<About>('GET', '/').then(setAbout, (error: Error) => set({ busy: false, message: error.message }))
-  }, [])
+  const message = state.message || aboutError
   const known = demoUser()
   if (path[0] === 'forgot' || path[0] === 'reset') return <PasswordReset />
   const resume = ({ username, password }: { username: string; password: string }) => {
@@ -133,8 +132,8 @@ export default function Login({ path, embedded }: { path: string[]; embedded?: b
           <p class="dim">{t('aboutDemo')}</p>
         </section>
       )}
-      <output role={state.message ? 'alert' : 'status'} class="wrong">
-        {state.message}
+      <output role={message ? 'alert' : 'status'} class="wrong">
+        {message}
       </output>
       <Form
         key={fresh ? 'register' : 'login'}
