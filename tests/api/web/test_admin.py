@@ -153,9 +153,21 @@ def starting_node(name: str, url: str) -> Iterator[None]:
         thread.join()
 
 
+SLOW_BROWSER = """
+    window.quickFetch = fetch.bind(window)
+    window.fetch = (...request) => new Promise((done) => setTimeout(done, 1200)).then(() => quickFetch(...request))
+    new MutationObserver(() => {
+        window.sawUnreachable ||= document.body?.textContent.includes('No node is reachable')
+    }).observe(document, { subtree: true, childList: true, characterData: true })
+"""
+
+
 def test_the_cluster_page_graphs_a_failover_and_gives_it_one_duration(open_page: OpenPage, market: Market) -> None:
     _, trader, account = market.trader()
-    page = open_page("cluster")
+    page = open_page("cluster", before=lambda page: page.add_init_script(SLOW_BROWSER))
+    expect(page.locator(".quorum")).to_contain_text("is leader")
+    assert not page.evaluate("window.sawUnreachable")
+    page.evaluate("window.fetch = window.quickFetch")
     rate, _, latency = (page.locator(".spark").nth(at) for at in range(3))
     expect(rate).to_contain_text("peak 0.0")
     order(trader, account, "BUY", 1, 69_000)

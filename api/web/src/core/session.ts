@@ -276,12 +276,12 @@ export function updateMembers({ members: listed, forwards }: Cluster): void {
 export async function fetchFromNode<T>(
   url: string,
   path: string,
-  timeout_ms: number,
+  signal: AbortSignal,
 ): Promise<{ data?: T | undefined; error?: ErrorBody | undefined }> {
   try {
     const name = proxied ? names.get(url) : undefined
     const target = name ? `${BASE}${path}${path.includes('?') ? '&' : '?'}node=${encodeURIComponent(name)}` : url + path
-    const { data, error } = (await (await fetch(target, { signal: AbortSignal.timeout(timeout_ms) })).json()) as {
+    const { data, error } = (await (await fetch(target, { signal })).json()) as {
       data: T | null
       error: ErrorBody | null
     }
@@ -293,7 +293,7 @@ export async function fetchFromNode<T>(
 
 /** Fetch the cluster status from one node. Return undefined if it does not respond. */
 export const fetchStatus = async (url: string, timeout_ms = 1_000): Promise<Cluster | undefined> =>
-  (await fetchFromNode<Cluster>(url, '/api/cluster', timeout_ms)).data
+  (await fetchFromNode<Cluster>(url, '/api/cluster', AbortSignal.timeout(timeout_ms))).data
 
 /** Discover the members and the leader from the node that served the page. */
 export async function discover(): Promise<void> {

@@ -2,27 +2,15 @@
 import { useEffect, useState } from 'preact/hooks'
 import type { Cluster as Status, Election } from '../core/api'
 import { formatTime, ms, integer } from '../core/format'
-import { updateMembers, fetchFromNode, members } from '../core/session'
+import { updateMembers, members } from '../core/session'
 import { quorum, t, type Word } from '../core/words'
 import { ClusterGraphs } from '../parts/ClusterGraphs'
 import { HistoryState } from '../parts/HistoryState'
 import { Page, Pairs, Panel } from '../parts/Layout'
 import { List } from '../parts/List'
-import { hashAt, lasted, leaderOf, namedLeader, Timeline, TIMEOUT_MS, type Poll } from '../parts/timeline'
+import { hashAt, lasted, leaderOf, namedLeader, pollAll, Timeline, type Poll } from '../parts/timeline'
 
 const EVERY_MS = 500
-
-async function poll(url: string): Promise<Poll> {
-  const from = performance.now()
-  const { data, error } = await fetchFromNode<Status>(url, '/api/cluster', TIMEOUT_MS)
-  return {
-    url,
-    status: data,
-    starting: /is starting/.test(error?.message ?? ''),
-    took_ms: performance.now() - from,
-    at: Date.now(),
-  }
-}
 
 export default function Cluster() {
   const [timeline] = useState(() => new Timeline())
@@ -32,7 +20,7 @@ export default function Cluster() {
     void (async () => {
       while (open) {
         const begun = Date.now()
-        const all = await Promise.all(members.value.map(poll))
+        const all = await pollAll(members.value)
         const first = all.find((one) => one.status)?.status
         if (first) updateMembers(first)
         timeline.record(all)
@@ -53,14 +41,14 @@ export default function Cluster() {
   return (
     <Page title="cluster" about={reference?.cluster_id}>
       <p
-        class={`quorum ${silent ? 'high' : !(leader?.can_commit || leader?.sheds) ? 'wrong' : (leader.in_sync ?? leader.reachable) > leader.quorum ? 'good' : 'high'}`}
+        class={`quorum ${silent || !seen.length ? 'high' : !(leader?.can_commit || leader?.sheds) ? 'wrong' : (leader.in_sync ?? leader.reachable) > leader.quorum ? 'good' : 'high'}`}
         role="status"
       >
         {silent
           ? t('leaderSilent', silent)
           : reference
             ? `${leader ? `${leader.node} ${t('isLeader')}. ` : `${t('noLeader')}. `}${quorum(reference.quorum, reference.reachable, reference.in_sync)}`
-            : t('noneReachable')}
+            : t(seen.length ? 'noneReachable' : 'loading')}
       </p>
       <div class="members">
         {seen.map((one) => (

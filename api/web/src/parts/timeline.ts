@@ -4,7 +4,8 @@ import { fetchFromNode } from '../core/session'
 import { t } from '../core/words'
 import { Samples, type Outage } from './ClusterGraphs'
 
-export const TIMEOUT_MS = 900
+const TIMEOUT_MS = 5_000
+const LAG_MS = 900 // how much later than the first node the others may respond
 const EVENTS_KEPT = 100
 
 export interface Poll {
@@ -19,6 +20,23 @@ interface Event {
   text: () => string
   kind: 'leader' | 'none' | 'dead' | 'back'
   term?: number
+}
+
+/** Poll all nodes. Each is measured against the first that responds, because a slow browser delays them all. */
+export async function pollAll(urls: string[]): Promise<Poll[]> {
+  const from = performance.now()
+  const round = new AbortController()
+  const giveUp = () => round.abort()
+  const timers = [setTimeout(giveUp, TIMEOUT_MS)]
+  const poll = async (url: string): Promise<Poll> => {
+    const { data, error } = await fetchFromNode<Status>(url, '/api/cluster', round.signal)
+    const took_ms = performance.now() - from
+    if (data) timers.push(setTimeout(giveUp, took_ms + LAG_MS))
+    return { url, status: data, starting: /is starting/.test(error?.message ?? ''), took_ms, at: Date.now() }
+  }
+  const polls = await Promise.all(urls.map(poll))
+  timers.forEach(clearTimeout)
+  return polls
 }
 
 export const leaderOf = (alive: Status[]) =>
@@ -89,7 +107,8 @@ export class Timeline {
   async fetchElections(seen: Poll[]): Promise<void> {
     const source = seen.find((one) => one.status && (!this.leader || one.status === this.leader))
     if (!source || (this.leader ? this.elections.has(this.leader.term) : this.elections.size)) return
-    const { data } = await fetchFromNode<{ elections: Election[] }>(source.url, '/api/cluster/elections', TIMEOUT_MS)
+    const timeout = AbortSignal.timeout(Math.ceil(2 * source.took_ms) + LAG_MS)
+    const { data } = await fetchFromNode<{ elections: Election[] }>(source.url, '/api/cluster/elections', timeout)
     for (const one of data?.elections.reverse() ?? [])
       if (one.leader && !this.elections.has(one.term)) this.elections.set(one.term, one)
   }

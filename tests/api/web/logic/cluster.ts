@@ -1,7 +1,8 @@
 import './browser'
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { Timeline } from '../../../../api/web/src/parts/timeline'
+import { setTimeout } from 'node:timers/promises'
+import { pollAll, Timeline } from '../../../../api/web/src/parts/timeline'
 
 /** Record rounds of polls of n1, n2 and n3. Each response is a term and the leader that the node names. */
 function after(...rounds: ([number, string | null] | undefined)[][]) {
@@ -58,4 +59,18 @@ test('a failover is reported once, even if the old leader still claims to lead',
 
 test('a leader that reports another role has stepped down', () => {
   assert.deepEqual(after([N3, N3, N3], [NONE, NONE, NONE], [NONE, NONE, NONE]).events, ['n3 is no longer leader'])
+})
+
+test('a slow browser waits for all nodes but the one that hangs', async (context) => {
+  const delays: Record<string, number> = { n1: 1_000, n2: 1_100, n3: 60_000 }
+  context.mock.method(globalThis, 'fetch', async (url: string, { signal }: RequestInit) => {
+    const node = url.slice(0, 2)
+    await setTimeout(delays[node], undefined, { signal: signal! })
+    return Response.json({ data: { node } })
+  })
+  const polls = await pollAll(['n1', 'n2', 'n3'])
+  assert.deepEqual(
+    polls.map((poll) => poll.status?.node),
+    ['n1', 'n2', undefined],
+  )
 })
