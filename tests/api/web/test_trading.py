@@ -36,6 +36,9 @@ def test_a_demo_user_gets_an_account_and_trades(open_page: OpenPage, market: Mar
         page.keyboard.type(code)  # `s` sells and `2` sets the lots, but only with one-key orders on
         page.keyboard.press("Enter")
         expect(page.locator(".top h1")).to_contain_text(code)
+        expect(page.locator(".ticket")).to_be_focused()
+    page.keyboard.type("/cu2701\n")  # the contract that is already shown
+    expect(page.locator(".ticket")).to_be_focused()
     expect(page.locator("#volume")).to_have_value("1")
     page.locator(".level.ask", has_text="70000").click()
     expect(page.get_by_label("Price", exact=True)).to_have_value("70000")

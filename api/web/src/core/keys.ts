@@ -51,6 +51,8 @@ export const customKeys = signal<Partial<Record<Action, string>>>(JSON.parse(loc
 export const oneKeyOrders = signal(sessionStorage.getItem('one-key-orders') === 'yes')
 /** Whether the one-click ladder replaces the order book. It goes off with one-key orders. */
 export const clickLadder = signal(false)
+/** The contract that the search has just opened. Its ticket takes the focus, and clears this. */
+export const searchedContract = signal<string | undefined>(undefined)
 effect(() => {
   if (!token.value) oneKeyOrders.value = false
   if (!oneKeyOrders.value) clickLadder.value = false

@@ -1,6 +1,7 @@
 /** Instrument search by code or name. */
 import type { RefObject } from 'preact'
 import { useId, useState } from 'preact/hooks'
+import { searchedContract } from '../core/keys'
 import { instrumentName, matching } from '../core/products'
 import { instruments, mainContracts } from '../core/state'
 import { normalize } from '../core/tables'
@@ -20,6 +21,7 @@ export function Search({ box }: { box: RefObject<HTMLInputElement | null> }) {
     if (!id) return
     type('')
     box.current?.blur()
+    searchedContract.value = id
     openInstrument(id)
   }
   const press = (event: KeyboardEvent) => {

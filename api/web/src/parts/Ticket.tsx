@@ -1,7 +1,7 @@
 /** Order ticket. Each button lists the orders that it sends, and a dry run shows their margin and fees. */
-import { useEffect, useRef, useState } from 'preact/hooks'
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import type { DryRun, Instrument } from '../core/api'
-import { keyLabel, keyOf, oneKeyOrders } from '../core/keys'
+import { keyLabel, keyOf, oneKeyOrders, searchedContract } from '../core/keys'
 import { money, price as formatPrice } from '../core/format'
 import { lastResult } from '../core/results'
 import { ApiError, call } from '../core/session'
@@ -110,6 +110,13 @@ export function Ticket({ instrument }: { instrument: Instrument }) {
   const [side, setSide] = useState<Direction>('BUY') // the button whose cost is shown
   const closesLong = offset.value !== 'OPEN' && opposedLots(instrument, 'SELL') > 0
   useEffect(() => setSide(closesLong ? 'SELL' : 'BUY'), [closesLong])
+  const form = useRef<HTMLFormElement>(null)
+  useLayoutEffect(() => {
+    if (searchedContract.value !== instrument.instrument_id) return
+    searchedContract.value = undefined
+    // The form takes the focus: a field would take the shortcuts' keys, and a button would trade on a second Enter.
+    if (document.activeElement === document.body) form.current!.focus({ preventScroll: true })
+  }, [searchedContract.value])
   const previews = { BUY: usePreview(instrument, 'BUY'), SELL: usePreview(instrument, 'SELL') }
   const { cost, planned } = previews[side]
   const step = instrument.price_tick
@@ -179,7 +186,7 @@ export function Ticket({ instrument }: { instrument: Instrument }) {
     </>
   )
   return (
-    <form class="ticket" aria-label={t('ticket')} onSubmit={(e) => e.preventDefault()}>
+    <form ref={form} class="ticket" tabIndex={-1} aria-label={t('ticket')} onSubmit={(e) => e.preventDefault()}>
       <OneKeySwitch />
       <div class="choice" role="group" aria-label={t('offset')}>
         {OFFSETS.map((one) => (
