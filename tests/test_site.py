@@ -61,6 +61,7 @@ def test_the_manual_builds_with_the_python_reference_and_loads_nothing_from_othe
     pages = {module: (tmp_path / f"docs/python/{module}.html").read_text("utf-8") for module in public_modules()}
     assert [module for module, page in pages.items() if f'id="module-{module}"' not in page] == []
     assert 'id="qaexchange.AsyncClient"' in pages["qaexchange"]
+    assert "on_all_bars" in pages["qaexchange.strategy"]
     assert "days_per_year" in pages["qaexchange.backtest"]
     assert "night_date" in pages["qaexchange.backtest"]  # a field of ReadOptions
     described = set(re.findall(r'id="([\w.]+)"', "".join(pages.values())))

@@ -69,7 +69,7 @@ def describe(name: str, kind: type) -> str:
 
 
 def members(module: ModuleType, names: Iterable[str], described: set[type]) -> Iterator[str]:
-    """Describe a module's functions, classes and type aliases. A class that another page describes is only linked."""
+    """Describe a module's functions, classes and type aliases. Link to most classes that another page describes."""
     yield f".. py:module:: {module.__name__}"
     links = []
     for name in names:
@@ -81,7 +81,7 @@ def members(module: ModuleType, names: Iterable[str], described: set[type]) -> I
         elif value not in described:
             described.add(value)
             yield describe(name, value)
-        elif issubclass(value, Exception):  # short enough to repeat
+        elif value.__module__.startswith(module.__name__) and not is_record(value):  # readers look for it here too
             yield f"{describe(name, value)}\n   :no-index:"
         else:
             links.append(f":py:class:`~{value.__module__}.{value.__name__}`")
