@@ -60,6 +60,8 @@ def test_a_visitor_sees_live_prices_and_charts_and_then_logs_in(open_page: OpenP
     check(page, "visitor", "html")
     page.set_viewport_size({"width": 390, "height": 800})
     page.get_by_role("button", name="5m", exact=True).click()  # the toolbar must stay visible on a phone
+    expect(page.locator(".chart canvas").first).to_be_attached()
+    check(page, "chart", ".chart")
     assert page.evaluate("document.documentElement.scrollWidth") <= 390
 
     page.get_by_role("button", name="Watchlist SHFE.cu2701").click()

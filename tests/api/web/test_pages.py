@@ -21,6 +21,8 @@ RULES = [
     "select-name",
     "aria-required-attr",
     "duplicate-id-aria",
+    "link-in-text-block",
+    "tabindex",
 ]
 TRADER_PAGES = {
     "market": COPPER, "orders": "70000", "trades": "Buy to open", "positions": "long", "account": "Bank transfer",

@@ -134,6 +134,7 @@ export function Chart(props: Props) {
       thousandsSeparator: { sign: '' }, // as in the order book
       formatter: { formatBigNumber: (value) => integer(Number(value)) },
     })!)
+    chart.getDom()!.tabIndex = -1 // the library's value of 1 would put it first in the tab order
     chart.setStyles(withPageFont(chart.getStyles()))
     const feed = barFeed(terms, period)
     setState('loading')
