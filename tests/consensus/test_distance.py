@@ -15,9 +15,8 @@ from consensus.errors import NoQuorum, NotLeader, OutcomeUnknown, TransferRefuse
 from consensus.network import protocols
 from consensus.ports import Member
 
-pytestmark = pytest.mark.integration
 
-
+@pytest.mark.integration
 @pytest.mark.parametrize(("nodes", "seeds"), [(3, range(12)), (5, range(3))])
 def test_commits_resume_whenever_they_should(nodes, seeds):
     with virtual_time():

@@ -9,8 +9,6 @@ import pytest
 from qaexchange import Strategy
 from qaexchange.backtest import Data, ReadOptions, backtest
 
-pytestmark = pytest.mark.integration
-
 CALM = (3700, 3710, 3690, 3700)
 
 

@@ -9,8 +9,6 @@ from qaexchange import Strategy
 from qaexchange.backtest import Data, backtest, sweep
 from tests.node.backtest.test_bar_fills import CALM, frame, minutes, run
 
-pytestmark = pytest.mark.integration
-
 START = datetime(2024, 5, 8)
 DAYS = (8, 9, 10, 13, 14, 15, 16, 17)
 

@@ -15,8 +15,6 @@ from qaexchange.backtest import Data, ReadOptions, backtest, sweep
 from tests.node.backtest.test_bar_fills import frame, minutes, run
 from tests.node.backtest.test_rolls import START, buy, daily, months, tick_file, trades
 
-pytestmark = pytest.mark.integration
-
 PRICES = {"2409": 3500, "2410": 3850, "2501": 3700}
 
 

@@ -10,8 +10,6 @@ import pytest
 from qaexchange import Strategy
 from qaexchange.backtest import Data, ReadOptions, backtest
 
-pytestmark = pytest.mark.integration
-
 DAYS = [day for n in range(42) if (day := datetime(2024, 5, 6) + timedelta(n)).weekday() < 5]
 MONTHS = ("2409", "2410", "2411", "2412", "2501")
 MULTIPLIERS = {"rb": 10, "jd": 10}  # rb opens in the evening, and jd in the morning
@@ -113,6 +111,7 @@ def play(seed, frames, products, *, intraday):
     return sorted(log), result
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", range(4))
 def test_a_series_gives_the_positions_and_profits_of_its_months(seed):
     rng = random.Random(seed)
@@ -129,7 +128,7 @@ def test_a_series_gives_the_positions_and_profits_of_its_months(seed):
 
 
 @pytest.mark.parametrize("layout", [series_of, only_mains])
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", [0, 1, 2, *(pytest.param(n, marks=pytest.mark.integration) for n in range(3, 8))])
 def test_a_series_that_returns_to_a_month_earns_the_moves_within_its_days(seed, layout):
     rng = random.Random(seed)
     months = all_months(rng, "rb", sequence(rng, returns=True), intraday=False)

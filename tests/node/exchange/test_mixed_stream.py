@@ -90,6 +90,7 @@ def test_the_stream_finds_the_endless_liquidation_of_level_7() -> None:
         stream.run(100)
 
 
+@pytest.mark.integration
 @pytest.mark.interpreted
 def test_the_stream_sorts_price_levels_with_several_orders(monkeypatch: pytest.MonkeyPatch) -> None:
     counts, sort = [], book.Level.sort

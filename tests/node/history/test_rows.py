@@ -65,7 +65,7 @@ def recorded(log: Entries) -> Recording:
     return recording
 
 
-@pytest.fixture(scope="module", params=[1, 2, 3])
+@pytest.fixture(scope="module", params=[1, *(pytest.param(seed, marks=pytest.mark.integration) for seed in (2, 3))])
 def log(request: pytest.FixtureRequest) -> Entries:
     stream = Stream(request.param, wild=0.05, after=None)
     stream.run(2_000)

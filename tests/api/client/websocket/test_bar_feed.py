@@ -62,6 +62,7 @@ class Market:
         self.advance(self.feed.take)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("failure_rate", [0, 0.2, 0.9])
 async def test_random_reconnects(autojump_clock, monkeypatch, failure_rate):
     monkeypatch.setattr(bar_feed, "PAGE_ROWS", 6)

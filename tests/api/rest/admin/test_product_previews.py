@@ -65,7 +65,7 @@ async def warning(office, path=CU, **terms):
     return changed.get("warning", "")
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.integration) for seed in (1, 2))])
 async def test_the_preview_shows_exactly_what_a_random_change_does(node, office, seed):
     rng = random.Random(seed)
     await node.apply(copper(LATER, pre_settlement_ticks=7_130), copper(LAST))

@@ -122,7 +122,7 @@ def result_of_ada(seed: int, others_seed: int | None, level: int = NEWEST.level)
     return [*happened, cup.scores()[0]]
 
 
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.integration) for seed in range(2, 12))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.integration) for seed in range(1, 12))])
 def test_other_users_orders_change_nothing_for_an_entrant(seed: int) -> None:
     alone = result_of_ada(seed, None)
     assert alone[-1].trades > 5
