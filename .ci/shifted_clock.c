@@ -1,0 +1,83 @@
+/* The LD_PRELOAD library of `.ci/at`. It adds OFFSET_S to the wall clock, and to the modification time of each file
+ * that was written since the real time START_S. Monotonic clocks are unaffected.
+ *
+ * libfaketime 0.9.10 is unsuitable, because it breaks `time.sleep` in Python 3.11. */
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <semaphore.h>
+#include <sys/stat.h>
+#include <sys/time.h>
+#include <time.h>
+
+/* Declare `real`, the C library's own version of a function. */
+#define FIND_REAL(name)            \
+    static __typeof__(name) *real; \
+    if (!real)                     \
+        real = dlsym(RTLD_NEXT, #name)
+
+int clock_gettime(clockid_t clock, struct timespec *now)
+{
+    FIND_REAL(clock_gettime);
+    int failed = real(clock, now);
+    if (!failed && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE))
+        now->tv_sec += OFFSET_S;
+    return failed;
+}
+
+int gettimeofday(struct timeval *restrict now, void *restrict zone)
+{
+    FIND_REAL(gettimeofday);
+    int failed = real(now, zone);
+    if (!failed)
+        now->tv_sec += OFFSET_S;
+    return failed;
+}
+
+time_t time(time_t *result)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    if (result)
+        *result = now.tv_sec;
+    return now.tv_sec;
+}
+
+/* The locks of `multiprocessing` wait until a time of the wall clock. */
+int sem_timedwait(sem_t *restrict semaphore, const struct timespec *restrict deadline)
+{
+    FIND_REAL(sem_timedwait);
+    struct timespec real_deadline = {deadline->tv_sec - OFFSET_S, deadline->tv_nsec};
+    return real(semaphore, &real_deadline);
+}
+
+/* Older files keep their time, so Python's cached bytecode stays valid. So do files whose time a program has set. */
+static int shift_file_time(int failed, struct stat64 *status)
+{
+    if (!failed && status->st_mtime >= START_S && status->st_mtime <= time(NULL) - OFFSET_S)
+        status->st_mtime += OFFSET_S;
+    return failed;
+}
+
+int stat64(const char *restrict path, struct stat64 *restrict status)
+{
+    FIND_REAL(stat64);
+    return shift_file_time(real(path, status), status);
+}
+
+int lstat64(const char *restrict path, struct stat64 *restrict status)
+{
+    FIND_REAL(lstat64);
+    return shift_file_time(real(path, status), status);
+}
+
+int fstat64(int descriptor, struct stat64 *status)
+{
+    FIND_REAL(fstat64);
+    return shift_file_time(real(descriptor, status), status);
+}
+
+int fstatat64(int folder, const char *restrict path, struct stat64 *restrict status, int flags)
+{
+    FIND_REAL(fstatat64);
+    return shift_file_time(real(folder, path, status, flags), status);
+}
