@@ -11,7 +11,6 @@ EXEMPT = (
     "storage/queries/polars_sorting.py",  # here and in the next, `replace` is SQLGlot's
     "storage/queries/sql_",
     "api/client/",  # the client is installed without the server's packages
-    "api/ctp/",  # the API may not import `storage`
     "api/shm/",  # Linux only
 )
 

@@ -10,6 +10,7 @@ from api.ctp.errors import SetupError
 from api.ctp.interface import table
 from api.ctp.interface.abi import SIDES, Abi
 from api.ctp.interface.table import Entry, Facts
+from storage.system import rename
 
 HEADER_BYTES_MAX: Final = 1 << 24
 _CODES: Final = {"char": "c", "short": "h", "int": "i", "double": "d"}
@@ -28,7 +29,8 @@ def learn(directory: Path, version: str) -> Path:
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.with_suffix(".new").write_text(table.render({version: facts}))
-        return path.with_suffix(".new").replace(path)
+        rename(path.with_suffix(".new"), path)
+        return path
     except OSError as error:
         raise SetupError(f"{path} cannot be written: {error.strerror}") from None
 

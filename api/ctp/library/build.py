@@ -19,6 +19,7 @@ from typing import Final
 from api import private_cache
 from api.ctp.errors import SetupError
 from api.ctp.interface.abi import SIDES, abi_of
+from storage.system import rename
 
 SOURCES: Final = Path(__file__).parent
 MARK: Final = b"qaexchange-ctp-stamp:"  # every copy of our library contains it
@@ -116,6 +117,7 @@ def _compile(name: str, compiler: Sequence[str], sources: Sequence[str], options
             )
             if done.returncode:
                 raise SetupError(f"{' '.join(compiler)} cannot compile {sources[0]}: {done.stderr.strip()[-1000:]}")
-            return Path(scratch, name).replace(result)
+            rename(Path(scratch, name), result)
+            return result
     except (OSError, subprocess.TimeoutExpired) as error:
         raise SetupError(f"{sources[0]} cannot be compiled in {result.parent}: {error}") from None

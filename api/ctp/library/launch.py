@@ -14,6 +14,7 @@ from typing import Final
 from api.ctp.errors import SetupError
 from api.ctp.interface import table
 from api.ctp.library import build
+from storage.system import rename
 
 CHINESE: Final = "zh_CN.GB18030"  # vn.py and other wrappers abort without this locale
 LOCALEDEF_TIMEOUT_S: Final = 120
@@ -51,7 +52,7 @@ def libraries() -> Path:
             if not path.exists() or path.read_bytes() != stamped:
                 new = path.with_suffix(f".{os.getpid()}")
                 new.write_bytes(stamped)
-                new.replace(path)  # a running program keeps the old file
+                rename(new, path)  # a running program keeps the old file
     except OSError as error:
         raise SetupError(f"{directory} cannot be written: {error.strerror}") from None
     return directory
@@ -85,7 +86,7 @@ def _build_locale(localedef: str, target: Path) -> None:
         try:
             subprocess.run(command, capture_output=True, timeout=LOCALEDEF_TIMEOUT_S, check=False)  # noqa: S603
             if (scratch / "result" / "LC_CTYPE").exists():
-                (scratch / "result").rename(target)
+                rename(scratch / "result", target)
         except (OSError, subprocess.TimeoutExpired):
             pass  # another process has built it, or the program must do without
 

@@ -23,6 +23,7 @@ from typing import Final, NoReturn
 from api.ctp.errors import SetupError
 from api.ctp.library import build
 from api.ctp.library.binaries import Library, examine
+from storage.system import rename
 
 ORIGINAL: Final = ".original"
 PARTIAL: Final = ".qaexchange-partial"
@@ -81,7 +82,7 @@ def restore(places: Sequence[Path], report: Report) -> None:
                     lost.append(f"{path}: {original.name} is missing")
                     continue
             elif library.is_ours or not os.path.lexists(path):
-                original.replace(path)
+                rename(original, path)
                 report(f"Restored {path}")
                 continue
             else:  # a swap was interrupted, or the package has been installed again
@@ -161,7 +162,8 @@ def _clear_original(path: Path, report: Report) -> None:
         original.unlink()
     elif os.path.lexists(original):
         names = (original.with_name(f"{original.name}-{number}") for number in count(1))
-        aside = original.rename(next(name for name in names if not os.path.lexists(name)))
+        aside = next(name for name in names if not os.path.lexists(name))
+        rename(original, aside)
         report(f"{path} has changed since it was swapped. The earlier original is now {aside.name}.")
 
 
@@ -172,7 +174,7 @@ def _write(target: Path, data: bytes, like: Path) -> None:
         file.flush()
         os.fsync(file.fileno())
     (shutil.copymode if target == like else shutil.copystat)(like, partial)
-    partial.replace(target)
+    rename(partial, target)
     with suppress(OSError):  # Windows cannot open a folder, and some file systems cannot sync one
         folder = os.open(target.parent, os.O_RDONLY)
         try:
