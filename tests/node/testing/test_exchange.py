@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 import time
@@ -174,7 +175,7 @@ def test_a_reply_is_lost_once(shared):
 @integration
 def test_a_fix_program_trades_with_its_real_clock(shared):
     command = [sys.executable, EXAMPLES / "fix_order.py", "--instrument", "sc"]
-    assert "cancelled" in subprocess.check_output(command, env=shared.trader().env, text=True)
+    assert "cancelled" in subprocess.check_output(command, env=os.environ | shared.trader().env, text=True)
 
 
 @integration
