@@ -47,10 +47,15 @@ def own_logs(rules: Rules) -> list[Path]:
     return [path for path in LOGS if path.parent.name == rules.release and path.name.startswith("log-own-")]
 
 
-@pytest.fixture(
-    params=[pytest.param(path, marks=[] if path.name in DEFAULT_LOGS else [pytest.mark.integration]) for path in LOGS],
-    ids=name_of,
-)
+def marks_of(path: Path) -> list[pytest.MarkDecorator]:
+    if path.name in DEFAULT_LOGS:
+        return []
+    if path.parent.name == LAST.release:
+        return [pytest.mark.integration]
+    return [pytest.mark.integration, pytest.mark.uncounted]
+
+
+@pytest.fixture(params=[pytest.param(path, marks=marks_of(path)) for path in LOGS], ids=name_of)
 def recorded(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Recorded:
     for code, english in REWORDED.get(request.param.parent.name, {}).items():
         monkeypatch.setitem(SENTENCES, code, (english, SENTENCES[code][1]))
