@@ -209,6 +209,25 @@ def test_on_stop_may_wait_for_a_query_after_ctrl_c():
     assert sent == ["SELL"]
 
 
+def test_a_query_that_never_succeeds_in_on_stop_keeps_no_order_waiting(monkeypatch, capsys):
+    monkeypatch.setattr(live, "ON_STOP_WAIT_S", 0)
+    client = Client(id)
+    client.submit = Mock(wraps=client.submit)
+
+    class Closer(Strategy):
+        def on_tick(self, tick):
+            signal.raise_signal(signal.SIGINT)
+
+        def on_stop(self):
+            self.submit(NAME, "SELL", "CLOSE", 2, 5)
+            client.klines = Mock(side_effect=TOO_SLOW)
+            self.history(NAME, 1)
+
+    run(Closer, client)
+    assert (client.submit.call_count, client.resting) == (1, {})
+    assert "on_stop did not finish" in capsys.readouterr().out
+
+
 def test_a_busted_last_bar_does_not_turn_the_history_into_new_bars():
     seen = []
 

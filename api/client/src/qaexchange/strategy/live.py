@@ -55,6 +55,7 @@ HISTORY_TIMEOUT_S: Final = 120.0  # a busy node answers queries of the history l
 ROLL_CHECK_S: Final = 10.0  # an expired main contract sends no tick that would prompt a check
 STOPS_WAIT_S: Final = 1.0  # for a bar, whose callback may move them as in a backtest
 EXIT_WAIT_S: Final = 5.0  # for a query, after Ctrl-C
+ON_STOP_WAIT_S: Final = 30.0  # the same in `on_stop`, which may need the answer to close a position
 PLAYED_OPEN_NS: Final = 1_000_000  # a recorded bar's open trades this long after its start
 RESTORED: Final = "The exchange may have been restored from a backup; check your positions and start again"
 
@@ -175,7 +176,7 @@ class Live:
         self._requests: deque[Request] = deque()
         self._own: set[Order] = set()  # the live orders of this run
         self._stopping = False
-        self._has_ended = False  # `on_stop` is due or running, and may wait for its queries
+        self._exit_wait_s = EXIT_WAIT_S
         self._now_ns = 0
         self._fills_index = -1  # fills up to this log index were delivered, or precede this run
         self._seen = defaultdict[str, tuple[int, int]](lambda: (-1, 0))  # the log index and time of the newest tick
@@ -189,12 +190,18 @@ class Live:
                 self._begin()
                 with suppress(_Interrupted):
                     self._step(step) if step else self._listen()
-                self._has_ended = True
                 self._refresh()
-                trader.strategy.on_stop()
+                self._run_on_stop()
                 self._execute()
             finally:
                 self._cancel_own()
+
+    def _run_on_stop(self) -> None:
+        self._exit_wait_s = ON_STOP_WAIT_S
+        try:
+            self._trader.strategy.on_stop()
+        except _Interrupted:
+            _log_wait("on_stop did not finish; check your positions")
 
     def _cancel_own(self) -> None:
         for order in self._own:
@@ -362,7 +369,7 @@ class Live:
 
         def meanwhile() -> None:
             now = time.monotonic()
-            if self._stopping and not self._has_ended and now >= began_at + EXIT_WAIT_S:
+            if self._stopping and now >= began_at + self._exit_wait_s:
                 _log_wait("stopping without the answer to a query, so the strategy may have missed bars")
                 raise _Interrupted
             if guard and self._guards_stops and not self._stopping and now >= self._advanced_at + STOPS_WAIT_S:
