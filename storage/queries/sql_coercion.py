@@ -139,11 +139,11 @@ def _compare(operands: Sequence[exp.Expr], names: NameResolver) -> None:
 
 
 def _formats_of(value: exp.Expr) -> Type:
-    """Return the type of a compared value. A computed number that is named like a stored one takes its formats."""
+    """Return the type of a compared value. A computed column that is named like a stored one takes its formats."""
     known = type_of(value)
     if known.column or known.is_stored_moment or not isinstance(value, exp.Column):
         return known
-    if known.base in NUMBERS:
+    if known.base in NUMBERS or value.name == "instrument_id":
         return known._replace(column=value.name)
     return known
 

@@ -150,6 +150,20 @@ def test_a_computed_instrument_id_may_hold_short_names_or_ids(databases, column,
     assert count == stored > 0
 
 
+@pytest.mark.parametrize(
+    "condition",
+    [
+        "CASE instrument_id WHEN 'cu2701' THEN true END",
+        "instrument_id IS NOT DISTINCT FROM 'cu2701'",
+        "instrument_id IN ('cu2701', NULL)",
+    ],
+)
+def test_short_names_match_the_ids_of_a_computed_column(databases, condition):
+    computed = "SELECT COALESCE(instrument_id, 'x') AS instrument_id FROM trades"
+    count = databases.ours(f"SELECT COUNT(*) FROM ({computed}) t WHERE {condition}").item()
+    assert count == databases.ours("SELECT COUNT(*) FROM trades WHERE instrument_id = 'SHFE.cu2701'").item()
+
+
 @pytest.mark.parametrize("form", ["rows", "json", "csv", "parquet"])
 def test_dates_times_and_intervals_can_be_returned_in_every_form(databases, form):
     frame = databases.ours("SELECT DATE(timestamp) a, timestamp::TIME b, timestamp - DATE '2027-01-01' c FROM trades")
