@@ -1,5 +1,6 @@
 """Every line is written once and in order, or is counted in a report at the place where it is missing."""
 
+import multiprocessing
 import random
 import re
 import sys
@@ -9,7 +10,7 @@ from functools import partial
 import pytest
 
 from qaexchange import output_queue
-from qaexchange.output_queue import OutputQueue
+from qaexchange.output_queue import OUTPUT, OutputQueue
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -64,4 +65,28 @@ def test_a_closed_pipe_reaches_the_caller():
     with pytest.raises(BrokenPipeError):
         queue.put(write)
         queue.flush()
-        queue.put(write)
+
+
+def test_a_write_that_fails_late_is_raised_at_the_end():
+    is_flowing = threading.Event()
+
+    def write():
+        is_flowing.wait()
+        raise OSError("No space left on device")
+
+    queue = OutputQueue()
+    queue.put(write)
+    is_flowing.set()
+    with pytest.raises(OSError, match="No space"):
+        queue.flush()
+
+
+def test_a_forked_process_writes_although_its_parent_is_blocked(tmp_path):
+    is_flowing = threading.Event()
+    OUTPUT.put(is_flowing.wait)
+    child = multiprocessing.get_context("fork").Process(target=OUTPUT.put, args=[(tmp_path / "written").touch])
+    child.start()
+    child.join()
+    is_flowing.set()
+    OUTPUT.flush()
+    assert (tmp_path / "written").exists()

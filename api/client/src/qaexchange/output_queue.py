@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 import threading
 from collections import deque
@@ -22,6 +23,10 @@ class OutputQueue:
     """
 
     def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        """Start empty. A forked process must do so, because it inherits the queue without its thread."""
         self._changed = threading.Condition()
         self._writes: deque[Callable[[], object]] = deque()  # a thread is running the first one
         self._dropped = 0
@@ -37,21 +42,30 @@ class OutputQueue:
             if may_drop and (self._dropped or len(self._writes) >= WRITES_MAX):
                 self._dropped += 1
                 return
-            self._writes.append(write)
-            if len(self._writes) == 1:
+            was_idle = not self._writes
+            if was_idle:
                 threading.Thread(target=self._drain, name="output", daemon=False).start()
+            self._writes.append(write)
+            if was_idle:
                 self._changed.wait_for(lambda: not self._writes, WAIT_S)
-            error = self._error
-            self._error = None
+            self._raise_error()
+
+    def flush(self) -> None:
+        """Wait until every queued write has ended. Raises like `put`."""
+        with self._changed:
+            self._changed.wait_for(lambda: not self._writes)
+            self._raise_error()
+
+    def _raise_error(self) -> None:
+        error = self._error
+        self._error = None
         if error is not None:
             raise error
 
-    def flush(self) -> None:
-        """Wait until every queued write has ended."""
-        with self._changed:
-            self._changed.wait_for(lambda: not self._writes)
-
     def _drain(self) -> None:
+        with self._changed:
+            if not self._writes:  # Ctrl-C has interrupted `put`
+                return
         while True:
             try:
                 self._writes[0]()
@@ -72,3 +86,5 @@ def _report(dropped: int) -> None:
 
 
 OUTPUT: Final = OutputQueue()  # a process has one terminal
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=OUTPUT.reset)
