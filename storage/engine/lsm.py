@@ -405,8 +405,8 @@ class Lsm:
             return True
 
     def checkpoint(self, directory: Path) -> State:
-        """Hard-link the history as of `durable_index` into an empty directory on the same file system, and return its
-        state. The copy can be opened like any history. Raises WriteFailed.
+        """Hard-link or copy the history as of `durable_index` into an empty directory, and return its state. The
+        copy can be opened like any history. Raises WriteFailed.
         """
         with self._committing:
             state = self._state
