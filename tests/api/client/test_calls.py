@@ -481,6 +481,16 @@ def test_ids_in_paths_are_escaped():
     assert harness.start(harness.calls.order("a/../b")).url.endswith("/api/order/a%2F..%2Fb")
 
 
+@pytest.mark.parametrize(("urls", "timeout_s"), [(("http://a:1", "http://b:2"), 10), (("http://a:1",), 5)])
+def test_a_read_of_the_history_gets_the_whole_timeout_if_another_node_can_name_the_leader(urls, timeout_s):
+    harness = FlowHarness(urls)
+    calls = harness.calls
+    page = Iterators().iter_trades("ACC_00000001")._page(calls.caller(), "")
+    for flow in (page, calls.equity_curve("ACC_00000001"), calls.transactions("ACC_00000001")):
+        assert harness.start(flow).timeout_s == timeout_s
+    assert harness.start(calls.account("ACC_00000001")).timeout_s == 2.5
+
+
 def test_an_iterator_waits_for_a_complete_history():
     harness = FlowHarness()
     items = Iterators().iter_orders("ACC_00000001")

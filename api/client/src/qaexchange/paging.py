@@ -16,12 +16,11 @@ from qaexchange.arguments import checked
 from qaexchange.codec import decode
 from qaexchange.models import Order, OrderPage, Trade, TradePage
 from qaexchange.operation import Caller
-from qaexchange.retry import Flow, Pause, Request
+from qaexchange.retry import SLOW_READ, Flow, Pause, Request
 
 T = TypeVar("T")
 
 PAGE_SIZE: Final = 200  # the most that a node allows
-SHARE: Final = 0.5  # of the remaining time per attempt: a query may be slow, but a stalled leader must leave time
 GAPS_RETRY_S: Final = 0.5
 
 
@@ -61,7 +60,7 @@ class Items(Generic[T]):
         """Fetch one page from the leader, waiting while it still fetches parts of its history from other nodes."""
         query = {name: checked(value, name) for name, value in self.filters.items() if value is not None}
         query |= {"past": "true", "page_size": PAGE_SIZE, "cursor": cursor}
-        request = Request("GET", f"{self.path}?{urlencode(query)}", f"list {self.path}", share=SHARE)
+        request = Request("GET", f"{self.path}?{urlencode(query)}", f"list {self.path}", share=SLOW_READ)
         while (done := (yield from caller.send(request))).gaps and not self.allow_gaps:
             if caller.deadline - caller.session.clock() <= 2 * GAPS_RETRY_S:
                 why = f"the leader's history lacks the log entries {done.gaps}; allow_gaps=True lists the rest"

@@ -18,6 +18,7 @@ from qaexchange.models import Receipt
 T = TypeVar("T")
 
 QUESTION: Final = 1.0  # `share` for history queries: a slow query looks the same as a stalled node
+SLOW_READ: Final = 0.5  # `share` for reads that may need the history; a stalled leader must leave time for a retry
 PASSWORD: Final = 0.5  # `share` for calls that hash a password: an early retry would only add load
 
 STATUSES_OF_GATEWAYS: Final = (502, 503, 504)  # returned by a proxy in front of a node

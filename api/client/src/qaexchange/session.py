@@ -171,10 +171,12 @@ class Session:
                 headers["content-type"] = "application/json"
             if (request.authenticated or request.reminds) and self.token is not None:
                 headers["authorization"] = f"Bearer {self.token}"
-            timeout_s = min(left, max(self._attempt_timeout_s, request.share * left))
             # A load balancer may pick the silent node again. With the old term, such a retry is given up as quickly.
             if not (target and target.url == url and self.route.forwards and 0 < lost <= BALANCED_RETRIES):
                 target = self._target(url, request)
+            timeout_s = min(left, max(self._attempt_timeout_s, request.share * left))
+            if target and request.share and request.method == "GET":
+                timeout_s = left  # a retry would wait behind this query; a replaced leader ends the attempt anyway
             sent_at = self.clock()
             outcome = yield Send(request.method, url + request.path, headers, request.body, timeout_s, target)
             assert outcome is not None

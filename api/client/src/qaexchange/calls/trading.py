@@ -19,7 +19,7 @@ from qaexchange.errors import (
     LOGIN_NOT_FOUND,
 )
 from qaexchange.operation import get, post, steps, write
-from qaexchange.retry import PASSWORD, QUESTION
+from qaexchange.retry import PASSWORD, QUESTION, SLOW_READ
 
 
 class TradingCalls:
@@ -137,7 +137,7 @@ class TradingCalls:
     def margin(self, account_id: str) -> m.AccountMargin:
         """Return an account's margin by instrument."""
 
-    @get("/api/account/<account_id>/transactions")
+    @get("/api/account/<account_id>/transactions", share=SLOW_READ)
     def transactions(
         self,
         account_id: str,
@@ -161,7 +161,7 @@ class TradingCalls:
     ) -> m.FundsPage:
         """List an account's bank transfers, newest first."""
 
-    @get("/api/account/<account_id>/statement/<trading_day>")
+    @get("/api/account/<account_id>/statement/<trading_day>", share=SLOW_READ)
     def statement(self, account_id: str, trading_day: str) -> m.Statement:
         """Return an account's statement for a settled trading day (YYYY-MM-DD)."""
 
@@ -169,7 +169,7 @@ class TradingCalls:
     def statement_text(self, account_id: str, trading_day: str) -> m.StatementText:
         """Return that statement as the text that brokers send (结算单), with the day's trades and lots."""
 
-    @get("/api/account/<account_id>/equity-curve")
+    @get("/api/account/<account_id>/equity-curve", share=SLOW_READ)
     def equity_curve(self, account_id: str) -> m.EquityCurve:
         """Return an account's equity for each settled day, with summary statistics."""
 
