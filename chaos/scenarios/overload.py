@@ -87,7 +87,9 @@ async def register_trader(urls: list[str]) -> tuple[str, str, bytes]:
         await client.register(name, password)
         await client.login(name, password)
         account = await client.open_account(name, init_cash=FUNDS)
-        instrument = next(one for one in await client.instruments() if one.phase == "continuous" and one.lower_limit)
+        listed = [one for one in await client.instruments() if one.phase == "continuous" and one.lower_limit]
+        # Near delivery, a position limit would reject resting orders before the user's quota does.
+        instrument = min(listed, key=lambda contract: bool(contract.position_limit))
         token = client.session.token
     assert token is not None and instrument.lower_limit is not None
     return token, account.account_id, lowest_bid(account.account_id, instrument.instrument_id, instrument.lower_limit)
