@@ -1,4 +1,4 @@
-"""What has changed since the saved runs were measured.
+"""Figures and notes that are newer than the saved benchmark runs.
 
 The page and the READMEs show this only beside runs of `COMMIT`, so measuring again removes it.
 """

@@ -87,7 +87,8 @@ async def register_trader(urls: list[str]) -> tuple[str, str, bytes]:
         await client.register(name, password)
         await client.login(name, password)
         account = await client.open_account(name, init_cash=FUNDS)
-        listed = [one for one in await client.instruments() if one.phase == "continuous" and one.lower_limit]
+        contracts = await client.instruments()
+        listed = [contract for contract in contracts if contract.phase == "continuous" and contract.lower_limit]
         # Near delivery, a position limit would reject resting orders before the user's quota does.
         instrument = min(listed, key=lambda contract: bool(contract.position_limit))
         token = client.session.token
