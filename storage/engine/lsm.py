@@ -83,6 +83,7 @@ class Lsm:
         )
         self._flush_worker = TableWorker(directory, WORKER_NICENESS)
         self._compaction_worker = TableWorker(directory, WORKER_NICENESS)
+        self._keys_verified: set[int] = set()  # numbers of the tables that `verify` has read to the end
         self._closed = False
         self.on_frozen: Callable[[], None] = _noop  # called by `apply` when a memtable needs flushing
 
@@ -434,11 +435,15 @@ class Lsm:
     def verify(self) -> Iterator[int]:
         """Verify the manifest and every block of the current tables, yielding the size of each once it is checked.
         Raises DamagedHistory, WriteFailed.
+
+        Only the first pass over a table checks its keys, which is costly. After that, the checksums show any change.
         """
         with self._committing:
             size = self._manifest.verify()
         yield size
-        for number in sorted(info.number for info in self._state.tables()):
+        numbers = {info.number for info in self._state.tables()}
+        self._keys_verified &= numbers
+        for number in sorted(numbers):
             with self._lock:
                 info = next((info for info in self._state.tables() if info.number == number), None)
                 pin = self._readers.pin()
@@ -449,8 +454,10 @@ class Lsm:
             finally:
                 with self._lock:
                     self._readers.unpin(pin)
+            verify = reader.verify_checksum if number in self._keys_verified else reader.verify
             for block in range(reader.block_count):
-                yield reader.verify(block)
+                yield verify(block)
+            self._keys_verified.add(number)
 
     def close(self) -> None:
         """Close the storage engine without flushing, and unlock its directory. After reopening, the caller must replay

@@ -406,6 +406,12 @@ class TableReader:
             raise self._damaged(offset, "a block is invalid: its keys are missing from the Bloom filter")
         return len(packed or data)
 
+    def verify_checksum(self, number: int) -> int:
+        """Like `verify`, but do not decode the block."""
+        offset = self._starts[number]
+        stored, _ = self._checked(offset, self._starts[number + 1] - offset - _TRAILER.size)
+        return len(stored)
+
     def _block(self, number: int) -> tuple[bytes, int, int]:
         """Read, verify and decompress an SSTable data block, using the cache. Return a buffer and the block's start and
         end offsets in it.

@@ -14,7 +14,7 @@ from unittest import mock
 import pytest
 
 from storage import files
-from storage.engine import manifest
+from storage.engine import block, manifest
 from storage.engine.lsm import Lsm
 from storage.engine.maintenance import Maintenance
 from storage.engine.options import Options
@@ -526,6 +526,39 @@ def test_the_scrubber_finds_a_bit_that_flipped_while_the_engine_was_open(lsm: Ls
         time.sleep(0.001)
     maintenance.stop()
     assert isinstance(errors[0], DamagedHistory) and errors[0].path == path
+
+
+def decoded_blocks(lsm):
+    """Verify the engine, and return how many blocks that decoded."""
+    with mock.patch.object(block, "rows", wraps=block.rows) as rows:
+        sum(lsm.verify())
+    return rows.call_count
+
+
+def test_verification_decodes_each_table_once(lsm):
+    fill(lsm, 1, 100)
+    lsm.flush()
+    assert decoded_blocks(lsm) > 1
+    assert decoded_blocks(lsm) == 0
+    fill(lsm, 101, 101)
+    lsm.flush()
+    assert decoded_blocks(lsm) == 1
+
+
+def test_a_later_verification_finds_damage_at_every_byte(lsm, tmp_path):
+    fill(lsm, 1, 40)
+    lsm.flush()
+    sizes = list(lsm.verify())
+    assert list(lsm.verify()) == sizes
+    path = tmp_path / "00000001.sst"
+    intact = path.read_bytes()
+    for offset in range(len(intact)):
+        damaged = bytearray(intact)
+        damaged[offset] ^= 4
+        with path.open("r+b") as file:
+            file.write(damaged)
+        with pytest.raises(DamagedHistory):
+            sum(lsm.verify())
 
 
 def test_stop_aborts_a_running_compaction(lsm: Lsm, tmp_path: Path) -> None:
