@@ -15,6 +15,7 @@ from typing import Any
 import bcrypt
 import hypothesis
 import pytest
+from hypothesis.internal.conjecture import providers
 
 from node import open_files
 from node.history import query_pool
@@ -50,6 +51,9 @@ hypothesis.settings.register_profile(
     "seeded", derandomize=True, deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow]
 )
 hypothesis.settings.load_profile("seeded")
+# Hypothesis would parse each of our loaded modules for constants to draw. That takes seconds in every worker, and makes
+# a test's examples depend on the other tests of the run. It has no setting for this.
+providers.is_local_module_file = lambda path: False
 gc.set_threshold(GC_THRESHOLD, 20, 50)
 
 

@@ -6,8 +6,17 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
+from werkzeug.routing import Rule
 
 from tests.api.exchange import Node, exchange
+
+
+def _no_url_builder(*args, **kwargs):
+    raise AssertionError("the API builds no URLs from its routes")
+
+
+# Werkzeug compiles two functions for `url_for` per route, which takes longer than most tests that start Quart.
+Rule._compile_builder = lambda rule, append_unknown=True: _no_url_builder
 
 
 @pytest.fixture(params=["fast_path", "quart"])
