@@ -166,6 +166,7 @@ async def test_history_queries_are_charged_to_the_charts_user(node: Node, monkey
     assert requesters == {Requester(alice, routine=True)}
 
 
+@pytest.mark.integration
 async def test_one_users_charts_leave_capacity_for_others(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(charts, "LOADED_MIN", 250_000)
     await Traders.on(node)

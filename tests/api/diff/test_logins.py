@@ -66,6 +66,7 @@ async def test_a_failed_login_is_reported_and_can_be_retried(node: Node) -> None
 
 
 @pytest.mark.parametrize("own_key", [False, True])
+@pytest.mark.integration
 async def test_login_without_an_account_explains_how_to_open_one(node: Node, own_key: bool) -> None:
     if own_key:
         sign_with_own_key(node)

@@ -178,6 +178,7 @@ def test_errors_never_show_credentials(failure):
 
 
 @pytest.mark.parametrize("body", ["", "  ", "<List><Contents><Key>ex/", "<Error><Code>InternalError</Code></Error>"])
+@pytest.mark.integration
 def test_a_200_with_truncated_xml_or_a_server_error_is_retried(body):
     assert list(scripted(ok(body), page("a", None))[0].names()) == [("a", 1)]
     store, requests = scripted(ok(body), ok(STARTED), ok(etag="t"), ok(body), ok("<Done/>"))

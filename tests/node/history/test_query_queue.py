@@ -104,6 +104,7 @@ async def test_the_wait_has_a_limit(pool):
     assert pool.results == dict.fromkeys("cde", "busy")
 
 
+@pytest.mark.integration
 async def test_equal_queries_share_a_result_unless_it_began_before_they_came(pool):
     await pool.fill()
     for user in "cd":

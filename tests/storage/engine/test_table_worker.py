@@ -147,6 +147,7 @@ def test_the_worker_writes_the_same_rows_and_ends_with_the_engine(lsm: Lsm, tmp_
     assert all(pid and not Path(f"/proc/{pid}").exists() for pid in pids)
 
 
+@pytest.mark.integration
 def test_a_killed_worker_costs_no_rows_and_is_replaced(lsm: Lsm, caplog: pytest.LogCaptureFixture) -> None:
     model = two_tables(lsm)
     killed = lsm._flush_worker.pid

@@ -103,6 +103,7 @@ def test_the_newest_page_reads_no_archived_rows_once_the_files_are_counted(month
     assert names == set()
 
 
+@pytest.mark.integration
 def test_files_are_counted_once_for_all_accounts(month):
     page(month, ["A1"], table="order_states", view="orders")
     with files_read() as names:
@@ -122,6 +123,7 @@ def test_an_old_page_reads_only_its_day(month):
         assert names <= {f"orders-{FIRST_DAY}", f"fills-{FIRST_DAY}"}
 
 
+@pytest.mark.integration
 def test_an_order_is_found_by_id_after_its_first_day_was_pruned(week, monkeypatch):
     order = next(row for row in reversed(select(week, ORDERS)) if row["inserted"] < 20 < row["updated"])
     monkeypatch.setitem(week.archived["orders"], FIRST_DAY, None)

@@ -83,6 +83,7 @@ BY_INDEX = {"order_by": [{"column": "log_index"}], "limit": 10}
         ({"limit": 1, "aggregations": [{"agg_type": "Count", "column": "seq"}]}, EVERY),
     ],
 )
+@pytest.mark.integration
 def test_structured_queries_read_only_the_files_that_they_need(days, monkeypatch, more, expected):
     check(days, monkeypatch, {"query_type": {"Structured": {"from": "audit"}}} | more, expected)
 

@@ -169,6 +169,7 @@ async def test_an_index_is_weighted_by_the_previous_open_interest(
     await check_history(node, live, INDEX, monkeypatch)
 
 
+@pytest.mark.integration
 async def test_a_week_starts_on_monday(market: Copper) -> None:
     monday = moment(day_number(market.node.machine.trading_day), 0)
     wanted = [(monday, 70_400, 69_800, 5), (monday + WEEK * SECOND, 70_200, 70_200, 1)]

@@ -58,6 +58,7 @@ async def test_the_quote_follows_the_main_contract(node: Node, monkeypatch: pyte
         assert quote["last_price"] == 71_100, "nobody looks at it any more"
 
 
+@pytest.mark.integration
 async def test_contract_queries_include_main_contracts(node: Node) -> None:
     await node.add_trader("alice")
     edges = "underlying { edges { node { ... on basic { instrument_id } } } }"

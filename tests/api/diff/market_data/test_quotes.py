@@ -135,6 +135,7 @@ FOUND = [
 ]  # (query arguments, matching instruments)
 
 
+@pytest.mark.integration
 async def test_the_list_of_a_class_has_only_what_tqsdk_can_subscribe_to(node: Node) -> None:
     await node.add_trader("alice")
     await node.apply(copper("SIM.GOOG", product="GOOG"))

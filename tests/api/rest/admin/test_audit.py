@@ -66,6 +66,7 @@ async def test_a_frozen_users_login_is_recorded_as_failed_and_starts_no_session(
 
 
 @pytest.mark.parametrize("query", ["user_id=alice", "user_id=Alice", "subject=alice"])
+@pytest.mark.integration
 async def test_a_user_name_finds_the_users_records(node, office, query):  # noqa: F811
     alice, _ = await node.add_trader("alice", cash=0)
     await node.add_trader("bob")
@@ -74,6 +75,7 @@ async def test_a_user_name_finds_the_users_records(node, office, query):  # noqa
     assert [record["action_name"] for record in logs] == ["SetUserStatus", "OpenAccount", "RegisterUser"]
 
 
+@pytest.mark.integration
 async def test_a_months_records_include_its_products_and_the_reverse(office):  # noqa: F811
     async def subjects(name):
         found = await data(await office.get(f"/admin/audit/logs?subject={name}&automatic=false"))

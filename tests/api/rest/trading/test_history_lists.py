@@ -83,6 +83,7 @@ def test_user_text_cannot_inject_sql(given_: str) -> None:
     assert pl.SQLContext(trades=pl.DataFrame({"price": [1]})).execute(sql, eager=True).rows() == [(given_, 1)]
 
 
+@pytest.mark.integration
 async def test_a_response_reports_gaps_in_the_history(node: Node) -> None:
     alice, account = await node.add_trader("alice")
     asked = [f"/api/{kind}/account/{account}?past=true" for kind in ("order", "trades")]

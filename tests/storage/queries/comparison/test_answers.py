@@ -44,6 +44,7 @@ def test_the_manual_lists_the_casts_that_are_compared():
 
 
 @pytest.mark.parametrize("number", range(5))
+@pytest.mark.integration
 def test_the_recipes_of_the_manual(databases, number):
     ours = theirs = re.findall("```sql\n(.*?)```", MANUAL, re.DOTALL)[number]
     for old, new in FOR_DUCKDB.items():
