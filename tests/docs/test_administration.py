@@ -8,7 +8,7 @@ import httpx
 import pytest
 
 from api.spec.subjects import SUBJECTS
-from tests.docs.test_tutorials import PORTS, ROOT, Reader
+from tests.docs.test_tutorials import ROOT, Reader
 from tests.markdown_steps import shell, steps_in
 
 DAILY = [subject.name for subject in SUBJECTS[:7]]  # from "login" to "users"
@@ -24,10 +24,12 @@ def test_an_administrator_follows_the_guide_and_sends_the_examples(tmp_path, qae
     screen.touch()
     with shell(tmp_path / "up.sh", reader.environ) as up:
         reader.wait_for_quotes(up, screen)
-        reader.password = re.findall(r"password: (\S+)", screen.read_text("utf-8"))[0]
-        reader.run("administration", "day", steps_in(reader.read(ROOT / "docs/administration.md")))
-        members = httpx.get(f"http://127.0.0.1:{reader.ports[PORTS[0]]}/api/cluster").json()["data"]["members"]
-        with httpx.Client(base_url=next(one["api_url"] for one in members if one["leads"]), timeout=60) as http:
+        printed = screen.read_text("utf-8")
+        reader.password = re.findall(r"password: (\S+)", printed)[0]
+        url = re.findall(r"Open (http://\S+)", printed)[0]
+        guide = reader.read(ROOT / "docs/administration.md").replace("http://127.0.0.1:8100", url)
+        reader.run("administration", "day", steps_in(guide))
+        with httpx.Client(base_url=url, timeout=60) as http:
             send_examples(http, reader.password)
         up.send_signal(signal.SIGINT)
         assert up.wait() == 0
