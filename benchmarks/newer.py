@@ -21,5 +21,6 @@ FAILED_ORDERS: Final = (
     "The saved run does not say at which load the orders failed. It sums all its loads, of which the heaviest has "
     "10,000 subscribers who send 1,000 orders per second. With that many subscribers, the leader answered `OVERLOADED` "
     "to a user's second order, and to all orders during a short stall. "
-    f"Release {RELEASE} fixes that (commit 915c6443), and the figures above are from before the fix."
+    f"Release {RELEASE} fixes that (commit 915c6443), and the figures above are from before the fix. "
+    "No order failed in [a later run](README.md#many-users)."
 )
