@@ -51,9 +51,6 @@ hypothesis.settings.register_profile(
     "seeded", derandomize=True, deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow]
 )
 hypothesis.settings.load_profile("seeded")
-# Hypothesis would parse each of our loaded modules for constants to draw. That takes seconds in every worker, and makes
-# a test's examples depend on the other tests of the run. It has no setting for this.
-providers.is_local_module_file = lambda path: False
 gc.set_threshold(GC_THRESHOLD, 20, 50)
 
 
@@ -126,10 +123,14 @@ def pytest_configure_node(node: Any) -> None:
         node.workerinput["ancestors"] = node.config.stash[SHARED_SERVERS].folder
 
 
-def pytest_collection() -> None:
+def pytest_collection(session: pytest.Session) -> None:
     """Raise the open-file limit, as a node does. A login shell allows 1,024, and in-process nodes and their clients
     share that."""
     open_files.raise_to(8192)
+    option = session.config.option
+    if not (option.integration or option.slow):
+        # Hypothesis parses our modules for constants to draw, which takes seconds per worker. No setting turns it off.
+        providers.is_local_module_file = lambda path: False
 
 
 def pytest_collection_finish() -> None:
