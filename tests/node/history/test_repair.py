@@ -52,6 +52,10 @@ def member(node: Node) -> Member:
 
 
 def make_repairer(of: History, *others: Node, name: str = "n1") -> HistoryRepairer:
+    for other in others:
+        if not other.ended.is_set():
+            other.applied.history.drain()  # a peer responds with 503 until it has stored the requested rows
+
     def token() -> str:
         return node_tokens.issue(KEYS, cluster="test", node=name, now_s=others[0].clock.wall_ns() / 1e9)
 
@@ -249,6 +253,7 @@ async def test_only_members_can_fetch_rows(tmp_path: Path) -> None:
     async with exchange(tmp_path) as cluster:
         node = await cluster.leader()
         admin, _ = await node.add_trader("root", role=Role.ADMIN)
+        node.applied.history.drain()
         now_s = node.clock.wall_ns() / 1e9
         body = {"start": "", "end": None, "first_index": 1, "last_index": 1}
         good = node_tokens.issue(KEYS, cluster="test", node="n1", now_s=now_s)
