@@ -157,11 +157,12 @@ async def test_a_program_under_timeout_ends_with_the_run(script: tuple, is_inter
     ) as child:
         while not output.read_text():  # noqa: ASYNC110
             await trio.sleep(0.01)
+        pid = int(output.read_text())  # the script may add "Killed" later
         if is_interrupted:
             await child.interrupt()
             await child.wait()
             assert child.status in (-signal.SIGINT, 128 + signal.SIGINT)
-    while is_running(int(output.read_text())):  # noqa: ASYNC110
+    while is_running(pid):  # noqa: ASYNC110
         await trio.sleep(0.01)
     assert child.status is not None
 
