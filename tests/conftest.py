@@ -46,7 +46,8 @@ if native_loader.why_not():  # unless `tests.compiled` has loaded a build
 # A script that starts pytest with `&` makes it ignore SIGINT. The commands under test would inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
-# Property tests draw the same examples in every run, and a busy machine does not fail them.
+# Property tests draw the same examples in every run, and a busy machine does not fail them. With --integration or
+# --slow, the examples also depend on which modules the run's other tests have imported.
 hypothesis.settings.register_profile(
     "seeded", derandomize=True, deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow]
 )
