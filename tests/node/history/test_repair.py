@@ -123,7 +123,6 @@ async def test_rows_around_an_unrecoverable_range_are_fetched(tmp_path: Path, si
         theirs._rows.open(lost)
         for trader in range(3):
             await node.add_trader(f"trader{trader}")
-        theirs.drain()
         expected = rows_of(theirs)
         assert expected
         with closing(opened(site)) as ours:
@@ -328,7 +327,6 @@ async def test_a_peer_that_keeps_responding_with_errors_is_not_waited_for(
 async def test_a_peer_may_have_a_damaged_day_unless_it_pruned_it(tmp_path: Path, site: Path, pruned: bool) -> None:
     async with exchange(tmp_path) as cluster:
         node = cluster.nodes["n1"]
-        node.applied.history.drain()
         if pruned:
             node.applied.history.archive.drop("trades", DAY)
         with closing(opened(site)) as ours:
