@@ -17,6 +17,8 @@ from vnpy.trader.logger import logger
 from vnpy.trader.object import OrderRequest, SubscribeRequest
 from vnpy_ctp import CtpGateway
 
+from tests.install.vnpy_ctp_closing import close_when_idle
+
 user, password, front = sys.argv[1:]
 assert front.startswith("tcp://127.0.0.1:")
 sys.excepthook = lambda *error: (traceback.print_exception(*error), os._exit(1))  # its threads would keep it alive
@@ -50,4 +52,4 @@ for line in sys.stdin:
         "days": [api.getTradingDay() if api.login_status else "" for api in (gateway.td_api, gateway.md_api)],
     }
     print(json.dumps(state), flush=True)
-engine.close()
+close_when_idle(engine)

@@ -20,6 +20,8 @@ from vnpy_ctastrategy.base import EVENT_CTA_LOG
 from vnpy_ctastrategy.strategies.double_ma_strategy import DoubleMaStrategy
 from vnpy_ctp import CtpGateway
 
+from tests.install.vnpy_ctp_closing import close_when_idle
+
 user, password, front = sys.argv[1:]
 assert front.startswith("tcp://127.0.0.1:")
 logger.remove()  # vn.py logs to the standard output
@@ -65,4 +67,5 @@ for line in sys.stdin:
         "log": log,
     }
     print(json.dumps(state), flush=True)
-engine.close()
+cta.stop_all_strategies()  # cancels their orders, which causes callbacks
+close_when_idle(engine)

@@ -18,6 +18,7 @@ from vnpy_ctp import CtpGateway  # noqa: E402
 
 from api.ctp.errors import SetupError  # noqa: E402
 from api.ctp.library import swap  # noqa: E402
+from tests.install.vnpy_ctp_closing import close_when_idle  # noqa: E402
 
 user, password, front, libraries = sys.argv[1:]
 assert front.startswith("tcp://127.0.0.1:")
@@ -69,7 +70,7 @@ try:
     except SetupError as error:
         seen["in use"] = str(error)
 finally:
-    engine.close()
+    close_when_idle(engine)
 ctypes.CDLL(str(Path(libraries).parents[1] / "release_at_exit.dll")).start(b"thostmduserapi_se.dll")  # must not hang
 time.sleep(0.5)
 print(json.dumps(seen))
