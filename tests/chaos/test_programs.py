@@ -211,7 +211,7 @@ class TestTheManualsCiCommandPassesACorrectProgram:
     def test_vnpy_ctp(self, tmp_path: Path) -> None:
         install(tmp_path / "packages", "--only-binary", ":all:", *PACKAGES)
         install_vnpy_ctp(tmp_path / "packages")
-        python = ("env", f"HOME={tmp_path}", f"PYTHONPATH={tmp_path / 'packages'}", sys.executable)
+        python = ("env", f"HOME={tmp_path}", f"PYTHONPATH={tmp_path / 'packages'}:{EXAMPLES.parent}", sys.executable)
         self.check(tmp_path, *python, PROGRAMS / "vnpy_ctp_trader.py")
 
 

@@ -7,7 +7,7 @@ import re
 import subprocess
 import sys
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -38,6 +38,7 @@ CTP = (sys.executable, "-m", "node", "ctp")
 DAYS = ("20210309", "20210310", "20210311")
 SNAPSHOT_S = 20
 PATIENCE_S = 200
+LOGINS = ("合约信息查询成功", "行情服务器登录成功")  # what vn.py logs for trading and for market data
 
 
 def day_rows(day: str) -> list[str]:
@@ -90,10 +91,14 @@ class Trial:
             await trio.sleep(0.02)
         return state
 
-    async def logged_in(self, times: int) -> None:
-        await self.until(
-            lambda state: min(map(state["log"].count, ("合约信息查询成功", "行情服务器登录成功"))) >= times
-        )
+    async def logged_in(self, earlier_log: Sequence[str] = ()) -> None:
+        """Wait until both connections have logged in since `earlier_log`."""
+        await self.until(lambda state: all(line in state["log"][len(earlier_log) :] for line in LOGINS))
+
+    async def close(self) -> None:
+        await self.vnpy.stdin.aclose()
+        with trio.fail_after(PATIENCE_S):
+            assert await self.vnpy.wait() == 0
 
     async def play(self, seconds: int) -> None:
         """Play, and wait until vn.py has a tick with the recording's time."""
@@ -111,10 +116,10 @@ class Trial:
 
     async def settle(self) -> None:
         day = (await self.ada.market_session()).trading_day
-        logins = (await self.state())["log"].count("合约信息查询成功")
+        log = (await self.state())["log"]
         while (await self.admin.step_playback(600)).trading_day == day:
             pass
-        await self.logged_in(logins + 1)
+        await self.logged_in(log)
 
     async def agree(self) -> dict[str, Any]:
         """Wait until vn.py has the fills, positions and balance that REST has."""
@@ -172,7 +177,7 @@ async def test_a_stock_strategy_agrees_with_rest(tmp_path: Path, packages: Path)
         async with started(*run, cwd=home, env=variables, stdout=subprocess.PIPE) as vnpy:
             trial = Trial(vnpy, admin, ada, account_id)
             async with started(*serve, **surroundings) as front:
-                await trial.logged_in(1)
+                await trial.logged_in()
                 await trial.trade()
                 await trial.settle()
                 await trial.agree()
@@ -187,10 +192,10 @@ async def test_a_stock_strategy_agrees_with_rest(tmp_path: Path, packages: Path)
 
                 front.send_signal(SIGSTOP)  # it dies with these orders unread
                 await trial.state("orders")
-                await trial.until(lambda state: state["orders"].count("SUBMITTING") == 10)
+                await trial.until(lambda state: state["orders"].count("SUBMITTING") >= 10)  # the strategy may add one
             await admin.step_playback(120)
             async with started(*serve, **surroundings):
-                await trial.logged_in(state["log"].count("合约信息查询成功") + 1)
+                await trial.logged_in(state["log"])
                 lost = state["orders"].count("REJECTED") + 10
                 await trial.until(lambda state: state["orders"].count("REJECTED") >= lost)
                 await trial.trade()
@@ -199,11 +204,10 @@ async def test_a_stock_strategy_agrees_with_rest(tmp_path: Path, packages: Path)
                 await trial.trade()
                 state = await trial.agree()
                 assert len(state["fills"]) >= 15
-                assert "SUBMITTING" not in state["orders"]
+                state = await trial.until(lambda state: "SUBMITTING" not in state["orders"])
                 assert not [line for line in state["log"] if "Traceback" in line]
                 assert (await admin.settlements()).total == 2
-                await vnpy.stdin.aclose()
-                assert await vnpy.wait() == 0
+                await trial.close()
 
 
 @asynccontextmanager
@@ -266,7 +270,7 @@ async def test_six_main_contracts_are_traded_through_a_roll(tmp_path: Path, pack
                 while (day := str((await admin.market_session()).trading_day)) < last_day:
                     await settle(day)
 
-            await trial.logged_in(1)
+            await trial.logged_in()
             assert (await trial.state())["contracts"] > 750
             for code in (code for pairs in rolls.values() for code in pairs):
                 assert await main_contract(code) == code
@@ -288,5 +292,4 @@ async def test_six_main_contracts_are_traded_through_a_roll(tmp_path: Path, pack
             assert [price for _, _, price in fills] == [float(one.price) for one in ordered]
             held = {one.instrument_id.partition(".")[2] for one in await ada.positions(account_id) if one.volume_long}
             assert held == {"rb2705", "i2705", "SA705", "lc2705", "au2704"}, "IM2701 has expired"
-            await vnpy.stdin.aclose()
-            assert await vnpy.wait() == 0
+            await trial.close()

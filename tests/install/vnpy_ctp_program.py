@@ -4,8 +4,10 @@ For each line of input, it prints its state as JSON. The line `orders` first sen
 """
 
 import json
+import os
 import sys
 import time
+import traceback
 from datetime import datetime, timedelta
 
 from vnpy.event import EventEngine
@@ -24,6 +26,7 @@ from tests.install.vnpy_ctp_closing import close_when_idle
 
 user, password, front = sys.argv[1:]
 assert front.startswith("tcp://127.0.0.1:")
+sys.excepthook = lambda *error: (traceback.print_exception(*error), os._exit(1))  # its threads would keep it alive
 logger.remove()  # vn.py logs to the standard output
 log = []
 engine = MainEngine(EventEngine(interval=0.1))  # the gateway queries the account on every second beat

@@ -13,6 +13,8 @@ from vnpy.trader.event import EVENT_TRADE
 from vnpy.trader.object import OrderRequest, SubscribeRequest
 from vnpy_ctp import CtpGateway
 
+from tests.install.vnpy_ctp_closing import close_when_idle
+
 
 def write(event):
     trade = event.data
@@ -40,4 +42,4 @@ try:
         engine.send_order(request, "CTP")
         time.sleep(0.5)
 finally:
-    engine.close()
+    close_when_idle(engine)
