@@ -149,7 +149,7 @@ def test_a_report_shows_why_it_waits_and_tries_again(open_page: OpenPage, studen
     with page.expect_response("**/statistics/trades?*"):
         page.get_by_role("link", name="My report").click()
     page.clock.fast_forward(11_000)  # past the time for which a request is repeated silently
-    expect(page.get_by_role("alert")).to_have_text("the history is busy")
+    expect(page.locator("main").get_by_role("alert")).to_have_text("the history is busy")
     page.unroute("**/statistics/trades?*")
     expect(page.locator(".report tbody tr")).to_have_count(6)
     expect(page.get_by_role("alert")).to_have_count(0)

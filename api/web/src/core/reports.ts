@@ -12,6 +12,7 @@ import { inLanguage, orderSide, t } from './words'
 
 const STALE_MS = 2_000 // a shorter outage, such as a failover, is not reported
 const REPLAY_MS = 2_000 // notices that arrive this soon after connecting may be old ones
+const BANNER_DELAY_MS = 250 // replayed notices arrive one by one, and only the last one may have a banner
 const ACCOUNTS_CHECKED = 5 // accounts whose settlement is looked up after a login
 const RISK = /^(margin_call|liquidation)/
 
@@ -20,6 +21,7 @@ export const riskNotices = signal<Record<string, Notice>>({})
 
 const user = computed(() => (token.value ? userId() : undefined))
 let liveSince = 0
+let receivedRiskNotices: Record<string, Notice> = {}
 const localTime = (time_ns: number) => time_ns / 1e6 + clockSkewMs.peek()
 const ofAccount = (id: string) => (accounts.peek().length > 1 ? `${id} · ` : '')
 
@@ -64,7 +66,10 @@ function reportLiquidated(order: Order, time_ms: number): void {
 
 function reportNotice(notice: Notice): void {
   const { kind, account_id } = notice
-  if (RISK.test(kind)) riskNotices.value = { ...riskNotices.peek(), [account_id]: notice }
+  if (RISK.test(kind)) {
+    receivedRiskNotices = { ...receivedRiskNotices, [account_id]: notice }
+    setTimeout(() => (riskNotices.value = receivedRiskNotices), BANNER_DELAY_MS)
+  }
   const group: Kind =
     RISK.test(kind) || kind === 'limit_locked' || kind === 'terms_will_change'
       ? 'risk'
@@ -133,6 +138,7 @@ export function startReports(): void {
   listen(report)
   effect(() => {
     loadNotifications(user.value)
+    receivedRiskNotices = {}
     riskNotices.value = {}
     liquidated.clear()
   })

@@ -4,7 +4,7 @@ import { beforeEach, test } from 'node:test'
 import { pendingConditionals, protectPosition } from '../../../../api/web/src/core/conditionals'
 import { actionOf, isTyping, oneKeyOrders, rebind } from '../../../../api/web/src/core/keys'
 import { notifications } from '../../../../api/web/src/core/notifications'
-import { startReports } from '../../../../api/web/src/core/reports'
+import { riskNotices, startReports } from '../../../../api/web/src/core/reports'
 import { token } from '../../../../api/web/src/core/session'
 import { connect } from '../../../../api/web/src/core/socket'
 import { accounts, instruments, orders, positions } from '../../../../api/web/src/core/state'
@@ -140,4 +140,17 @@ test('the steps of a liquidation make one notification', () => {
     notifications.value.map((one) => one.text[1]),
     ['Liquidation · Sell to close SHFE.cu2701: 3 lots @ 69997'],
   )
+})
+
+test('replayed notices do not flash the banner of a liquidation that has ended', (context) => {
+  context.mock.timers.enable({ apis: ['setTimeout'] })
+  const shown: (string | undefined)[] = []
+  context.after(riskNotices.subscribe((notices) => shown.push(notices.A?.kind)))
+  for (const kind of ['margin_call', 'liquidation_started', 'liquidation_ended']) {
+    const notice = { ...OWN, kind, notice_id: kind, time_ns: 0, message: kind, message_zh: kind }
+    Socket.newest.onmessage({ data: JSON.stringify({ type: 'notice', ...notice }) })
+    context.mock.timers.tick(50)
+  }
+  context.mock.timers.tick(1_000)
+  assert.deepEqual(shown, [undefined, 'liquidation_ended'])
 })
