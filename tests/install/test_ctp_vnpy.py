@@ -80,7 +80,8 @@ class Trial:
         await self.vnpy.stdin.send_all(f"{command}\n".encode())
         output = b""
         while not (line := re.search(rb'\{"time".*\n', output)):  # vn.py prints too
-            output += (data := await self.vnpy.stdout.receive_some())
+            with trio.fail_after(PATIENCE_S):
+                output += (data := await self.vnpy.stdout.receive_some())
             assert data, f"vn.py has ended: {output}"
         return json.loads(line[0])
 
