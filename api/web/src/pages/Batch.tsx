@@ -1,5 +1,5 @@
 /** Batch orders: the server parses a table, each order is previewed with a dry run, then all are sent in one request. */
-import { useEffect, useRef, useState } from 'preact/hooks'
+import { useLayoutEffect, useRef, useState } from 'preact/hooks'
 import type { BatchResult, DryRun, OrderTable } from '../core/api'
 import { money } from '../core/format'
 import { ApiError, NoResponse, call, newId } from '../core/session'
@@ -58,7 +58,7 @@ export default function Batch() {
       set({ ...IDLE, message: (error as Error).message, isError: true, tried: !tried && error instanceof NoResponse })
     } // sending again reuses the idempotency keys
   }
-  useEffect(() => change(source), [id]) // a preview holds for one account
+  useLayoutEffect(() => change(source), [id]) // a preview holds for one account
   const preview = (ignore_columns: string[]) =>
     work(async () => {
       reset()

@@ -1,6 +1,6 @@
 /** Generic command form, with validation, a result line and a typed confirmation for irreversible actions. */
 import type { ComponentChildren } from 'preact'
-import { useEffect, useRef, useState } from 'preact/hooks'
+import { useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { parseNumber } from '../core/tables'
 import { t, type Word } from '../core/words'
 
@@ -47,7 +47,7 @@ export function Form({ fields, action, send, danger, children, wide }: Props) {
   }
   const invalid = state.failed ? fields.find((field) => state.message.includes(field.name))?.name : undefined
   const focused = fields.find((field) => field.focus)?.name
-  useEffect(() => {
+  useLayoutEffect(() => {
     if (focused) (box.current!.elements.namedItem(focused) as HTMLElement).focus()
   }, [focused])
   return (
