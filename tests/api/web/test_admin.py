@@ -189,5 +189,5 @@ def test_the_cluster_page_graphs_a_failover_and_gives_it_one_duration(open_page:
     expect(rate.locator(".outage")).not_to_have_count(0)
 
     with starting_node(old, old_url):
-        expect(page.locator(".member.dead")).to_contain_text("starting")
+        expect(page.locator(".member.dead")).to_have_text([re.compile("starting")])
     market.cluster.start(old)

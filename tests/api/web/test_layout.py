@@ -72,7 +72,7 @@ def student(browser: Any, market: Market) -> Iterator[Student]:
     with page_opener(browser, market) as open_page:
         terminals = {locale: open_page(f"trade/{COPPER}", http, locale=locale) for locale in LOCALES}
         for page in terminals.values():
-            expect(page.locator(".news")).to_contain_text("Finance")
+            expect(page.locator(".news[role=status]")).to_contain_text("Finance")
             page.set_viewport_size(LAPTOP)
             expect(page.locator(".guide li").last).to_be_in_viewport(ratio=1)
         trade(market, admin, http, account)
@@ -157,7 +157,7 @@ def test_a_report_shows_why_it_waits_and_tries_again(open_page: OpenPage, studen
 
 def test_a_quiet_market_has_a_tall_chart_with_whole_ticks(open_page: OpenPage, student: Student) -> None:
     page = open_page(f"trade/{MEAL}", student.http, lambda page: page.add_init_script(RECORD_LABELS), viewport=LAPTOP)
-    expect(page.locator(".news")).to_contain_text("Finance")
+    expect(page.locator(".news[role=status]")).to_contain_text("Finance")
     expect(page.locator(".lines .handle")).to_be_visible()
     labels = page.wait_for_function(AXIS).json_value()[:-1]  # the last one marks the last price
     assert len(labels) > 3 and [int(one) for one in labels] == list(range(int(labels[0]), int(labels[-1]) + 1))

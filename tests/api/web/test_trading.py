@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 
 import pytest
@@ -79,6 +80,6 @@ def test_the_terminal_survives_a_leader_kill(open_page: OpenPage, market: Market
     page.locator("button.buy").click()
     expect(page.locator(".level.bid", has_text="69500")).to_be_visible()
     go(page, "cluster")
-    expect(page.locator(".member.dead")).to_contain_text("unreachable")
+    expect(page.locator(".member.dead")).to_have_text([re.compile("unreachable")])
     expect(page.locator(".quorum")).to_contain_text("2 reachable, quorum 2")
     print(f"connected again {back_s:.2f} s after the kill")
