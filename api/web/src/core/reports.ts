@@ -21,6 +21,7 @@ export const riskNotices = signal<Record<string, Notice>>({})
 
 const user = computed(() => (token.value ? userId() : undefined))
 let liveSince = 0
+let bannerTimer: ReturnType<typeof setTimeout> | undefined
 let receivedRiskNotices: Record<string, Notice> = {}
 const localTime = (time_ns: number) => time_ns / 1e6 + clockSkewMs.peek()
 const ofAccount = (id: string) => (accounts.peek().length > 1 ? `${id} · ` : '')
@@ -68,7 +69,8 @@ function reportNotice(notice: Notice): void {
   const { kind, account_id } = notice
   if (RISK.test(kind)) {
     receivedRiskNotices = { ...receivedRiskNotices, [account_id]: notice }
-    setTimeout(() => (riskNotices.value = receivedRiskNotices), BANNER_DELAY_MS)
+    clearTimeout(bannerTimer)
+    bannerTimer = setTimeout(() => (riskNotices.value = receivedRiskNotices), BANNER_DELAY_MS)
   }
   const group: Kind =
     RISK.test(kind) || kind === 'limit_locked' || kind === 'terms_will_change'

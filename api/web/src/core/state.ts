@@ -282,6 +282,14 @@ function receive(message: Message): void {
   else apply(message)
 }
 
+const TRADE_KEY = ['trade_id', 'instrument_id', 'account_id', 'direction'] as const
+
+/** A trade that happens while the state loads can arrive through both REST and the socket. */
+function addTrade(trade: Trade): void {
+  if (trades.value.some((one) => TRADE_KEY.every((field) => one[field] === trade[field]))) return
+  trades.value = [trade, ...trades.value].slice(0, TRADES_KEPT)
+}
+
 function apply(message: Message): void {
   if (message.type === 'order_status') {
     const kept = new Map(orders.value)
@@ -292,7 +300,7 @@ function apply(message: Message): void {
         if (kept.size <= ORDERS_KEPT) break
         else if (one.qifi_status !== 'ALIVE') kept.delete(id)
     orders.value = kept
-  } else if (message.type === 'trade') trades.value = [message as Trade, ...trades.value].slice(0, TRADES_KEPT)
+  } else if (message.type === 'trade') addTrade(message as Trade)
   else if (message.type === 'account_update') {
     const { positions: moved, ...funds } = message
     accounts.value = [...accounts.value.filter((one) => one.account_id !== message.account_id), funds as Account].sort(

@@ -7,7 +7,7 @@ import { notifications } from '../../../../api/web/src/core/notifications'
 import { riskNotices, startReports } from '../../../../api/web/src/core/reports'
 import { token } from '../../../../api/web/src/core/session'
 import { connect } from '../../../../api/web/src/core/socket'
-import { accounts, instruments, orders, positions } from '../../../../api/web/src/core/state'
+import { accounts, instruments, orders, positions, start, trades } from '../../../../api/web/src/core/state'
 import { fixedPrice, parts, plan, volume } from '../../../../api/web/src/core/ticket'
 import { closeAll } from '../../../../api/web/src/core/trading'
 
@@ -149,8 +149,22 @@ test('replayed notices do not flash the banner of a liquidation that has ended',
   for (const kind of ['margin_call', 'liquidation_started', 'liquidation_ended']) {
     const notice = { ...OWN, kind, notice_id: kind, time_ns: 0, message: kind, message_zh: kind }
     Socket.newest.onmessage({ data: JSON.stringify({ type: 'notice', ...notice }) })
-    context.mock.timers.tick(50)
+    context.mock.timers.tick(200)
   }
   context.mock.timers.tick(1_000)
   assert.deepEqual(shown, [undefined, 'liquidation_ended'])
+})
+
+test('a trade that arrives through both REST and the socket is listed once', () => {
+  token.value = ''
+  start()
+  connect()
+  const bought: any = { ...OWN, type: 'trade', trade_id: 'T1', order_id: 'O1', direction: 'BUY' }
+  const others = [
+    { ...bought, order_id: 'O2', direction: 'SELL' }, // the other side of the same trade
+    { ...bought, trade_id: 'T2' },
+  ]
+  trades.value = [bought]
+  for (const trade of [bought, ...others]) Socket.newest.onmessage({ data: JSON.stringify(trade) })
+  assert.deepEqual(trades.value.toReversed(), [bought, ...others])
 })
