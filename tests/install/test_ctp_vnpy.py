@@ -79,10 +79,10 @@ class Trial:
     async def state(self, command: str = "") -> dict[str, Any]:
         await self.vnpy.stdin.send_all(f"{command}\n".encode())
         output = b""
-        while not (line := re.search(rb'\{"time".*\n', output)):  # vn.py prints too
-            with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(PATIENCE_S):
+            while not (line := re.search(rb'\{"time".*\n', output)):  # vn.py prints too
                 output += (data := await self.vnpy.stdout.receive_some())
-            assert data, f"vn.py has ended: {output}"
+                assert data, f"vn.py has ended: {output}"
         return json.loads(line[0])
 
     async def until(self, condition: Callable[[dict[str, Any]], bool]) -> dict[str, Any]:
@@ -193,7 +193,7 @@ async def test_a_stock_strategy_agrees_with_rest(tmp_path: Path, packages: Path)
 
                 front.send_signal(SIGSTOP)  # it dies with these orders unread
                 await trial.state("orders")
-                await trial.until(lambda state: state["orders"].count("SUBMITTING") >= 10)  # the strategy may add one
+                await trial.until(lambda state: state["orders"].count("SUBMITTING") == 10)
             await admin.step_playback(120)
             async with started(*serve, **surroundings):
                 await trial.logged_in(state["log"])
@@ -205,7 +205,7 @@ async def test_a_stock_strategy_agrees_with_rest(tmp_path: Path, packages: Path)
                 await trial.trade()
                 state = await trial.agree()
                 assert len(state["fills"]) >= 15
-                state = await trial.until(lambda state: "SUBMITTING" not in state["orders"])
+                assert "SUBMITTING" not in state["orders"]
                 assert not [line for line in state["log"] if "Traceback" in line]
                 assert (await admin.settlements()).total == 2
                 await trial.close()
