@@ -282,11 +282,9 @@ function receive(message: Message): void {
   else apply(message)
 }
 
-const TRADE_KEY = ['trade_id', 'instrument_id', 'account_id', 'direction'] as const
-
 /** A trade that happens while the state loads can arrive through both REST and the socket. */
 function addTrade(trade: Trade): void {
-  if (trades.value.some((one) => TRADE_KEY.every((field) => one[field] === trade[field]))) return
+  if (trades.value.some((one) => one.trade_id === trade.trade_id && one.order_id === trade.order_id)) return
   trades.value = [trade, ...trades.value].slice(0, TRADES_KEPT)
 }
 

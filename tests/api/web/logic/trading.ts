@@ -163,6 +163,7 @@ test('a trade that arrives through both REST and the socket is listed once', () 
   const others = [
     { ...bought, order_id: 'O2', direction: 'SELL' }, // the other side of the same trade
     { ...bought, trade_id: 'T2' },
+    { ...bought, order_id: 'O3', instrument_id: 'DCE.m2701' }, // each exchange numbers its own trades
   ]
   trades.value = [bought]
   for (const trade of [bought, ...others]) Socket.newest.onmessage({ data: JSON.stringify(trade) })
