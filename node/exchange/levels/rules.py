@@ -473,8 +473,13 @@ TWELVE: Final = ELEVEN._replace(
     passes_locks=True,
     remembers_feeds=True,
 )
+THIRTEEN: Final = TWELVE._replace(
+    level=13,
+    release="0.16.0",
+    corrects=(),
+)
 
-LEVELS: Final = (ONE, TWO, THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE, TEN, ELEVEN, TWELVE)
+LEVELS: Final = (ONE, TWO, THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE, TEN, ELEVEN, TWELVE, THIRTEEN)
 FIRST: Final = LEVELS[0]
 NEWEST: Final = LEVELS[-1]
 
