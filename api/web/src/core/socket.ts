@@ -7,11 +7,12 @@ import { clearToken, leader, nextNode, term, token, visiting, whenReplaced } fro
 export const connection = signal<'connecting' | 'live' | 'lost' | 'elsewhere'>('connecting')
 
 const listeners = new Set<(message: Message) => void>()
-const subscriptions = new Set<Subscription>()
+const subscriptions = new Map<Subscription, { id: number; answered?: () => void }>()
+let lastSubscriptionId = 0
 let socket: WebSocket | undefined
 let lastEventSeq: number | undefined // last event_seq received
 let tries = 0
-const SILENCE_MS = 10_000 // this long without a message or pong means that the machine slept or the network is down
+const SILENCE_MS = 10_000 // a connection is dead after this long: the wait before a ping, plus the wait for its pong
 const IDLE_PING_MAX_MS = SILENCE_MS / 4
 const CHECK_MS = 100
 
@@ -25,13 +26,19 @@ function send(message: object): void {
   if (connection.value === 'live' && socket?.readyState === WebSocket.OPEN) socket.send(JSON.stringify(message))
 }
 
-/** Subscribe, and resubscribe after every reconnect. Return a function that unsubscribes. */
-export function subscribe(subscription: Subscription): () => void {
-  subscriptions.add(subscription)
-  send({ type: 'subscribe', ...subscription })
+/**
+ * Subscribe, and resubscribe after every reconnect. Return a function that unsubscribes.
+ *
+ * A channel reports only what happens after the node has answered. `answered` runs at each such moment, so whatever it
+ * reads over REST joins the channel's messages without a gap.
+ */
+export function subscribe(subscription: Subscription, answered?: () => void): () => void {
+  const id = ++lastSubscriptionId
+  subscriptions.set(subscription, { id, answered })
+  send({ type: 'subscribe', id, ...subscription })
   return () => {
     subscriptions.delete(subscription)
-    const others = [...subscriptions].filter((other) =>
+    const others = [...subscriptions.keys()].filter((other) =>
       other.channels.some((channel) => subscription.channels.includes(channel)),
     )
     const instruments = subscription.instruments?.filter(
@@ -125,7 +132,8 @@ function reconnectNow(): void {
   endSilence()
   connection.value = 'lost'
   nextNode(target.url)
-  reconnectLater()
+  clearTimeout(timer)
+  connect() // in a hidden tab, a timer that another timer starts may wait for a minute
 }
 
 /** A load balancer may choose the silent node again. With many sockets, the ping interval and these limits are long. */
@@ -134,13 +142,19 @@ function leaveSilentNode(): void {
   reconnectNow()
 }
 
-/** Ping a quiet socket to detect a dead leader or connection, for example after a laptop wakes from sleep. */
+/**
+ * Ping a quiet socket to detect a dead leader or connection, for example after a laptop wakes from sleep.
+ *
+ * Only an unanswered ping counts as silence, because a hidden tab may run this check just once a minute.
+ */
 export function startHeartbeat(): void {
   setInterval(() => {
     if (connection.value === 'elsewhere') return
     const now = Date.now()
     const isLive = connection.value === 'live'
-    if (now - lastMessageAt > (isLive ? SILENCE_MS : SILENCE_MS / 2)) reconnectNow()
+    const isPongOverdue = awaitedSince !== undefined && now - awaitedSince > SILENCE_MS - idlePingMs
+    const isHandshakeOverdue = !isLive && now - lastMessageAt > SILENCE_MS / 2
+    if (isPongOverdue || isHandshakeOverdue) reconnectNow()
     else if (now - lastMessageAt > handshakeMs && socket?.readyState === WebSocket.CONNECTING) reconnectNow()
     else if (awaitedSince !== undefined) {
       if (now - awaitedSince >= SHORT_SILENCE_MS) stopAsking ??= whenReplaced(target, leaveSilentNode)
@@ -168,7 +182,7 @@ function goLive(): void {
   connection.value = 'live'
   tries = 0
   shortHandshakesMs = []
-  for (const subscription of subscriptions) send({ type: 'subscribe', ...subscription })
+  for (const [subscription, { id }] of subscriptions) send({ type: 'subscribe', id, ...subscription })
 }
 
 function dispatch(message: Message | Reply): void {
@@ -181,7 +195,9 @@ function dispatch(message: Message | Reply): void {
     noteLeader(message)
   } else if (message.type === 'leader_change') {
     if (message.leader?.url) leader.value = message.leader.url
-  } else if (message.type !== 'subscribe_response' && message.type !== 'error') {
+  } else if (message.type === 'subscribe_response' || message.type === 'error') {
+    for (const { id, answered } of subscriptions.values()) if (id === message.id) answered?.()
+  } else {
     if ('event_seq' in message) lastEventSeq = message.event_seq
     for (const listener of listeners) listener(message as Message)
   }

@@ -1,0 +1,44 @@
+import './browser'
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { token } from '../../../../api/web/src/core/session'
+import { connect, connection, startHeartbeat } from '../../../../api/web/src/core/socket'
+
+test('a hidden tab keeps a socket that answers, and replaces a silent one without a timer', (context) => {
+  const opened: Peer[] = []
+  class Peer {
+    static OPEN = 1
+    readyState = 1
+    sent: string[] = []
+    onmessage = (_event: object) => {}
+    constructor() {
+      opened.push(this)
+    }
+    send(text: string) {
+      this.sent.push(JSON.parse(text).type)
+    }
+    close() {}
+  }
+  globalThis.WebSocket = Peer as unknown as typeof WebSocket
+  let now = 0
+  let check = () => {}
+  context.mock.method(Date, 'now', () => now)
+  context.mock.method(globalThis, 'setInterval', (work: () => void) => (check = work))
+  const passMinute = () => {
+    now += 60_000
+    check()
+  }
+  token.value = 'token'
+  connect()
+  startHeartbeat()
+  const first = opened[0]!
+  first.onmessage({ data: '{"type": "auth_response", "success": true}' })
+  for (let minute = 0; minute < 3; minute++) {
+    passMinute()
+    first.onmessage({ data: '{"type": "pong"}' })
+  }
+  assert.deepEqual([connection.value, opened.length, first.sent], ['live', 1, ['ping', 'ping', 'ping']])
+  passMinute()
+  passMinute()
+  assert.deepEqual([connection.value, opened.length], ['lost', 2])
+})
