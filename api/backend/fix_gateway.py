@@ -15,9 +15,8 @@ from api.backend import fix_reports, handlers, plain_commands
 from api.backend.fix_reports import Execution
 from api.backend.fix_streams import Stream
 from api.backend.requests import Order as OrderRequest
-from api.backend.requests import OrderRow, SubmitOrder
+from api.backend.requests import OrderRow
 from api.backend.values import Caller, caller_of
-from api.commands.trading import require_disk_space
 from api.errors import TOO_MANY_REQUESTS, ApiError, Refused, Unauthenticated
 from api.identity import api_keys, logins
 from api.identity.normalization import canonical_name
@@ -30,7 +29,7 @@ from api.services import Services
 from consensus.errors import ConsensusError
 from node.exchange import rejects
 from node.exchange.codec import encode_command
-from node.exchange.commands import AdvanceFixSession, CancelAll, Command, ConfirmFixReports, OpenFixSession
+from node.exchange.commands import AdvanceFixSession, Command, ConfirmFixReports, OpenFixSession
 from node.exchange.execution.orders import Order
 from node.exchange.funds.ledger import Account
 from node.exchange.types import Offset, SelfTrade, TimeCondition, VolumeCondition
@@ -74,7 +73,7 @@ class FixGateway:
         principal.require_factor()
         if not self._machine.rules.has_fix:
             raise Refused(rejects.RULES_NOT_RAISED, "FIX needs rules level 7; run `qaexchange upgrade`")
-        return caller_of(principal)
+        return caller_of(principal, address)
 
     async def open(self, command: OpenFixSession, connected: Collection[tuple[str, str]]) -> Stream:
         """Record a FIX Logon in the Raft log and return the session's replicated state. Raises ApiError or
@@ -120,19 +119,11 @@ class FixGateway:
 
     def command_for(self, caller: Caller, request: OrderRequest) -> Command:
         """Validate a FIX client's order request as `/ws` would, and return its exchange command. Raises ApiError."""
-        kind, principal = type(request), self._principal(caller)
-        if handlers.ALLOWED[kind].any_of.isdisjoint(caller.permissions):
-            caller.require(handlers.ALLOWED[kind])
-        command = handlers.TO_COMMAND[kind](self._machine, principal, request)
-        require_disk_space(self._context, command)
-        if type(command) is CancelAll:
-            account = principal.own_account(command.account_id)
-            request_cost.charge_cancel_scan(self._services.rates, account, command.instrument_id)
-        return command
+        return handlers.command_for(self._context, self._services.rates, self._principal(caller), request)
 
     def may_place(self, caller: Caller) -> bool:
         """Return True if the caller may place orders, and this node has the disk space for them."""
-        return not (handlers.ALLOWED[SubmitOrder].any_of.isdisjoint(caller.permissions) or self._context.disk().refusal)
+        return handlers.may_place(self._context, caller.permissions)
 
     def plain_builder(self, caller: Caller) -> Callable[[OrderRow], Command | None]:
         """Return the function that builds the command for a limit order on the fast path.

@@ -10,28 +10,31 @@ from typing import Any, Final
 from api.backend import requests as rq
 from api.commands import trading as trading_commands
 from api.context import ApiContext
-from api.identity.permissions import Allow, P, Permission, any_of
+from api.identity import actions
+from api.identity.permissions import Allow, P, Permission
 from api.identity.principal import Principal, order_number
+from api.limits import request_cost
+from api.limits.rate import Rates
 from api.queries import evicted_orders, pagination
 from api.queries import state as queries_state
 from api.render import objects as render
 from node.exchange.codes import BUY, LIMIT, OPEN
-from node.exchange.commands import CancelOrder, Command, PlaceOrder
+from node.exchange.commands import CancelAll, CancelOrder, Command, PlaceOrder
 from node.exchange.funds.ledger import Account
 from node.exchange.machine import Machine
 
 ALLOWED: Final[dict[type, Allow]] = {
-    rq.SubmitOrder: any_of(P.TRADE),
-    rq.CancelOrder: any_of(P.CANCEL_ORDER),
-    rq.CancelByClientId: any_of(P.CANCEL_ORDER),
-    rq.RetireClientId: any_of(P.CANCEL_ORDER),
-    rq.ModifyOrder: any_of(P.MODIFY_ORDER),
-    rq.CancelAll: any_of(P.CANCEL_ORDER),
-    rq.QueryAccount: any_of(P.VIEW_OWN_ACCOUNT, P.VIEW_ALL_ACCOUNTS),
-    rq.QueryPosition: any_of(P.VIEW_OWN_POSITIONS, P.VIEW_ALL_POSITIONS),
-    rq.QueryOrder: any_of(P.VIEW_OWN_ORDERS, P.VIEW_ALL_ORDERS),
-    rq.QueryOrders: any_of(P.VIEW_OWN_ORDERS, P.VIEW_ALL_ORDERS),
-    rq.QueryTrades: any_of(P.VIEW_OWN_TRADES, P.VIEW_ALL_TRADES),
+    rq.SubmitOrder: actions.PLACE_ORDER,
+    rq.CancelOrder: actions.CANCEL_ORDER,
+    rq.CancelByClientId: actions.CANCEL_ORDER,
+    rq.RetireClientId: actions.CANCEL_ORDER,
+    rq.ModifyOrder: actions.MODIFY_ORDER,
+    rq.CancelAll: actions.CANCEL_ORDER,
+    rq.QueryAccount: actions.VIEW_ACCOUNT,
+    rq.QueryPosition: actions.VIEW_POSITIONS,
+    rq.QueryOrder: actions.VIEW_ORDERS,
+    rq.QueryOrders: actions.VIEW_ORDERS,
+    rq.QueryTrades: actions.VIEW_TRADES,
 }
 
 
@@ -79,6 +82,24 @@ TO_COMMAND: Final[dict[type, Callable[[Machine, Principal, Any], Command]]] = {
     rq.ModifyOrder: _modify,
     rq.CancelAll: _cancel_all,
 }
+
+
+def may_place(context: ApiContext, permissions: frozenset[Permission]) -> bool:
+    """Return True if new orders may take a fast path: the caller may place them, and this node has the disk space."""
+    return actions.PLACE_ORDER.admits(permissions) and not context.disk().refusal
+
+
+def command_for(context: ApiContext, rates: Rates, principal: Principal, request: rq.Order) -> Command:
+    """Check the permission for an order request, validate it, and return its command. Raises ApiError."""
+    allow = ALLOWED[type(request)]
+    if not allow.admits(principal.permissions):
+        principal.require(allow)  # raises
+    command = TO_COMMAND[type(request)](context.machine, principal, request)
+    trading_commands.require_disk_space(context, command)
+    if type(command) is CancelAll:
+        account = principal.own_account(command.account_id)
+        request_cost.charge_cancel_scan(rates, account, command.instrument_id)
+    return command
 
 
 # Queries

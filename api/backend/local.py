@@ -12,15 +12,15 @@ from api.backend import handlers, listing, portfolios
 from api.backend import history as backend_history
 from api.backend import queries as backend_queries
 from api.backend.interface import Done
+from api.backend.records import PACKED_REQUESTS
 from api.backend.replies import OrderResponse, QueryResponse
 from api.backend.requests import Order
 from api.backend.submissions import Submissions
 from api.backend.values import Caller, Contract, Holdings, PrivateEvents, caller_of
 from api.commands.results import ResultBuilder
 from api.context import ApiContext
-from api.errors import TOKEN_REVOKED, ApiError, Refused, Unauthenticated
-from api.identity import forwarded
-from api.identity.permissions import P
+from api.errors import PERMISSION_DENIED, TOKEN_REVOKED, ApiError, ErrorBody, Refused, Unauthenticated
+from api.identity import actions, forwarded
 from api.identity.principal import Principal, identify
 from api.identity.tokens import Tokens, claims_of
 from api.leader import Leadership
@@ -48,6 +48,8 @@ class RestCallsPort(Protocol):
     """
 
     def identify(self, token: str, address: str) -> Principal: ...
+
+    def record_denial(self, denial: backend_queries.RecordDenial) -> None: ...
 
     async def run(self, operation: Any) -> Any: ...
 
@@ -78,10 +80,13 @@ class LocalBackend:
         self._closed_bars_of: dict[int, list[Bar]] = {}  # bars not yet fetched, by process
         self._query_handlers: dict[type, Callable[[Any], Any]] = {
             backend_queries.Identify: self._identify,
-            backend_queries.IdentifyTicket: lambda query: caller_of(rest_calls.identify(query.token, query.address)),
+            backend_queries.IdentifyTicket: lambda query: caller_of(
+                rest_calls.identify(query.token, query.address), query.address
+            ),
             backend_queries.ForwardedFrom: self._forwarded_from,
             backend_queries.IsTokenValid: lambda query: self._is_good(query.caller),
             backend_queries.MarkInUse: lambda query: tokens.hear(query.caller.claims),
+            backend_queries.RecordDenial: rest_calls.record_denial,
             backend_queries.ExceedsKeyScope: self._oversteps,
             backend_queries.OtherSessionCount: lambda query: hub.session_registry.count(query.user_id, query.session),
             backend_queries.HoldsLease: lambda _: replica.holds_lease(),
@@ -167,7 +172,19 @@ class LocalBackend:
         }
 
     def submit(self, caller: Caller, orders: Sequence[Order], done: Done) -> dict[int, OrderResponse]:
-        return self._submissions.enter(self._principal(caller.user_id, caller.key_id), orders, done)
+        refusals = self._submissions.enter(self._principal(caller.user_id, caller.key_id), orders, done)
+        for index, refusal in refusals.items():
+            self._record_if_denied(caller, orders[index], refusal.error)
+        return refusals
+
+    def _record_if_denied(self, caller: Caller, request: Any, error: ErrorBody | None) -> None:
+        if error is None or error.code != PERMISSION_DENIED.code:
+            return
+        if type(request) in PACKED_REQUESTS:
+            name = "packed order or cancel"
+        else:
+            name = request.__struct_config__.tag
+        self.ask(backend_queries.RecordDenial(caller, f"/ws {name}", error.message))
 
     def ask(self, query: backend_queries.Query[T]) -> T:
         return self._query_handlers[type(query)](query)  # type: ignore[no-any-return]
@@ -201,14 +218,14 @@ class LocalBackend:
     def _identify(self, query: backend_queries.Identify) -> Caller:
         found = identify(self._tokens, self._machine, query.token, query.address)
         found.require_factor()
-        return caller_of(found)
+        return caller_of(found, query.address)
 
     def _is_good(self, caller: Caller) -> bool:
         return caller.claims.hold(self._machine.users[caller.user_id])
 
     def _oversteps(self, query: backend_queries.ExceedsKeyScope) -> bool:
         caller = query.caller
-        if not caller.key_id or caller.may(P.CANCEL_ORDER):
+        if not caller.key_id or actions.CANCEL_ORDER.admits(caller.permissions):
             return False
         if self._context.hub.session_registry.holder(caller.user_id, query.session) not in (None, caller.key_id):
             return True
@@ -221,6 +238,7 @@ class LocalBackend:
             with self._meter(principal):
                 data = handlers.QUERY_HANDLERS[type(request)](self._context, principal, request)
         except ApiError as error:
+            self._record_if_denied(query.caller, request, error.body)
             return QueryResponse(id=request.id, success=False, error=error.body)
         return None if data is None else QueryResponse(id=request.id, success=True, data=data)
 

@@ -82,6 +82,14 @@ class MarkInUse(Query[None], frozen=True):
     caller: Caller
 
 
+class RecordDenial(Query[None], frozen=True):
+    """Record in the audit trail that the caller's request was denied. This query has no result."""
+
+    caller: Caller
+    request: str  # the protocol and the message type
+    reason: str
+
+
 class ExceedsKeyScope(Query[bool], frozen=True):
     """Query whether using this session would let an API key cancel orders although it lacks that permission.
 

@@ -6,14 +6,16 @@ import re
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
+from api.audit_origin import origin_of
 from api.backend import queries as backend_queries
+from api.backend.access import deny
 from api.backend.values import LoginResult, caller_of
-from api.errors import ApiError, Refused, Unauthenticated
+from api.errors import ApiError, Forbidden, Refused, Unauthenticated
 from api.identity import logins
 from api.identity.principal import Principal
 from api.identity.tickets import Tickets
 from api.rest.identity import auth
-from api.rest.route import Call
+from api.rest.route import Call, Handler
 from api.rest.trading import account, conditional
 from api.schemas import admin as admin_schemas
 from api.schemas import trading as trading_schemas
@@ -30,6 +32,7 @@ ACTIVE: Final = int(UserStatus.ACTIVE)
 # ticket's signature has 43 characters with a shared key (HS256), and 86 with a node's own key (Ed25519).
 _NUMBERED: Final = re.compile(r"(?P<ticket>[^.]+\.[^.]+\.(?:[A-Za-z0-9_-]{43}){1,2})(?P<number>[0-9]{3})")
 _NUMBERED_PASSWORD: Final = "shinnytech"  # noqa: S105 (a placeholder that TqSdk sends)
+_RULES: Final = {route.handler: route.allow for route in (*account.ROUTES, *auth.ROUTES, *conditional.ROUTES)}
 
 
 class RestCalls:
@@ -43,12 +46,8 @@ class RestCalls:
             backend_queries.LogIn: self._log_in,
             backend_queries.MoveMoney: self._move_money,
             backend_queries.ChangePassword: self._change_password,
-            backend_queries.PlaceConditional: lambda operation: conditional.place(
-                self._call(operation, operation.order)
-            ),
-            backend_queries.CancelConditional: lambda operation: conditional.cancel(
-                self._call(operation, conditional_order_id=operation.conditional_order_id)
-            ),
+            backend_queries.PlaceConditional: self._place_conditional,
+            backend_queries.CancelConditional: self._cancel_conditional,
         }
 
     @property
@@ -68,23 +67,40 @@ class RestCalls:
         """Run a WebSocket request that reuses REST code, such as a login or a transfer. Raises ApiError or
         ConsensusError.
         """
-        done = await self._operations[type(operation)](operation)
-        return done if isinstance(done, LoginResult) else None  # REST response bodies are not passed on
+        return await self._operations[type(operation)](operation)
 
-    def _call(self, operation: Any, body: Any = None, **path: str) -> Call:
+    def record_denial(self, denial: backend_queries.RecordDenial) -> None:
+        caller = denial.caller
+        origin = origin_of(caller.address, caller.key_id)
+        self._services.trail.refused(caller.user_id, denial.request, denial.reason, origin)
+
+    async def _call(self, aid: str, handler: Handler, operation: Any, body: Any = None, **path: str) -> None:
+        """Run a REST handler for the DIFF request `aid`, under the access rule of its route."""
         caller = operation.caller
         principal = Principal(self._services.context.machine.users[caller.user_id], caller.claims)
-        return Call(self._services, principal, path, trading_schemas.IdempotentQuery(), body, operation.address)
+        call = Call(self._services, principal, path, trading_schemas.IdempotentQuery(), body, operation.address)
+        try:
+            principal.require(_RULES[handler])
+            await handler(call)
+        except Forbidden as error:
+            deny(self._services.backend, caller, f"{CLIENT} {aid}", error)
+
+    async def _place_conditional(self, operation: backend_queries.PlaceConditional) -> None:
+        await self._call("insert_condition_order", conditional.place, operation, operation.order)
+
+    async def _cancel_conditional(self, operation: backend_queries.CancelConditional) -> None:
+        number = operation.conditional_order_id
+        await self._call("cancel_condition_order", conditional.cancel, operation, conditional_order_id=number)
 
     async def _move_money(self, operation: backend_queries.MoveMoney) -> None:
         body = trading_schemas.BankTransfer(
             account_id=operation.account_id, bank_id=operation.bank_id, amount=operation.amount
         )
-        await account.transfer(self._call(operation, body))
+        await self._call("req_transfer", account.transfer, operation, body)
 
     async def _change_password(self, operation: backend_queries.ChangePassword) -> None:
         body = admin_schemas.ChangePassword(old_password=operation.old_password, new_password=operation.new_password)
-        await auth.password(self._call(operation, body))
+        await self._call("change_password", auth.password, operation, body)
 
     # Logins
 
@@ -114,7 +130,7 @@ class RestCalls:
             raise Refused(rejects.USER_FROZEN, f"user name {principal.user.username!r}")
         chosen = _account(principal, account_id if slash else "", number)
         banks = [(bank.id, bank.name) for bank in services.context.funding.banks]
-        return LoginResult(caller_of(principal), chosen.account_id, banks)
+        return LoginResult(caller_of(principal, operation.address), chosen.account_id, banks)
 
 
 def _account(principal: Principal, account_id: str, number: int) -> Account:

@@ -10,21 +10,20 @@ from api.backend import handlers, plain_commands
 from api.backend.interface import Done
 from api.backend.records import PACKED_REQUESTS, CancelRecord, OrderRecord, Record
 from api.backend.replies import OrderResponse
-from api.backend.requests import CancelOrder, CancelRow, MessageId, Order, OrderRow, SubmitOrder
+from api.backend.requests import CancelOrder, CancelRow, MessageId, OrderRow, SubmitOrder
 from api.commands.order_results import raw_accepted, raw_cancelled
 from api.commands.results import ResultBuilder
-from api.commands.trading import require_disk_space
 from api.context import ApiContext
 from api.errors import ApiError
+from api.identity import actions
 from api.identity.principal import Principal
 from api.leader import Leadership
-from api.limits import request_cost
 from api.limits.rate import Rates
 from api.ports import Outcome
 from consensus.errors import ConsensusError
 from consensus.ports import EntryCallback, EntryReceipt, Receipt
 from node.exchange.codec import decode_command, encode_command
-from node.exchange.commands import CancelAll, Command
+from node.exchange.commands import Command
 from node.exchange.events import OrderAccepted, OrderCancelled
 from node.exchange.identity.users import User
 from node.exchange.state import State
@@ -36,8 +35,6 @@ Pending = list[tuple[MessageId, Command | None]]  # None: the command is decoded
 
 _SUBMIT: Final[Any] = SubmitOrder
 _CANCEL: Final[Any] = CancelOrder
-_PLACING: Final[Any] = handlers.ALLOWED[SubmitOrder].any_of
-_CANCELLING: Final[Any] = handlers.ALLOWED[CancelOrder].any_of
 _ACCEPTED: Final[Any] = OrderAccepted
 _CANCELLED: Final[Any] = OrderCancelled
 _ORDER_ROW: Final[Any] = OrderRow
@@ -67,8 +64,8 @@ class Submissions:
         machine: State = self._machine
         user: User = principal.user
         permissions = principal.permissions
-        may_place = not _PLACING.isdisjoint(permissions) and not self._context.disk().refusal
-        may_cancel = not _CANCELLING.isdisjoint(permissions)
+        may_place = handlers.may_place(self._context, permissions)
+        may_cancel = actions.CANCEL_ORDER.admits(permissions)
         commands: list[bytes] = []
         pending: list[Any] = []
         refusals: dict[int, OrderResponse] = {}
@@ -91,7 +88,7 @@ class Submissions:
             if command is None:
                 try:
                     request = plain_commands.request_of(order) if kind in PACKED_REQUESTS else order
-                    command = encode_command(self._command_of(principal, request))
+                    command = encode_command(handlers.command_for(self._context, self._rates, principal, request))
                 except ApiError as error:
                     refusals[index] = refused(order.id, error)
                     continue
@@ -105,17 +102,6 @@ class Submissions:
                 why = self._leadership.error(error)
                 return {index: refused(order.id, why) for index, order in enumerate(orders)} | refusals
         return refusals
-
-    def _command_of(self, principal: Principal, order: Order) -> Command:
-        """Fully validate an order request, including permissions, and build its exchange command. Raises ApiError."""
-        if not _may(principal, type(order)):
-            principal.require(handlers.ALLOWED[type(order)])  # raises
-        command: Command = handlers.TO_COMMAND[type(order)](self._machine, principal, order)
-        require_disk_space(self._context, command)
-        if type(command) is CancelAll:
-            account = principal.own_account(command.account_id)
-            request_cost.charge_cancel_scan(self._rates, account, command.instrument_id)
-        return command
 
     def _committed(
         self, principal: Principal, pending: Pending, commands: list[bytes], done: Done, outcome: Outcome
@@ -135,10 +121,6 @@ class Submissions:
             done(None)
             return
         done(answered)
-
-
-def _may(principal: Principal, kind: type) -> bool:
-    return not handlers.ALLOWED[kind].any_of.isdisjoint(principal.permissions)
 
 
 def replies(

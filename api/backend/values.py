@@ -34,6 +34,7 @@ class Caller(msgspec.Struct, frozen=True, gc=False):
     roles: int
     permissions: frozenset[Permission]  # for an API key, the subset of the user's permissions that it grants
     claims: Claims
+    address: str = ""  # the client's address, for the audit trail
 
     @property
     def expires_s(self) -> int:
@@ -54,8 +55,8 @@ class Caller(msgspec.Struct, frozen=True, gc=False):
         require(self.permissions, allow, by_key=bool(self.key_id))
 
 
-def caller_of(principal: Principal) -> Caller:
-    return Caller(principal.user_id, principal.user.roles, principal.permissions, principal.claims)
+def caller_of(principal: Principal, address: str = "") -> Caller:
+    return Caller(principal.user_id, principal.user.roles, principal.permissions, principal.claims, address)
 
 
 class Contract(msgspec.Struct, frozen=True, gc=False):

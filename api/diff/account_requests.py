@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from decimal import Decimal
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
 from api.backend import queries as backend_queries
+from api.backend.access import authorize
 from api.backend.interface import Backend
 from api.backend.queries import ConditionalsOf, Listed, MarginOf, StatementOf, TradingDay
 from api.backend.values import LoginResult, Statement
@@ -19,15 +20,12 @@ from api.diff.errors import malformed
 from api.diff.orders import check_user, units_of
 from api.diff.statement import text
 from api.errors import ApiError, Malformed
-from api.identity.permissions import P, any_of
+from api.identity import actions
 from api.render.objects import money
 from api.schemas import admin as admin_schemas
 from api.schemas import trading as trading_schemas
 from api.schemas.trading import day_number
 from node.exchange.types import MONEY_SCALE
-
-FUND: Final = any_of(P.TRANSFER, P.DEPOSIT_WITHDRAW)
-USE_CONDITIONS: Final = any_of(P.CONDITIONAL_ORDER)
 
 
 class AccountRequests:
@@ -71,7 +69,6 @@ class AccountRequests:
             raise malformed(
                 f"amount {pack.amount} 无效，最大为 {trading_schemas.UNITS_MAX // MONEY_SCALE}，最多四位小数"
             )
-        self._caller.require(FUND)
         moved = trading_schemas.Units(int(units))
         work = backend_queries.MoveMoney(self._caller, self._address, self._account_id, pack.bank_id, moved)
         self._do(work, "银期转账失败")
@@ -81,6 +78,7 @@ class AccountRequests:
 
         Raises Malformed if the day is not a valid date.
         """
+        authorize(self._backend, self._caller, actions.VIEW_ACCOUNT, "DIFF qry_settlement_info")
         day = day_number(pack.trading_day)
         if not day and pack.trading_day not in (0, "0", ""):
             raise malformed(f"trading_day {pack.trading_day!r} 不是有效日期，格式应如 20261221")
@@ -149,7 +147,6 @@ class AccountRequests:
 
     def place(self, pack: rq.InsertConditionOrder) -> None:
         """Place a conditional order. Raises ApiError."""
-        self._caller.require(USE_CONDITIONS)
         check_user(self._key, pack.user_id)
         order = place(self._backend, self._account_id, pack)
         self._do(
@@ -167,6 +164,7 @@ class AccountRequests:
 
     def conditionals(self) -> None:
         """Send the client a list of all of its account's conditional orders."""
+        authorize(self._backend, self._caller, actions.VIEW_ORDERS, "DIFF qry_condition_order")
         day = self._backend.ask(TradingDay())
         self._client.send(
             frame(

@@ -18,6 +18,7 @@ import msgspec
 import trio
 
 from api.backend import requests
+from api.backend.access import authorize
 from api.backend.queries import LookUpOrder, ResolveInstrument
 from api.backend.replies import OrderResponse
 from api.backend.values import Contract, LoginResult, OrderLookup
@@ -25,7 +26,7 @@ from api.diff import requests as rq
 from api.diff.errors import display_text, malformed
 from api.diff.market_data.quotes import NONE
 from api.errors import OVERLOADED, ApiError, ErrorBody, Forbidden, Malformed, Refused, Unavailable
-from api.identity.permissions import P, Permission
+from api.identity import actions
 from api.render import objects as render
 from api.schemas import trading as trading_schemas
 from api.services import Services
@@ -79,7 +80,8 @@ class Orders:
     def insert(self, pack: rq.InsertOrder) -> None:
         """Submit a DIFF client's order. An ApiError is reported to the client instead of being raised."""
         try:
-            self._require(P.TRADE, pack.user_id)
+            authorize(self._backend, self._caller, actions.PLACE_ORDER, "DIFF insert_order")
+            check_user(self._key, pack.user_id)
             self._services.rates.orders.take(self._caller.user_id)
             order = submission(self._account_id, self._backend.ask(ResolveInstrument(_instrument_id(pack))), pack)
             refusal = self._submit(order, partial(self._placed, pack))
@@ -112,7 +114,8 @@ class Orders:
         """Cancel a DIFF client's order. An ApiError is reported to the client instead of being raised."""
         order_id = pack.order_id
         try:
-            self._require(P.CANCEL_ORDER, pack.user_id)
+            authorize(self._backend, self._caller, actions.CANCEL_ORDER, "DIFF cancel_order")
+            check_user(self._key, pack.user_id)
             self._services.rates.cancels.take(self._caller.user_id)
         except ApiError as error:
             self._cancelled(error.body)
@@ -189,11 +192,6 @@ class Orders:
             self._notify_error(error, "撤单失败")
 
     # Helpers
-
-    def _require(self, permission: Permission, user_id: str) -> None:
-        if not self._caller.may(permission):
-            raise Forbidden(zh=f"您的角色缺少 {permission} 权限")
-        check_user(self._key, user_id)
 
     def _submit(
         self, order: requests.SubmitOrder | requests.CancelOrder, done: Callable[[ErrorBody | None], None]

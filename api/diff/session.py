@@ -18,6 +18,7 @@ from typing import Any, Final
 import msgspec
 import trio
 
+from api.backend.access import authorize
 from api.backend.publishing.changes import NOTICES
 from api.backend.queries import Change, IsTokenValid, LogIn, NodeEvents, OtherSessionCount, SessionClaim, UserEvents
 from api.backend.values import Caller, LoginResult, PrivateEvents
@@ -37,13 +38,12 @@ from api.errors import (
     TOO_MANY_REQUESTS,
     ApiError,
     ErrorBody,
-    Forbidden,
     Internal,
     Malformed,
     Unauthenticated,
 )
 from api.http.tls import ClientStream, receive_in_turn
-from api.identity.permissions import P
+from api.identity import actions
 from api.limits import request_cost
 from api.limits.pacing import pace
 from api.sockets import closing
@@ -311,8 +311,8 @@ class Session:
         if caller is None:
             if not self._context.settings.public_market_data:
                 raise Unauthenticated(zh="查看行情需要登录，但 TqAuth 令牌缺失、已过期或已撤销，请重新启动策略")
-        elif not caller.may(P.VIEW_MARKET_DATA):
-            raise Forbidden(zh="您的角色无权查看行情")
+        else:
+            authorize(self._backend, caller, actions.VIEW_MARKET, "DIFF market data")
         return self._market
 
     async def _log_in(self, pack: rq.Login) -> None:

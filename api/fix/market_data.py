@@ -15,16 +15,17 @@ from functools import partial
 from itertools import islice
 from typing import Final, NamedTuple
 
+from api.backend.access import authorize
 from api.backend.fix_gateway import FixGateway
 from api.backend.interface import Backend
 from api.backend.queries import Book, MarketSnapshotOf, PrepareQuotes, ResolveInstrument
 from api.backend.values import BookUpdate, Caller, Contract, MarketSnapshot
-from api.errors import ApiError
+from api.errors import ApiError, Forbidden
 from api.fix import instruments
 from api.fix.conflation import Conflation
 from api.fix.messages import InvalidMessage, Message, Reason, compose, decimal, join, timestamp
 from api.fix.order_messages import text_of
-from api.identity.permissions import P, any_of
+from api.identity import actions
 from api.limits import request_cost
 from api.limits.quote_wait import QuoteWait, batches
 from api.render.objects import PHASES, Level, trade_id
@@ -40,7 +41,6 @@ TRADES_KEPT: Final = 10_000  # per feed, for subscriptions that skip updates; ab
 ENTRIES_PER_MESSAGE: Final = 200
 BID, OFFER, TRADE = "0", "1", "2"  # values of MDEntryType (269)
 STATISTICS: Final = frozenset("45678BC")  # entry types that only snapshots contain
-MAY_VIEW: Final = any_of(P.VIEW_MARKET_DATA)
 SUBSCRIBE, UNSUBSCRIBE = "1", "2"
 REQUEST_TYPES: Final = {kind: kind for kind in "012"}
 TRADING_STATUS: Final = {  # SecurityTradingStatus (326)
@@ -398,7 +398,7 @@ class MarketData:
             await self._backend.do(PrepareQuotes(instrument_ids))
             alive()
 
-        if message.get("263") in ("0", "1") and self._caller.may(P.VIEW_MARKET_DATA):
+        if message.get("263") in ("0", "1") and actions.VIEW_MARKET.admits(self._caller.permissions):
             named = []
             for entry in message.groups.get("146", ()):
                 with suppress(ApiError, InvalidMessage):  # the reply names the error
@@ -444,8 +444,10 @@ class MarketData:
             if not message.groups.get(tag):
                 raise InvalidMessage(Reason.TAG_MISSING, tag, f"repeating group {tag} needs at least one entry")
         entry_types = frozenset(entry["269"] for entry in message.groups["267"])
-        if not self._caller.may(P.VIEW_MARKET_DATA):
-            raise RequestRejected(3, f"market data requires the permission {P.VIEW_MARKET_DATA}")
+        try:
+            authorize(self._backend, self._caller, actions.VIEW_MARKET, "FIX V")
+        except Forbidden as error:
+            raise RequestRejected(3, text_of(error)) from None
         if depth > DEPTH_MAX:
             raise RequestRejected(5, f"MarketDepth (264) is {depth}; the limit is {DEPTH_MAX}")
         if message.get("265", "1") not in ("0", "1"):
@@ -466,7 +468,7 @@ class MarketData:
         ]
 
     def _status(self, message: Message) -> Iterable[str]:
-        self._caller.require(MAY_VIEW)
+        authorize(self._backend, self._caller, actions.VIEW_MARKET, "FIX e")
         request_id, kind = message.identifier("324"), message.choice("263", REQUEST_TYPES)
         if kind != "0":
             self._unsubscribe(("e", request_id))

@@ -18,15 +18,15 @@ from api.backend.fix_client_ids import ClientIds, Earlier, is_resent
 from api.backend.fix_gateway import FixGateway
 from api.backend.fix_reports import Execution
 from api.backend.fix_streams import Stream
-from api.backend.queries import ResolveInstrument
+from api.backend.queries import RecordDenial, ResolveInstrument
 from api.backend.values import Caller, Contract
-from api.errors import OVERLOADED, TOO_MANY_REQUESTS, ApiError, Refused, from_consensus
+from api.errors import OVERLOADED, TOO_MANY_REQUESTS, ApiError, Forbidden, Refused, from_consensus
 from api.fix import instruments, order_messages
 from api.fix.messages import Message, parse, routed, timestamp
 from api.fix.plain_orders import PlainOrders
 from api.fix.reports import execution_report
 from api.fix.sender import Sender
-from api.identity.permissions import P, any_of
+from api.identity import actions
 from api.services import Services
 from consensus.ports import Receipt
 from node.exchange import rejects
@@ -40,7 +40,6 @@ STALE_S: Final = 0.25  # stop reading once a batch has waited this long
 SHED_PAUSE_S: Final = 0.02  # stop reading for this long after rejecting orders for overload or a rate limit
 DEBT_S: Final = 0.25  # stop reading once the budget for rejections is overdrawn by this much time
 POLL_S: Final = 0.005
-MAY_CANCEL: Final = any_of(P.CANCEL_ORDER)
 
 
 class Batch:
@@ -165,6 +164,8 @@ class OrderEntry:
         return True
 
     def _refuse(self, message: Message, error: ApiError, earlier: Earlier | None) -> None:
+        if isinstance(error, Forbidden):
+            self._backend.ask(RecordDenial(self._caller, f"FIX {message['35']}", str(error)))
         self._shed = self._shed or error.body.code in (OVERLOADED.code, TOO_MANY_REQUESTS.code)
         if earlier is None or message["35"] == "q":
             self.reply(self._rejection(message, error))
@@ -201,7 +202,7 @@ class OrderEntry:
             self._admit(self._rates.orders, cancels=False)
         elif kind == "q":
             symbol, request_id = order_messages.mass_cancel_symbol(message), self._mass_cancel_key(message, earlier)
-            caller.require(MAY_CANCEL)
+            caller.require(actions.CANCEL_ORDER)
             account_ids = gateway.account_ids(caller, message.identifier("1"), request_id)
             self._admit(self._rates.cancels, cancels=True, count=len(account_ids) or 1)
             if symbol:

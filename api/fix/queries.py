@@ -9,6 +9,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from api.backend import requests
+from api.backend.access import authorize
 from api.backend.fix_gateway import FixGateway
 from api.backend.fix_reports import Execution
 from api.backend.fix_streams import Stream
@@ -18,7 +19,7 @@ from api.errors import PERMISSION_DENIED, ApiError, Refused
 from api.fix import instruments, order_messages
 from api.fix.messages import Message, compose, decimal, join, timestamp
 from api.fix.reports import execution_report
-from api.identity.permissions import P, any_of
+from api.identity import actions
 from api.identity.principal import order_number
 from api.limits import request_cost
 from api.render.objects import CURRENCY
@@ -27,8 +28,6 @@ from node.exchange import rejects
 from node.exchange.types import InstrumentStatus
 from qaexchange.bodies.positions import Position
 
-MAY_VIEW_ORDERS: Final = any_of(P.VIEW_OWN_ORDERS, P.VIEW_ALL_ORDERS)
-MAY_VIEW_MARKET: Final = any_of(P.VIEW_MARKET_DATA)
 SECURITIES_PER_MESSAGE: Final = 50
 DIRECTIONS: Final = {"1": 1, "2": -1}
 ENDED: Final = (InstrumentStatus.DELISTED, InstrumentStatus.EXPIRED)
@@ -68,7 +67,7 @@ class Queries:
 
     async def fetch_evicted(self, message: Message) -> None:
         """Read the order of an OrderStatusRequest from the history, if it has left memory."""
-        self._caller.require(MAY_VIEW_ORDERS)
+        authorize(self._backend, self._caller, actions.VIEW_ORDERS, "FIX H")
         account_id, client_order_id, order_id = map(message.identifier, ("1", "11", "37"))
         gateway, caller = self._gateway, self._caller
         number = (
@@ -79,7 +78,7 @@ class Queries:
         self._evicted = await gateway.evicted_status(caller, account_id, number)
 
     def _order_status(self, message: Message) -> Iterable[str]:
-        self._caller.require(MAY_VIEW_ORDERS)
+        authorize(self._backend, self._caller, actions.VIEW_ORDERS, "FIX H")
         message.choice("54", DIRECTIONS)
         message.required("37" if "37" in message else "11")
         account_id, client_order_id, order_id, request_id = map(message.identifier, ("1", "11", "37", "790"))
@@ -93,7 +92,7 @@ class Queries:
         return [execution_report(found) + join((790, request_id))]
 
     def _mass_status(self, message: Message) -> Iterable[str]:
-        self._caller.require(MAY_VIEW_ORDERS)
+        authorize(self._backend, self._caller, actions.VIEW_ORDERS, "FIX AF")
         request_id, instrument_id = message.identifier("584"), ""
         if message.choice("585", {"1": True, "7": False}):
             message.required("55")
@@ -158,7 +157,7 @@ class Queries:
         )
 
     def _security_list(self, message: Message) -> Iterable[str]:
-        self._caller.require(MAY_VIEW_MARKET)
+        authorize(self._backend, self._caller, actions.VIEW_MARKET, "FIX x")
         head = ((320, message.identifier("320")), (322, self._new_id()))
         if message["559"] not in ("0", "4"):
             return [compose("y", *head, (560, 1))]

@@ -15,6 +15,7 @@ from typing import Final, TypeVar
 
 import trio
 
+from api.backend.access import deny
 from api.backend.fix_gateway import FixGateway
 from api.backend.fix_reports import BUSTED, Execution
 from api.backend.fix_streams import UNLOGGED_MAX, Scope, Stream
@@ -29,7 +30,7 @@ from api.fix.messages import InvalidMessage, Message, join, parse, timestamp
 from api.fix.order_messages import text_of
 from api.fix.session import Session
 from api.http.tls import ClientStream, receive_in_turn
-from api.identity.permissions import P, any_of
+from api.identity import actions
 from api.limits import files
 from api.limits.pacing import pace_new
 from api.services import Services
@@ -49,8 +50,8 @@ POLL_S: Final = 0.005
 _EXPECTING: Final = re.compile(r"expect\D{1,12}([0-9]{1,15})", re.IGNORECASE).search  # in a Logout for a low number
 MAY_COPY: Final = {
     Scope.OWN: (),
-    Scope.USER: (any_of(P.VIEW_OWN_ORDERS, P.VIEW_ALL_ORDERS), any_of(P.VIEW_OWN_TRADES, P.VIEW_ALL_TRADES)),
-    Scope.EXCHANGE: (any_of(P.VIEW_ALL_ORDERS), any_of(P.VIEW_ALL_TRADES)),
+    Scope.USER: (actions.VIEW_ORDERS, actions.VIEW_TRADES),
+    Scope.EXCHANGE: (actions.VIEW_ALL_ORDERS, actions.VIEW_ALL_TRADES),
 }
 
 
@@ -201,7 +202,10 @@ class Connection:
         term, known = self._services.leadership.term, server.gateway.streams.of_user(user_id).get(logon.name)
         if logon.grace_ms is None and known is not None and known.grace_ms:
             logon = logon._replace(grace_ms=known.grace_ms)
-        self._admit(logon, caller, known)
+        try:
+            self._admit(logon, caller, known)
+        except Forbidden as error:
+            deny(self._services.backend, caller, "FIX A", error)
         declined = server.declined.pop(own, None)
         refusals, unverified = server.refusals.get(own, 0), server.refusals.get(client, 0)
         if known is None and server.gateway.streams.was_displaced(user_id, logon.name):
@@ -236,7 +240,8 @@ class Connection:
             caller.require(allow)
         if backend.ask(OtherSessionCount(user_id, logon.name)) >= (most := self._context.settings.user_sockets_max):
             raise ApiError(TOO_MANY_REQUESTS, f"{user_id} has reached the limit of {most} sockets on this node")
-        if caller.key_id and not caller.may(P.CANCEL_ORDER) and known is not None and _has_traded(known):
+        may_cancel = actions.CANCEL_ORDER.admits(caller.permissions)
+        if caller.key_id and not may_cancel and known is not None and _has_traded(known):
             raise Forbidden("this session places orders, and your API key may not; use another SenderCompID")
         if backend.ask(ExceedsKeyScope(caller, logon.name, bool(logon.grace_ms))):
             raise Forbidden("your API key may not cancel orders, so its session cannot use cancel on disconnect")

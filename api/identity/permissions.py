@@ -163,6 +163,10 @@ class Allow:
         if public + nodes + bool(self.any_of) != 1:
             raise ValueError("a route must be exactly one of: public, for nodes, or restricted by permissions")
 
+    def admits(self, permissions: frozenset[Permission]) -> bool:
+        """Return True if a caller with these permissions passes this rule."""
+        return self.public or not self.any_of.isdisjoint(permissions)
+
 
 PUBLIC: Final = Allow(public=True)
 

@@ -163,7 +163,7 @@ def require(permissions: frozenset[Permission], allow: Allow, *, by_key: bool) -
 
     `by_key` is True if the caller used an API key, in which case the error also mentions the key's scopes.
     """
-    if not allow.public and permissions.isdisjoint(allow.any_of):
+    if not allow.admits(permissions):
         who = "your API key's scopes or your roles" if by_key else "your roles"
         raise Forbidden(
             f"{who} do not allow this; it requires the permission {' or '.join(sorted(allow.any_of))}",

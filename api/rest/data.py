@@ -16,6 +16,7 @@ from msgspec import Meta
 
 from api.errors import BAD_REQUEST, ApiError
 from api.http.messages import unavailable
+from api.identity import actions
 from api.identity.permissions import Allow, P, any_of
 from api.identity.principal import Principal
 from api.limits import request_cost
@@ -42,7 +43,7 @@ from node.exchange.contracts.instruments import Instrument
 from node.exchange.machine import Machine
 
 MARKET: Final = any_of(P.VIEW_MARKET_DATA)
-KLINES: Final = any_of(P.VIEW_KLINE, P.VIEW_MARKET_DATA)
+KLINES: Final = actions.VIEW_KLINES
 CHART: Final = Allow(KLINES.any_of, market_data=True)
 QUERY: Final = any_of(P.VIEW_MARKET_DATA, P.VIEW_STATISTICS)
 EXPORT: Final = any_of(P.EXPORT_DATA, P.VIEW_OWN_ACCOUNT)  # `scope_of` limits account holders to their own rows

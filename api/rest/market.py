@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final, Literal
 from msgspec import Meta
 
 from api.errors import Malformed
-from api.identity.permissions import Allow, P
+from api.identity import actions
 from api.limits import request_cost
 from api.limits.quote_wait import CONTRACTS_MAX
 from api.queries import products
@@ -24,7 +24,7 @@ from node.exchange.machine import Machine
 from node.exchange.types import InstrumentStatus
 from qaexchange.bodies.market import Quote
 
-VIEW: Final = Allow([P.VIEW_MARKET_DATA], market_data=True)
+VIEW: Final = actions.VIEW_MARKET
 PAGE_SIZE: Final = 50  # if only `page` is given
 
 

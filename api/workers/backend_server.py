@@ -194,7 +194,8 @@ class BackendServer:
 
         came_at = trio.current_time() - (time.monotonic() - message.sent_s)
         tracer = self._context.tracer
-        refusals = submit(self._backend, tracer, self._caller(user_id, message.key_id), orders, done, came_at)
+        caller = self._caller(user_id, message.key_id, message.address)
+        refusals = submit(self._backend, tracer, caller, orders, done, came_at)
         if len(refusals) == len(orders):
             done(())
 
@@ -273,8 +274,8 @@ class BackendServer:
             del self._subscriptions[message.number]
 
 
-def _caller(user_id: str, key_id: str) -> Caller:
+def _caller(user_id: str, key_id: str, address: str) -> Caller:
     """Build a caller object for a user whom the API worker has authenticated, with only the fields that submitting
     orders needs.
     """
-    return Caller(user_id, 0, frozenset(), claims_of(user_id, key_id))
+    return Caller(user_id, 0, frozenset(), claims_of(user_id, key_id), address)

@@ -46,6 +46,7 @@ class Submit(Message, frozen=True, tag=1):
     key_id: str
     sent_s: float  # monotonic clock, which all processes on a machine share
     orders: list[Order]
+    address: str = ""  # the client's
 
 
 class Ask(Message, frozen=True, tag=2):

@@ -137,7 +137,9 @@ class RemoteBackend:
         number = next(self._numbers)
         self.backpressure.sent(number, len(orders))
         self._submitted[number] = done
-        self._link.enqueue(Submit(number, caller.user_id, caller.key_id, time.monotonic(), list(orders)))
+        self._link.enqueue(
+            Submit(number, caller.user_id, caller.key_id, time.monotonic(), list(orders), caller.address)
+        )
         return {}
 
     def _replied(self, message: Replied) -> None:
@@ -150,7 +152,7 @@ class RemoteBackend:
         kind = type(query)
         if kind is backend_queries.HoldsLease:
             return False  # type: ignore[return-value]  # the lease could expire before the reply arrives
-        if kind is backend_queries.MarkInUse:
+        if kind in (backend_queries.MarkInUse, backend_queries.RecordDenial):
             self._link.enqueue(Ask(0, query))
             return None  # type: ignore[return-value]
         if kind is backend_queries.NewestEvent:

@@ -9,6 +9,7 @@ from typing import Any, Final
 import trio
 from msgspec.structs import asdict
 
+from api.backend.access import deny
 from api.backend.queries import (
     Admit,
     Arm,
@@ -22,6 +23,7 @@ from api.backend.queries import (
     NodeEvents,
     OtherSessionCount,
     Prefetch,
+    RecordDenial,
     SessionClaim,
     UserEvents,
 )
@@ -302,6 +304,7 @@ class Session:
             self._reject_auth(message_id, refusal, closing.TOO_MANY_SOCKETS)
             return
         if self._backend.ask(exceeds_scope):
+            self._backend.ask(RecordDenial(caller, "/ws auth", KEY_SCOPE_ERROR))
             self._reject_auth(message_id, Forbidden(KEY_SCOPE_ERROR), closing.REFUSED)
             return
         self._name = name
@@ -332,6 +335,7 @@ class Session:
         elif auth.session not in (None, self._name):
             wrong = f"session: this socket's session is {self._name!r}; open a new socket to use another session name"
         elif self._backend.ask(self._scope_query(caller, self._name, auth)):
+            self._backend.ask(RecordDenial(caller, "/ws auth", KEY_SCOPE_ERROR))
             wrong = KEY_SCOPE_ERROR
         elif auth.resume_from is not None:
             wrong = "resume_from: not allowed when renewing a token, because this socket has missed nothing"
@@ -429,7 +433,10 @@ class Session:
         assert caller is not None
         caller.require(ANY_USER)
         if isinstance(request, rq.Subscribe):
-            instruments, initial_states = self._subscriptions.subscribe(caller, request)
+            try:
+                instruments, initial_states = self._subscriptions.subscribe(caller, request)
+            except Forbidden as error:
+                deny(self._backend, caller, "/ws subscribe", error)
             follow_ups += initial_states
             if "account" in request.channels:
                 self._listen()

@@ -11,6 +11,7 @@ from api.backend.publishing.changes import EVERY
 from api.backend.queries import Change, ResolveInstrument
 from api.backend.values import Announced, Caller, Changed
 from api.errors import Forbidden, Malformed
+from api.identity import actions
 from api.identity.permissions import Allow, P, any_of
 from api.limits import request_cost
 from api.schemas.trading import PERIODS
@@ -33,12 +34,12 @@ CHANNELS: Final[dict[str, Allow]] = {
     "account": ANY_USER,  # the user's own
     "announcements": ANY_USER,
     "logins": ANY_USER,  # the user's own
-    "notices": any_of(P.VIEW_OWN_ACCOUNT, P.VIEW_ALL_ACCOUNTS),  # the user's own
-    "conditional": any_of(P.VIEW_OWN_ORDERS, P.VIEW_ALL_ORDERS),  # the user's own
-    "orders": any_of(P.VIEW_ALL_ORDERS),
-    "risk": any_of(P.VIEW_RISK),
-    "kline": any_of(P.VIEW_KLINE, P.VIEW_MARKET_DATA),
-    **dict.fromkeys(("last_price", "orderbook", "tick", "trades"), any_of(P.VIEW_MARKET_DATA)),
+    "notices": actions.VIEW_ACCOUNT,  # the user's own
+    "conditional": actions.VIEW_ORDERS,  # the user's own
+    "orders": actions.VIEW_ALL_ORDERS,
+    "risk": actions.VIEW_RISK,
+    "kline": actions.VIEW_KLINES,
+    **dict.fromkeys(("last_price", "orderbook", "tick", "trades"), actions.VIEW_MARKET),
 }
 
 

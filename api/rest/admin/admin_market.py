@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Any, Final, Literal
 
+from api.identity import actions
 from api.identity.permissions import P, any_of
 from api.queries import history_lists
 from api.queries import state as queries_state
@@ -16,8 +17,8 @@ from node.exchange.contracts.instruments import Instrument
 from node.exchange.execution.orders import Order
 from node.exchange.types import InstrumentStatus, Phase
 
-TRADES: Final = any_of(P.VIEW_ALL_TRADES)
-ORDERS: Final = any_of(P.VIEW_ALL_ORDERS)
+TRADES: Final = actions.VIEW_ALL_TRADES
+ORDERS: Final = actions.VIEW_ALL_ORDERS
 MARKET: Final = any_of(P.VIEW_MONITORING, P.VIEW_RISK)
 FUNDS: Final = any_of(P.VIEW_ALL_ACCOUNTS)
 TRADING: Final = (int(Phase.AUCTION_ORDER), int(Phase.AUCTION_NO_CANCEL), int(Phase.CONTINUOUS))

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from api.commands import admin as admin_commands
 from api.errors import Refused
+from api.identity import actions
 from api.identity.permissions import ADMINISTER_FUNDS, P, any_of
 from api.queries.state import account_id, paged
 from api.render import admin as admin_views
@@ -16,7 +17,7 @@ from api.schemas.trading import ListQuery
 from node.exchange import rejects
 from node.exchange.funds.ledger import Account
 
-VIEW: Final = any_of(P.VIEW_RISK)
+VIEW: Final = actions.VIEW_RISK
 LIQUIDATE: Final = any_of(P.FORCE_LIQUIDATE)
 SET: Final = any_of(P.FREEZE_ACCOUNT)
 FUND: Final = ADMINISTER_FUNDS

@@ -6,6 +6,7 @@ from typing import Final
 
 from api.commands import trading as trading_commands
 from api.errors import RECORD_NOT_FOUND, NotServed
+from api.identity import actions
 from api.identity.permissions import P, any_of
 from api.limits import request_cost
 from api.queries import evicted_orders, history_lists, statement_details
@@ -21,9 +22,9 @@ from node.exchange.events import AccountSettled
 from node.exchange.funds.cash_flows import Flow, flows
 from node.exchange.funds.ledger import Account
 
-VIEW: Final = any_of(P.VIEW_OWN_ACCOUNT, P.VIEW_ALL_ACCOUNTS)
+VIEW: Final = actions.VIEW_ACCOUNT
 OPEN: Final = any_of(P.TRADE, P.OPEN_ACCOUNT)
-FUND: Final = any_of(P.TRANSFER, P.DEPOSIT_WITHDRAW)
+FUND: Final = actions.MOVE_MONEY
 
 
 async def open_account(call: Call) -> Result:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from api.commands import brackets as bracket_commands
-from api.identity.permissions import P, any_of
+from api.identity import actions
 from api.rest.route import Call, Result, Route, write
 from api.schemas import brackets as bracket_schemas
 
@@ -29,6 +29,6 @@ async def attach(call: Call) -> Result:
 
 
 ROUTES: Final[tuple[Route, ...]] = (
-    write("POST", "/api/order/bracket", any_of(P.TRADE), submit, bracket_schemas.BracketOrder),
-    write("POST", "/api/order/bracket/attach", any_of(P.CONDITIONAL_ORDER), attach, bracket_schemas.AttachBracket),
+    write("POST", "/api/order/bracket", actions.PLACE_ORDER, submit, bracket_schemas.BracketOrder),
+    write("POST", "/api/order/bracket/attach", actions.USE_CONDITIONALS, attach, bracket_schemas.AttachBracket),
 )

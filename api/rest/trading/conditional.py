@@ -6,7 +6,8 @@ from collections import Counter
 from typing import Any, Final
 
 from api.commands import trading as trading_commands
-from api.identity.permissions import P, any_of
+from api.identity import actions
+from api.identity.permissions import P
 from api.limits import request_cost
 from api.limits.chunking import render_in_chunks
 from api.queries import state as queries_state
@@ -15,8 +16,8 @@ from api.rest.route import Call, Result, Route, read, write
 from api.schemas import trading as trading_schemas
 from node.exchange.types import ConditionalState
 
-USE: Final = any_of(P.CONDITIONAL_ORDER)
-VIEW: Final = any_of(P.VIEW_OWN_ORDERS, P.VIEW_ALL_ORDERS)
+USE: Final = actions.USE_CONDITIONALS
+VIEW: Final = actions.VIEW_ORDERS
 
 
 async def place(call: Call) -> Result:

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from api.commands import trading as trading_commands
 from api.errors import ApiError, Malformed, Refused
+from api.identity import actions
 from api.identity.permissions import P, any_of
 from api.identity.principal import order_number
 from api.limits import request_cost
@@ -20,8 +21,8 @@ from node.exchange import rejects
 from node.exchange.commands import Command
 from node.exchange.funds.ledger import Account
 
-VIEW: Final = any_of(P.VIEW_OWN_ORDERS, P.VIEW_ALL_ORDERS)
-CANCEL: Final = any_of(P.CANCEL_ORDER)
+VIEW: Final = actions.VIEW_ORDERS
+CANCEL: Final = actions.CANCEL_ORDER
 ALIVE: Final = render.STATES[: render.ALIVE_MAX + 1]
 FINISHED: Final = render.STATES[render.ALIVE_MAX + 1 :]
 
@@ -202,13 +203,13 @@ ROUTES: Final[tuple[Route, ...]] = (
     write(
         "POST",
         "/api/order/submit",
-        any_of(P.TRADE),
+        actions.PLACE_ORDER,
         submit,
         trading_schemas.SubmitOrder,
         query=trading_schemas.SubmitQuery,
     ),
     write("POST", "/api/order/cancel", CANCEL, cancel, trading_schemas.CancelOrder, relief=True),
-    write("PUT", "/api/order/modify/<order_id>", any_of(P.MODIFY_ORDER), modify, trading_schemas.ModifyOrder),
+    write("PUT", "/api/order/modify/<order_id>", actions.MODIFY_ORDER, modify, trading_schemas.ModifyOrder),
     write("POST", "/api/order/batch", any_of(P.BATCH_ORDER), batch, trading_schemas.Batch),
     write("POST", "/api/order/batch-cancel", CANCEL, batch_cancel, trading_schemas.BatchCancel, relief=True),
     write("POST", "/api/order/cancel-all", CANCEL, cancel_all, trading_schemas.CancelAll, relief=True),

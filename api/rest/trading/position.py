@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any, Final
 
-from api.identity.permissions import P, any_of
+from api.identity import actions
+from api.identity.permissions import P
 from api.queries import state as queries_state
 from api.render import fields
 from api.render import objects as render
@@ -13,7 +14,7 @@ from api.rest.route import Call, Result, Route, read
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.funds.ledger import Account
 
-VIEW: Final = any_of(P.VIEW_OWN_POSITIONS, P.VIEW_ALL_POSITIONS)
+VIEW: Final = actions.VIEW_POSITIONS
 
 
 async def of_user(call: Call) -> Result:

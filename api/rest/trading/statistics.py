@@ -14,6 +14,7 @@ from decimal import ROUND_HALF_EVEN, Decimal
 from functools import partial
 from typing import Any, Final, Literal
 
+from api.identity import actions
 from api.identity.permissions import P, any_of
 from api.limits import request_cost
 from api.limits.chunking import render_in_chunks
@@ -377,7 +378,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     read("/api/data/statistics/risk", ALL, risk),
     read(
         "/api/data/analysis/position/<account_id>",
-        any_of(P.VIEW_OWN_POSITIONS, P.VIEW_ALL_POSITIONS),
+        actions.VIEW_POSITIONS,
         position_analysis,
     ),
 )

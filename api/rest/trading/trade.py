@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.identity.permissions import P, any_of
+from api.identity import actions
+from api.identity.permissions import P
 from api.queries import history_lists, pagination
 from api.queries.history_pages import gaps
 from api.rest.route import Call, Result, Route, read
 from api.schemas import trading as trading_schemas
 from node.exchange.funds.ledger import Account
 
-VIEW: Final = any_of(P.VIEW_OWN_TRADES, P.VIEW_ALL_TRADES)
+VIEW: Final = actions.VIEW_TRADES
 
 
 async def of_user(call: Call) -> Result:

@@ -1,0 +1,23 @@
+"""The `origin` of an audited command names the client's address and API key.
+
+The key's id shares that field, because released commands cannot gain another.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+_BEFORE_KEY: Final = " key "
+
+
+def origin_of(address: str, key_id: str) -> str:
+    """Return the `origin` of an audited command: the client's address, and the id of its API key if it used one."""
+    if not key_id:
+        return address
+    return f"{address}{_BEFORE_KEY}{key_id}"
+
+
+def split_origin(origin: str) -> tuple[str, str]:
+    """Return the address and the key's id in an `origin`."""
+    address, _, key_id = origin.partition(_BEFORE_KEY)
+    return address, key_id
