@@ -1,6 +1,7 @@
 """The route that ranks accounts by profit or trading activity.
 
-Results of past trading days come from the history database, and those of the current day from memory.
+Results of past trading days come from the history database, and those of the current day from memory. A caller
+who may not see all accounts gets other users' figures only for whole settled days, since finer ones reveal trades.
 """
 
 from __future__ import annotations
@@ -10,11 +11,13 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta
 
+from api.context import ApiContext
 from api.identity.permissions import P, any_of
 from api.limits.chunking import chunks
+from api.ports import SettledScope
 from api.queries.all_accounts import BATCH_SIZE
 from api.queries.busts import without_busts
-from api.queries.history_pages import Row, by_account, gaps
+from api.queries.history_pages import Row, by_account, gaps, select
 from api.render import objects as render
 from api.rest.route import Call, Result, Route, read
 from api.rest.trading.statistics import TimesQuery, within
@@ -75,24 +78,33 @@ async def rankings(call: Call) -> Result:
     """Rank accounts by profit, return, volume or number of trades in a time range. Profits are net of fees.
 
     `pnl_ratio` is the time-weighted return, so deposits and withdrawals do not affect it.
+
+    Unless you may see all accounts, other users' figures cover the whole trading days that were settled in the range.
     """
     query: RankingQuery = call.query
     context, inside = call.context, within(query)
-    traded = await by_account(
-        context,
-        "SELECT account_id, COUNT(*) AS trades, SUM(volume) AS volume, SUM(fee) AS fee "
-        f"FROM {without_busts('fills')} AS kept WHERE {inside} GROUP BY account_id",
-        {"fills": None, "market_corrections": None},
-    )
+    machine = context.machine
+    own = call.principal.user.accounts
+    sees_all = call.principal.may(P.VIEW_ALL_ACCOUNTS)
+    if sees_all:
+        statements = None
+        traded = await _traded(context, inside, None)
+    else:
+        statements = SettledScope(next(reversed(machine.settlements.results), 0), list(own))
+        traded = await _traded(context, await _settled_days(context, query, statements.until), None)
+        for account_id in statements.own:
+            traded.pop(account_id, None)
+        traded |= await _traded(context, inside, statements.own)
     settled = await by_account(
         context,
         f"WITH {_CORRECTED} SELECT account_id, SUM(profit) AS profit FROM corrected WHERE {inside} GROUP BY account_id",
-        {"statements": None, "corrections": None},
+        {"statements": statements, "corrections": None},
     )
     grown = await by_account(
-        context, f"{_GROWTH} AND {inside} GROUP BY account_id", {"statements": None, "corrections": None, "funds": None}
+        context,
+        f"{_GROWTH} AND {inside} GROUP BY account_id",
+        {"statements": statements, "corrections": None, "funds": None},
     )
-    machine = context.machine
     now = query.end_ns >= machine.time_ns
     sees_names = call.principal.may(P.VIEW_USERS)
     total = 0
@@ -106,14 +118,15 @@ async def rankings(call: Call) -> Result:
                 continue
             total += 1
             profit = settled.get(account_id, {}).get("profit", 0)
-            if now:
+            is_live = sees_all or account_id in own
+            if now and is_live:
                 profit += render.money(account.close_profit + account.position_profit() - account.commission)
             ranked.append(
                 {
                     "account_id": account_id,
-                    "balance": render.money(account.balance()),
+                    "balance": render.money(account.balance() if is_live else account.pre_balance),
                     "pnl": profit,
-                    "pnl_ratio": _return(grown.get(account_id), account if now else None),
+                    "pnl_ratio": _return(grown.get(account_id), account if now and is_live else None),
                     "trade_count": row.get("trades", 0),
                     "volume": row.get("volume", 0),
                     "commission": row.get("fee", 0),
@@ -128,10 +141,32 @@ async def rankings(call: Call) -> Result:
     best = [{"rank": place, **one} for place, one in enumerate(ranked, 1)]
     if not call.principal.may(P.VIEW_STATISTICS):
         for one in best:
-            if one["account_id"] not in call.principal.user.accounts:
+            if one["account_id"] not in own:
                 one |= {"account_id": None, "balance": None}
     data = {"rank_by": query.rank_by, "total": total, "rankings": best}
     return Result(data, headers=gaps(context))
+
+
+async def _traded(context: ApiContext, condition: str, account_ids: list[str] | None) -> dict[str, Row]:
+    """Sum the fills that meet an SQL condition, for the given accounts or for all."""
+    return await by_account(
+        context,
+        "SELECT account_id, COUNT(*) AS trades, SUM(volume) AS volume, SUM(fee) AS fee "
+        f"FROM {without_busts('fills')} AS kept WHERE {condition} GROUP BY account_id",
+        {"fills": account_ids, "market_corrections": None},
+    )
+
+
+async def _settled_days(context: ApiContext, query: TimesQuery, last_settled: int) -> str:
+    """Return an SQL condition for the rows of the trading days that were settled in the query's range."""
+    (days,) = await select(
+        context,
+        f"SELECT COALESCE(MAX(CASE WHEN timestamp < {query.start_ns} THEN trading_day END), -1) AS day_before, "
+        f"COALESCE(MAX(CASE WHEN timestamp <= {query.end_ns} THEN trading_day END), -1) AS last_day "
+        f"FROM statements WHERE trading_day <= {last_settled}",
+        {"statements": None},
+    )
+    return f"trading_day > {days['day_before']} AND trading_day <= {days['last_day']}"
 
 
 def _return(settled: Row | None, account: Account | None) -> Any:

@@ -72,6 +72,7 @@ async def trade(node: Node, api_node: Any) -> None:
         assert (await hers.ask(type="query_orders", account_id=ours))["data"]["total"] == 1
         assert (await hers.ask(type="query_trades", account_id=ours))["data"]["trades"][0]["volume"] == 1
         assert (await hers.ask(type="query_account", account_id=theirs))["error"]["code"] == 1006
+        assert (await hers.ask(type="subscribe", channels=["risk"]))["error"]["code"] == 9006
         assert (await hers.ask(type="cancel_all", account_id=ours))["data"]["count"] == 1
         assert (await office.ask(type="unsubscribe", channels=CHANNELS))["success"]
     async with Trader.connect(api_node, alice, resume_from=begun) as hers:

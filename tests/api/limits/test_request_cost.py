@@ -110,7 +110,8 @@ async def test_a_ranking_of_many_accounts_is_read_in_chunks(node: Node) -> None:
         user, _ = await node.add_trader(name)
         names += await more_accounts(node, user, 600)
         await node.apply(*(PlaceOrder(one, COPPER, side, 0, 1 + (one == names[7]), 0, 7_000) for one in names[-600:]))
-    async with client(node, user) as http:
+    manager, _ = await node.add_trader("manager", role=Role.RISK_MANAGER)
+    async with client(node, manager) as http:
         with counted(history_pages, "_decode", lambda rows: rows.count(b"ACC_")) as work:
             found = (await http.get("/api/data/statistics/rankings?rank_by=volume&limit=3")).json()["data"]
     assert found["total"] == work.total == 1_199  # one bid is left

@@ -148,13 +148,12 @@ async def test_statistics_are_the_sums_of_the_trades(node: Node, admin: str) -> 
         ranked = await data(office, "/api/data/statistics/rankings?rank_by=pnl")
         assert [(row["rank"], row["account_id"]) for row in ranked["rankings"]] == [(1, his), (2, hers)]
         assert ranked["rankings"][0]["pnl"] == pnl["net_pnl"]
-        # as a trader sees other users
+        # a trader does not see other users' open day
         shown = (await data(http, "/api/data/statistics/rankings?rank_by=pnl"))["rankings"]
         assert [(row["rank"], row["account_id"], row["pnl"]) for row in shown] == [
             (1, his, ranked["rankings"][0]["pnl"]),
-            (2, None, ranked["rankings"][1]["pnl"]),
         ]
-        assert (shown[0]["balance"], shown[1]["balance"]) == (balance, None)
+        assert shown[0]["balance"] == balance
         analysis = await data(http, f"/api/data/analysis/position/{his}")
         assert [(row["direction"], row["volume"], row["pnl"]) for row in analysis["positions"]] == [("LONG", 2, 1_000)]
         assert analysis["positions"][0]["weight"] == 1 and analysis["total_margin"] == 70_000
