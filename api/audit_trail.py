@@ -11,6 +11,7 @@ import time
 from typing import Final
 
 from api.errors import PERMISSION_DENIED
+from api.identity.redaction import redacted
 from api.limits.rate import Buckets
 from api.ports import Outcome, ReplicaPort
 from consensus.errors import ConsensusError
@@ -39,7 +40,7 @@ class AuditTrail:
         instead.
         """
         try:
-            self._replica.propose([encode_command(record)], _written)
+            self._replica.propose([encode_command(redacted(record))], _written)
         except ConsensusError as error:
             log.warning(
                 "user %s from %s: %s %s, code %d; not recorded in the audit trail: %s",

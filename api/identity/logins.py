@@ -22,6 +22,7 @@ from api.identity.client_address import address_key
 from api.identity.hash_queue import Priority, Requester, authenticated_requester
 from api.identity.normalization import canonical_name
 from api.identity.principal import Principal, lacks_factor
+from api.identity.redaction import without_credentials
 from api.identity.tokens import Claims, Grant
 from api.services import Services
 from node.exchange import rejects
@@ -231,7 +232,7 @@ class _Attempt:
 
 def _sanitized(client: str) -> str:
     """Sanitize a client program's name for the session list."""
-    return "".join(letter if letter.isprintable() else " " for letter in client)[:CLIENT_MAX]
+    return "".join(letter if letter.isprintable() else " " for letter in without_credentials(client))[:CLIENT_MAX]
 
 
 async def _record(services: Services, command: Command, origin: str) -> None:

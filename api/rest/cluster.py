@@ -15,6 +15,7 @@ import trio
 from api.context import ApiContext
 from api.errors import BOOTSTRAPPING, CATALOGUE, OVERLOADED, SERVICE_UNAVAILABLE, Malformed, Unavailable
 from api.identity.permissions import P, any_of
+from api.identity.redaction import redacted
 from api.limits.pacing import pace
 from api.monitoring.health import (
     faults,
@@ -406,7 +407,7 @@ async def transfer(call: Call) -> Result:
     body: TransferLeadership = call.body
     context = call.context
     if passes_transfers_on(context.replica.status()):
-        record = encode_command(_record(call, "transfer", body.target or ""))
+        record = encode_command(redacted(_record(call, "transfer", body.target or "")))
         leader = await context.replica.transfer_through_leader(body.target, record)
     else:
         _note(call, "transfer", body.target or "")

@@ -14,6 +14,7 @@ from api.context import ApiContext
 from api.errors import Refused, Unauthenticated, from_consensus
 from api.identity.permissions import Allow
 from api.identity.principal import Principal
+from api.identity.redaction import redacted
 from api.limits import chunking, request_cost
 from api.ports import Trace
 from api.render.objects import ReceiptBody
@@ -123,6 +124,7 @@ class Call:
 
         A ConsensusError is raised for the whole submission.
         """
+        commands = [redacted(command) for command in commands]
         # All commands of one request are of one kind.
         require_disk_space(self.context, commands[0])
         pending_by_user = self.services.asking

@@ -29,6 +29,7 @@ from storage.queries.frame_cache import FrameCache, size_of
 from storage.queries.jobs import Removal, Settled
 from storage.queries.literals import NameResolver
 from storage.queries.omissions import ALL_DAYS, DayRange, Omissions
+from storage.queries.redaction import redact_rows
 from storage.queries.segments import (
     ALL_KEYS,
     ANY,
@@ -238,6 +239,7 @@ class _StoredSegment:
         if known is None or missing:
             stored = chain.from_iterable(self._source.scan(start, end) for start, end in self._ranges)
             added = pl.concat(decode_frames(self.table, stored, names=missing), rechunk=True)
+            added = redact_rows(self.table, added)
             known = added if known is None else known.hstack(added)
             if self.id is None:
                 self._decoded = known
@@ -518,4 +520,4 @@ def _parquet(table: Table, files: Sequence[File], schema: Iterable[tuple[str, pl
         for column in table.columns
         if column.name not in have or have[column.name] != DTYPES[column.kind]
     ]
-    return frame.with_columns(changed).select(table.names)
+    return redact_rows(table, frame.with_columns(changed).select(table.names))

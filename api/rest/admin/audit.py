@@ -8,6 +8,7 @@ from typing import Any, Final, Literal
 
 from api.errors import RECORD_NOT_FOUND, NotServed, Refused
 from api.identity.permissions import P, any_of
+from api.identity.redaction import without_credentials
 from api.queries import history_lists
 from api.queries import state as queries_state
 from api.queries.history_pages import gaps, match
@@ -135,7 +136,8 @@ async def entry(call: Call) -> Result:
     commands: list[dict[str, Any]] = []
     for raw in found.commands:
         name, fields = describe_command(raw)
-        commands.append({"command": name, "fields": fields})
+        shown = {field: without_credentials(value) for field, value in fields.items()}
+        commands.append({"command": name, "fields": shown})
     members = None if found.members is None else [{"name": one.name, "voter": one.voter} for one in found.members]
     return Result(
         {

@@ -1,4 +1,4 @@
-"""Routes for listing and revoking the caller's sessions and API keys."""
+"""Routes for listing and revoking sessions and API keys: the caller's own, or any user's for an administrator."""
 
 from __future__ import annotations
 
@@ -7,16 +7,25 @@ from typing import Final
 from api.errors import PERMISSION_DENIED, ApiError, Malformed, Refused
 from api.identity import api_keys, password_reset
 from api.identity.client_address import is_network
-from api.identity.permissions import EVERYBODY, SCOPE_NAMES, SELF_SERVICE
+from api.identity.permissions import EVERYBODY, SCOPE_NAMES, SELF_SERVICE, P, any_of
 from api.rest.identity.second_factor import reauthenticate
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import admin as schemas
 from node.exchange import rejects
 from node.exchange.commands import CreateKey, EndKey, EndLogin
+from node.exchange.identity.users import User
+from qaexchange.bodies.credentials import key_id_in
 from qaexchange.bodies.logins import Key, Keys, Session, Sessions
 
 DAY_NS: Final = 24 * 3_600 * 10**9
 _SCOPES: Final = {name: scope for scope, name in SCOPE_NAMES.items()}
+ADMINISTER: Final = any_of(P.FREEZE_USER)
+
+
+def _owner(call: Call) -> User:
+    """Return the user in the request's path, or else the caller. Raises Refused if there is no such user."""
+    user_id = call.path.get("user_id", call.principal.user_id)
+    return call.principal.user_of(call.context.machine, user_id, P.FREEZE_USER)
 
 
 async def sessions(call: Call) -> Result:
@@ -26,7 +35,7 @@ async def sessions(call: Call) -> Result:
     current = principal.claims.grant.login_id
     active = [
         Session(login.login_id, login.began_ns, login.origin, login.client, login.login_id == current, login.new_place)
-        for login in reversed(principal.user.logins.values())
+        for login in reversed(_owner(call).logins.values())
         if not login.ended_ns and login.began_ns > oldest_ns
     ]
     return Result(Sessions(active))
@@ -37,10 +46,12 @@ async def end_session(call: Call) -> Result:
     principal = call.principal
     principal.reject_api_key()
     session_id = call.path["session_id"]
-    login = principal.user.logins.get(session_id)
-    if (login is None or login.ended_ns) and session_id != principal.claims.grant.login_id:
+    owner = _owner(call)
+    login = owner.logins.get(session_id)
+    is_current = owner is principal.user and session_id == principal.claims.grant.login_id
+    if (login is None or login.ended_ns) and not is_current:
         raise Refused(rejects.LOGIN_NOT_FOUND, f"session_id {session_id!r}", zh=session_id)
-    return await call.submit(EndLogin(principal.user_id, session_id, principal.user_id))
+    return await call.submit(EndLogin(owner.user_id, session_id, principal.user_id))
 
 
 async def keys(call: Call) -> Result:
@@ -56,7 +67,7 @@ async def keys(call: Call) -> Result:
                     key.expires_ns or None,
                     key.created_ns,
                 )
-                for key in call.principal.user.keys.values()
+                for key in _owner(call).keys.values()
             ],
             call.context.settings.password_for_keys,
         )
@@ -111,12 +122,42 @@ async def create_key(call: Call) -> Result:
 
 
 async def end_key(call: Call) -> Result:
-    """Revoke an API key by its id or name. Tokens issued for it are revoked too, and their WebSockets close."""
+    """Revoke an API key by its id, name or whole text. Its tokens are revoked too, and its connections close."""
     principal = call.principal
     principal.reject_api_key()
-    named = call.path["key_id"]
-    found = next((key.key_id for key in principal.user.keys.values() if named in (key.key_id, key.name)), named)
-    return await call.submit(EndKey(principal.user_id, found, principal.user_id))
+    owner = _owner(call)
+    named = key_id_in(call.path["key_id"])
+    key_id = named
+    if named not in owner.keys:  # an id comes first, so that a key named after it cannot be revoked in its place
+        key_id = next((key.key_id for key in owner.keys.values() if key.name == call.path["key_id"]), named)
+    try:
+        return await call.submit(EndKey(owner.user_id, key_id, principal.user_id))
+    except ApiError as error:
+        if error.body.code != rejects.KEY_NOT_FOUND.code:
+            raise
+        detail = f"user {owner.user_id} has no key {named!r}; if it belongs to another user, it may still work"
+        zh = f"用户 {owner.user_id} 没有密钥 {named!r}；如果它属于其他用户，可能仍然有效"
+        raise Refused(rejects.KEY_NOT_FOUND, detail, error.body.details, zh=zh) from None
+
+
+async def user_sessions(call: Call) -> Result:
+    """List up to 100 of a user's login sessions, newest first."""
+    return await sessions(call)
+
+
+async def end_user_session(call: Call) -> Result:
+    """Revoke one of a user's login sessions, and close its connections."""
+    return await end_session(call)
+
+
+async def user_keys(call: Call) -> Result:
+    """List a user's API keys, without their secrets. A frozen user's keys work again when the user is unfrozen."""
+    return await keys(call)
+
+
+async def end_user_key(call: Call) -> Result:
+    """Revoke a user's API key by its id, name or whole text, and close its connections."""
+    return await end_key(call)
 
 
 ROUTES: Final[tuple[Route, ...]] = (
@@ -125,4 +166,8 @@ ROUTES: Final[tuple[Route, ...]] = (
     read("/api/auth/keys", EVERYBODY, keys),
     write("POST", "/api/auth/keys", EVERYBODY, create_key, schemas.CreateKey),
     write("DELETE", "/api/auth/keys/<key_id>", EVERYBODY, end_key),
+    read("/admin/users/<user_id>/sessions", ADMINISTER, user_sessions),
+    write("DELETE", "/admin/users/<user_id>/sessions/<session_id>", ADMINISTER, end_user_session),
+    read("/admin/users/<user_id>/keys", ADMINISTER, user_keys),
+    write("DELETE", "/admin/users/<user_id>/keys/<key_id>", ADMINISTER, end_user_key),
 )

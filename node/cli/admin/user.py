@@ -129,6 +129,38 @@ def reset_password(client: SyncClient, user: UserArgument) -> Any:
     return client.reset_password(_id(client, user), ask_password("new password", new=True))
 
 
+@subcommand(app, "key_id name scopes addresses? expires_at_ns created_at_ns??")
+def keys(client: SyncClient, user: UserArgument) -> Any:
+    """List a user's API keys, without their secrets."""
+    return client.user_keys(_id(client, user))
+
+
+@subcommand(app)
+def revoke_key(
+    client: SyncClient,
+    user: UserArgument,
+    key: Annotated[str, typer.Argument(metavar="KEY", help="The key's id, name or whole text.")],
+) -> Any:
+    """Revoke one of a user's API keys."""
+    return client.revoke_user_key(_id(client, user), key)
+
+
+@subcommand(app, "session_id began_at_ns address client new_address")
+def sessions(client: SyncClient, user: UserArgument) -> Any:
+    """List a user's login sessions, newest first."""
+    return client.user_sessions(_id(client, user))
+
+
+@subcommand(app)
+def revoke_session(
+    client: SyncClient,
+    user: UserArgument,
+    session_id: Annotated[str, typer.Argument(metavar="ID", help="Session id, as shown by `user sessions`.")],
+) -> Any:
+    """Revoke one of a user's login sessions."""
+    return client.revoke_user_session(_id(client, user), session_id)
+
+
 @subcommand(app, alias="end-second-factor")
 def disable_second_factor(client: SyncClient, user: UserArgument) -> Any:
     """Disable two-factor authentication for a user who lost the authenticator app and the recovery codes."""

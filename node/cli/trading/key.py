@@ -56,7 +56,7 @@ def list_(client: SyncClient) -> Any:
 
 @subcommand(app, alias="end")
 def revoke(
-    client: SyncClient, key: Annotated[str, typer.Argument(metavar="KEY", help="Id or name of the key.")]
+    client: SyncClient, key: Annotated[str, typer.Argument(metavar="KEY", help="The key's id, name or whole text.")]
 ) -> Any:
     """Revoke an API key."""
     return client.revoke_key(key)

@@ -357,6 +357,12 @@ async def test_the_client_covers_every_route_and_field(market: Node) -> None:
         await trader.end_key(key.key_id)
         (session,) = await of(trader, "sessions")
         await trader.end_session(session.session_id)
+        dave = (await trader.relogin()).user_id
+        await trader.create_key("desk")
+        await of(admin, "user_keys", dave)
+        await admin.revoke_user_key(dave, "desk")
+        (session,) = await of(admin, "user_sessions", dave)
+        await admin.revoke_user_session(dave, session.session_id)
         await trader.relogin()
         made = await of(trader, "new_second_factor", "a new password")
         proof = pyotp.TOTP(made.secret).generate_otp(node.clock.wall_ns() // (30 * 10**9))

@@ -150,6 +150,8 @@ OURS = {
     "GET /", "GET /api/limits", "POST /api/data/export",
     "POST /admin/users/{}/lift-delays", "GET /api/auth/sessions", "DELETE /api/auth/sessions/{}",
     "GET /api/auth/keys", "POST /api/auth/keys", "DELETE /api/auth/keys/{}",
+    "GET /admin/users/{}/keys", "DELETE /admin/users/{}/keys/{}",
+    "GET /admin/users/{}/sessions", "DELETE /admin/users/{}/sessions/{}",
     "GET /api/auth/second-factor", "POST /api/auth/second-factor", "POST /api/auth/second-factor/confirm",
     "POST /api/auth/forgot", "POST /api/auth/reset", "PUT /api/auth/email",
     "POST /api/auth/second-factor/end", "POST /admin/users/{}/end-second-factor",

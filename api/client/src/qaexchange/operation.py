@@ -24,6 +24,7 @@ import msgspec
 
 from qaexchange import errors, export_notes
 from qaexchange.arguments import checked
+from qaexchange.bodies.credentials import key_id_in
 from qaexchange.codec import decode, encode
 from qaexchange.models import Receipt
 from qaexchange.retry import Done, Flow, Request
@@ -189,6 +190,8 @@ class Endpoint:
         return {name: value for name, value in fields.items() if value is not None}
 
     def _run(self, caller: Caller, fields: dict[str, Any]) -> Flow[Any]:
+        if "key_id" in fields:  # proxies log URLs, and older nodes would store a whole key
+            fields["key_id"] = key_id_in(fields["key_id"])
         without_id = None
         if self._id and not fields.get(self._id):
             without_id = self.request(fields, caller.level) if self.optional_id else None

@@ -20,6 +20,8 @@ from qaexchange.errors import (
     CONTEST_NOT_FOUND,
     FACTOR_NOT_FOUND,
     INSTRUMENT_NOT_LISTED,
+    KEY_NOT_FOUND,
+    LOGIN_NOT_FOUND,
     USER_DELETED,
 )
 from qaexchange.operation import get, post, steps, write
@@ -78,6 +80,28 @@ class AdminCalls:
     @write("POST", "/admin/users/<user_id>/reset-password", share=PASSWORD)
     def reset_password(self, user_id: str, new_password: str) -> m.Receipt:
         """Set a new password for a user and revoke the user's tokens."""
+
+    @get("/admin/users/<user_id>/keys", part="keys")
+    def user_keys(self, user_id: str) -> list[m.Key]:
+        """List a user's API keys, without their secrets."""
+
+    @write("DELETE", "/admin/users/<user_id>/keys/<key_id>", reached=KEY_NOT_FOUND)
+    def revoke_user_key(self, user_id: str, key_id: str) -> m.Receipt | None:
+        """Revoke a user's API key by its id, its name or its whole text.
+
+        Returns None if an earlier attempt succeeded but its response was lost.
+        """
+
+    @get("/admin/users/<user_id>/sessions", part="sessions")
+    def user_sessions(self, user_id: str) -> list[m.Session]:
+        """List a user's login sessions, newest first."""
+
+    @write("DELETE", "/admin/users/<user_id>/sessions/<session_id>", reached=LOGIN_NOT_FOUND)
+    def revoke_user_session(self, user_id: str, session_id: str) -> m.Receipt | None:
+        """Revoke one of a user's login sessions, and close its connections.
+
+        Returns None if an earlier attempt succeeded but its response was lost.
+        """
 
     @get("/admin/fix-sessions")
     def fix_sessions(self, *, user_id: str | None = None, page: int = 1, page_size: int = 50) -> o.FixSessionPage:

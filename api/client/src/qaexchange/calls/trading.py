@@ -102,7 +102,10 @@ class TradingCalls:
 
     @write("DELETE", "/api/auth/keys/<key_id>", reached=KEY_NOT_FOUND)
     def revoke_key(self, key_id: str) -> m.Receipt | None:
-        """Revoke an API key by id or name. Returns None if an earlier attempt succeeded but its response was lost."""
+        """Revoke an API key by its id, its name or its whole text.
+
+        Returns None if an earlier attempt succeeded but its response was lost.
+        """
 
     # Accounts
 

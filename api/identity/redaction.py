@@ -1,0 +1,45 @@
+"""Removes API keys and tokens from an audited command before it is proposed.
+
+People paste a leaked key into a reason or a remark. The log cannot be edited afterwards, and it reaches every node,
+backup and auditor. A key keeps its user and its id, so that a reader can tell which key was meant.
+
+Orders are not audited, and stay as they are. `storage.queries.redaction` covers the rows that are already stored.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from node.exchange.codec import SECRET_FIELDS
+from node.exchange.commands import Command
+
+# A key with at least half of its secret, or a signed JSON Web Token.
+CREDENTIAL: Final = re.compile(
+    r"(qxk_U[0-9]{8,}_[0-9a-f]{12}_)[A-Za-z0-9_-]{16,32}|(eyJ)[A-Za-z0-9_-]{8,200}\.eyJ[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+"
+)
+# These must match exactly in later requests.
+_KEPT_FIELDS: Final = frozenset({"request_id", "username", *SECRET_FIELDS})
+
+
+def without_credentials(value: Any) -> Any:
+    """Redact the keys and tokens in a text or a list of texts. Return any other value as it is.
+
+    >>> without_credentials("leaked: qxk_U00000001_0123456789ab_" + 32 * "x")
+    'leaked: qxk_U00000001_0123456789ab_[redacted]'
+    """
+    if isinstance(value, str):
+        return CREDENTIAL.sub(r"\1\2[redacted]", value)
+    if isinstance(value, list) and value and isinstance(value[0], str):
+        return [without_credentials(item) for item in value]
+    return value
+
+
+def redacted(command: Command) -> Command:
+    """Return an audited command without the keys and tokens in its texts, and any other command as it is."""
+    if not hasattr(command, "origin"):
+        return command
+    names = [name for name in command.__struct_fields__ if name not in _KEPT_FIELDS]
+    return replace(command, **{name: without_credentials(getattr(command, name)) for name in names})

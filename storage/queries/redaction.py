@@ -1,0 +1,28 @@
+"""Hides API keys and tokens in the audit trail as its rows are read, because earlier releases stored them.
+
+This happens before any filter or expression runs, so a query cannot spell a key out. Stored rows never change.
+"""
+
+from __future__ import annotations
+
+from typing import Final, TypeVar
+
+import polars as pl
+
+from storage.history import AUDIT
+from storage.schema import Table
+
+Frame = TypeVar("Frame", pl.DataFrame, pl.LazyFrame)
+
+# The pattern of `api.identity.redaction`. Neither package may import the other.
+CREDENTIAL: Final = (
+    r"(qxk_U[0-9]{8,}_[0-9a-f]{12}_)[A-Za-z0-9_-]{16,32}|(eyJ)[A-Za-z0-9_-]{8,200}\.eyJ[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+"
+)
+
+
+def redact_rows(table: Table, rows: Frame) -> Frame:
+    """Redact the free text in rows of the audit trail. Return the rows of any other table as they are."""
+    if table is not AUDIT:
+        return rows
+    texts = [name for name in ("subject", "detail") if name in rows.collect_schema()]
+    return rows.with_columns(pl.col(name).str.replace_all(CREDENTIAL, "${1}${2}[redacted]") for name in texts)

@@ -1,0 +1,115 @@
+"""A leaked key can be revoked by its owner or an administrator, and pasting it does not leak it further."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from api.identity import api_keys, redaction
+from node.exchange.commands import Deposit, EndKey, FreezeAccount
+from node.exchange.types import Role
+from qaexchange import TrioClient, errors
+from storage.queries import redaction as stored_redaction
+from tests.api.exchange import PASSWORD, client, order
+from tests.api.sockets import Trader
+
+
+@pytest.fixture
+async def users(node):
+    await node.raise_rules()
+    alice, account = await node.add_trader("alice")
+    admin, _ = await node.add_trader("root", role=Role.ADMIN)
+    return alice, account, admin
+
+
+async def new_key(http, name="desk"):
+    return (await http.post("/api/auth/keys", json={"name": name})).json()["data"]["key"]
+
+
+async def works(http, credential):
+    return (await http.get("/api/auth/me", headers={"Authorization": f"Bearer {credential}"})).is_success
+
+
+def log_of(node):
+    entries = map(node.replica.entry, range(1, node.machine.index + 1))
+    return b"".join(bytes(command) for entry in entries if entry for command in entry.commands)
+
+
+async def test_a_key_is_revoked_by_its_text_however_it_was_pasted(node, users):
+    async with client(node, users[0]) as http:
+        for pasted in ("{}", " {} ", "Bearer {}", '"{}"', "{:.50}"):
+            key = await new_key(http)
+            assert (await http.delete(f"/api/auth/keys/{pasted.format(key)}")).is_success
+            assert not await works(http, key)
+            assert key[-32:-16].encode() not in log_of(node)
+
+
+async def test_another_users_key_is_not_reported_as_dead(node, users):
+    alice, _, admin = users
+    async with client(node, alice) as hers, client(node, admin) as office:
+        key = await new_key(hers)
+        response = await office.delete(f"/api/auth/keys/{key}")
+        assert response.status_code == 404
+        assert "may still work" in response.text
+        assert await works(hers, key)
+
+
+async def test_free_text_reaches_the_log_without_credentials_but_orders_are_unchanged(node, users):
+    alice, account, admin = users
+    async with client(node, alice) as hers, client(node, admin) as office:
+        key, token = await new_key(hers), node.token(alice)
+        await new_key(hers, name=key)
+        login = {"username": "alice", "password": PASSWORD}
+        assert (await hers.post("/api/auth/login", json=login, headers={"User-Agent": key})).is_success
+        assert (await office.post("/admin/announcements", json={"title": key, "content": f"泄露{token}"})).is_success
+        freeze = {"freeze_type": "withdraw", "reason": key}
+        assert (await office.post(f"/admin/accounts/{account}/freeze", json=freeze)).is_success
+        assert key[-32:].encode() not in log_of(node)
+        assert token[-32:].encode() not in log_of(node)
+        assert (await hers.post("/api/order/submit", json=order(account, client_order_id=key))).is_success
+        assert (await hers.get(f"/api/order/by-client-id/{account}/{key}")).is_success
+
+
+def test_only_the_secret_is_removed_from_any_text():
+    assert redaction.CREDENTIAL.pattern == stored_redaction.CREDENTIAL
+    rng = random.Random(1)
+    for _ in range(500):
+        key = api_keys.make("U00000007", rng.randbytes).text
+        before, after = ("".join(rng.choices(["qxk_", "eyJ", "a", "_", ".", " ", "密"], k=4)) for _ in range(2))
+        command = redaction.redacted(Deposit("A1", 1, request_id=key, remark=before + key + after))
+        assert (command.request_id, command.remark) == (key, f"{before}{key[:-32]}[redacted]{after}")
+
+
+@pytest.mark.integration
+async def test_a_key_that_an_earlier_release_stored_cannot_be_read(node, users):
+    alice, account, admin = users
+    async with client(node, admin) as office:
+        key = await new_key(office)
+        await node.apply(EndKey(alice, key, alice), FreezeAccount(account, 1, reason=key))
+        for path in (f"/admin/log/{node.machine.index}", "/admin/audit/logs"):
+            text = (await office.get(path)).text
+            assert text.count("[redacted]") >= 2
+            assert key[-32:] not in text
+
+
+async def test_an_administrator_lists_and_revokes_one_key_and_one_session(node, users):
+    alice, _, admin = users
+    async with TrioClient([node.url]) as office, TrioClient([node.url]) as hers, client(node, alice) as http:
+        office.use_token(node.token(admin))
+        first, second = [(await hers.login("alice", PASSWORD)).token for _ in range(2)]
+        newest, oldest = await office.user_sessions(alice)
+        async with Trader.connect(node, "", token=first) as socket:
+            await office.revoke_user_session(alice, oldest.session_id)
+            await socket.closed()
+        assert [await works(http, token) for token in (first, second)] == [False, True]
+        assert await office.user_sessions(alice) == [newest]
+
+        leaked, kept = await new_key(http, "leaked"), await new_key(http, "kept")
+        with pytest.raises(errors.Forbidden):
+            await hers.user_keys(admin)
+        await office.freeze_user(alice)
+        assert [key.name for key in await office.user_keys(alice)] == ["leaked", "kept"]
+        await office.revoke_user_key(alice, leaked)
+        await office.unfreeze_user(alice)
+        assert [await works(http, key) for key in (leaked, kept)] == [False, True]
