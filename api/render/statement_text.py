@@ -132,6 +132,15 @@ def text(settled: AccountSettled, name: str, details: Details, instruments: Mapp
     return "\n".join((*lines, *_LEGEND, ""))
 
 
+def _margin_call(margin: int, balance: int) -> int:
+    """Return the smallest payment in whole fen that takes the risk ratio below 100%, where liquidation starts."""
+    fen = MONEY_SCALE // 100
+    needed = margin - balance
+    if margin:
+        needed += 1
+    return max(0, (needed + fen - 1) // fen * fen)
+
+
 def _summary(settled: AccountSettled) -> Iterator[str]:
     balance, margin = settled.balance, settled.margin
     risk = f"{Decimal(100 * margin) / balance if balance > 0 else Decimal(100 if margin else 0):.2f}%"
@@ -141,7 +150,7 @@ def _summary(settled: AccountSettled) -> Iterator[str]:
         (("平仓盈亏 Realized P/L", settled.close_profit), ("保证金占用 Margin Occupied", margin)),
         (("持仓盯市盈亏 MTM P/L", settled.position_profit), ("可用资金 Fund Avail.", settled.available)),
         (("手 续 费 Commission", settled.commission), ("风 险 度 Risk Degree", risk)),
-        (("交割手续费 Delivery Fee", 0), ("应追加资金 Margin Call", max(0, margin - balance))),
+        (("交割手续费 Delivery Fee", 0), ("应追加资金 Margin Call", _margin_call(margin, balance))),
     ):
         yield "  ".join(
             _padded(f"{label}：", 32) + (value if isinstance(value, str) else _shown(_yuan(value))).rjust(17)

@@ -511,6 +511,15 @@ class SetSettlementPrices(Command, frozen=True, tag=31):
     origin: str = ""
 
 
+class RemoveSettlementPrice(Command, frozen=True, tag=234):
+    """Remove the settlement price that was set for an instrument, if any, so that the computed price applies."""
+
+    trading_day: int  # YYYYMMDD
+    instrument_id: str
+    by: str = ""
+    origin: str = ""
+
+
 class SettleDay(Command, frozen=True, tag=32):
     """Settle the current trading day and open the next. If the day is already settled, return the result of that
     settlement.
@@ -1354,6 +1363,7 @@ AnyCommand = (
     | SetRiskParameters
     | ForceLiquidate
     | SetSettlementPrices
+    | RemoveSettlementPrice
     | SettleDay
     | PublishAnnouncement
     | WithdrawAnnouncement

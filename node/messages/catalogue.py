@@ -442,6 +442,11 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "{instrument_id} has traded since the settlement; correct the affected accounts with cash adjustments instead",
         "{instrument_id} 在结算后已有成交，请改用资金调整",
     ),
+    "correction_before_busts": (
+        "{instrument_id} has traded since the settlement; suspend it and bust those trades first, or correct the "
+        "affected accounts with cash adjustments instead",
+        "{instrument_id} 在结算后已有成交，请先暂停该合约并撤销这些成交，或改用资金调整",
+    ),
     "correction_instrument_ended": (
         "{instrument_id} is delisted or expired; correct the affected accounts with cash adjustments instead",
         "{instrument_id} 已摘牌或已到期，请改用资金调整",

@@ -60,7 +60,7 @@ def _just_settled(context: ApiContext) -> int:
     settled_on, today = (local_second(ns) // DAY_SECONDS for ns in (candles.opened_ns, now_ns))
     if settled_on != today or machine.settlements.running is not None:
         return 0
-    traded = any(instrument.day_volume for instrument in machine.instruments.values())
+    traded = any(instrument.has_traded_on(machine.trading_day) for instrument in machine.instruments.values())
     return 0 if traded else next(reversed(machine.settlements.results), 0)
 
 

@@ -121,7 +121,7 @@ async def settle(call: Call) -> Result:
         after = effect.after
         accounts.add(effect, abs(after.balance - effect.before.balance))
         free = after.balance - after.margin - _surviving_fees(account, scenario, next_day)
-        if after.margin and (after.level == risk_monitor.LIQUIDATION or free < 0):
+        if after.margin and settlement.is_underfunded(machine, after.margin, after.balance, free):
             liquidations.add(effect, -free)
 
     def price_row(name: str) -> dict[str, Any]:

@@ -3,7 +3,8 @@
 An instrument that no user has traded since the settlement has the same holders and lots as it had then. Moving the
 price difference into their settled balances therefore gives the result of settling at the right price. Longs equal
 shorts, so money is conserved. If the market account has traded with itself since, the last price stays, and the
-difference only moves between today's position profit and the settled balance.
+difference only moves between today's position profit and the settled balance. A bust restores the lots and their
+cost, so a busted trade does not count.
 
 `plan` changes nothing and is also the preview. A correction is O(instruments + holders + resting orders).
 """
@@ -23,7 +24,7 @@ from node.exchange.contracts import listing
 from node.exchange.contracts.instruments import Instrument, day_limits
 from node.exchange.events import AccountSettled, Event, SettlementCorrected, StatementCorrected
 from node.exchange.execution import auction, limit_priority
-from node.exchange.funds import debts, liquidation, risk_monitor
+from node.exchange.funds import debts, liquidation
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.positions import ProductMargin
 from node.exchange.limits.idempotency import IdempotentRequest
@@ -31,6 +32,7 @@ from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
 from node.exchange.trading_day import phase_changes
+from node.exchange.trading_day.settlement import is_underfunded
 from node.exchange.trading_day.settlement_prices import follow_benchmark
 from node.exchange.types import NOTIONAL_UNITS_MAX, InstrumentStatus, Phase, PriceSource, saturate
 
@@ -118,7 +120,10 @@ def _check(state: State, instrument: Instrument, trading_day: int, ticks: int) -
     if instrument.settled_day != trading_day:
         raise Refused(rejects.SETTLEMENT_FINAL, Message("correction_not_settled", instrument_id=name, day=trading_day))
     users_traded = instrument.day_volume > instrument.market_volume
-    if users_traded or any(key.startswith(f"{name}/") for key in busted_today(state)):
+    if state.rules.corrects_after_busts:
+        if users_traded:
+            raise Refused(rejects.SETTLEMENT_FINAL, Message("correction_before_busts", instrument_id=name))
+    elif users_traded or any(key.startswith(f"{name}/") for key in busted_today(state)):
         raise Refused(rejects.SETTLEMENT_FINAL, Message("correction_after_trade", instrument_id=name))
     if phase_changes.unfinished(instrument):
         raise Refused(rejects.SETTLEMENT_FINAL, Message("correction_phase_changing", instrument_id=name))
@@ -168,7 +173,7 @@ def _account_events(
     balance, margin = account.balance() + gain, account.margin + sum(margins.values())
     running = state.liquidations.running.get(account.account_id)
     outcome = UNCHANGED
-    if balance < margin or risk_monitor.level_of(state.risk, margin, balance) == risk_monitor.LIQUIDATION:
+    if is_underfunded(state, margin, balance, balance - margin):
         outcome = LISTED if running is None else UNCHANGED
     elif listed if running is None else not running.everything and running.started_ns >= settled_ns:
         outcome = CALLED_OFF

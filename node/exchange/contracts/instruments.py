@@ -291,6 +291,12 @@ class Instrument:
         edge = centre + direction * max(1, centre * self.band_rate // RATE_SCALE)
         return min(edge, limit) if direction > 0 else max(edge, limit)
 
+    def has_traded_on(self, open_day: int) -> bool:
+        """Return True if it has traded on the open day. A delisted instrument keeps the volume of its last day."""
+        if self.status == InstrumentStatus.DELISTED and self.delisted_day != open_day:
+            return False
+        return self.day_volume > 0
+
     def reset_day(self) -> None:
         """Forget the day's trades, and return to the previous settlement price."""
         self.last_ticks = self.pre_settlement_ticks

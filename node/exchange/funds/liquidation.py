@@ -1,7 +1,8 @@
 """Forced liquidation: cancels an account's orders, then closes its positions (RULES.md, liquidation).
 
 The risk monitor starts one at the LIQUIDATION level, and so does a settlement's list of underfunded accounts. These end
-once the risk ratio is below the release level. An administrator can also start one, which closes everything.
+once the risk ratio is below the release level, or below the liquidation level if they have placed no order yet. An
+administrator can also start one, which closes everything.
 
 Each step re-evaluates the account. It cancels the account's own orders (opening ones first), asks `liquidation_plan`
 what to close, and adjusts its orders to match. They are GFD limit orders at the best opposite price, moved
@@ -339,8 +340,12 @@ def _over(state: State, liquidation: Liquidation) -> bool:
     account = liquidation.account
     if not liquidation_plan.holds_lots(account):
         return True
+    if liquidation.everything:
+        return False
     balance = account.marked_balance()
-    return not liquidation.everything and liquidation_plan.released(state.risk, account.margin, balance)
+    if state.rules.accepts_paid_calls and not liquidation.order_ids:
+        return account.margin * 100 < balance * state.risk.liquidation_percent
+    return liquidation_plan.released(state.risk, account.margin, balance)
 
 
 def _forget_ended(state: State, liquidation: Liquidation) -> None:

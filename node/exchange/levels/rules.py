@@ -190,6 +190,10 @@ class Rules(NamedTuple):
     queues_behind_locks: bool = False  # a market that opens locked puts its lots ahead of the waiting orders
     remembers_feeds: bool = False  # the state records that its latest prices came from a live feed
     passes_locks: bool = False  # a liquidation closes other positions while one is locked at a price limit
+    accepts_paid_calls: bool = False  # only an account at the liquidation level gets a liquidation's first order
+    corrects_after_busts: bool = False  # busted trades do not make a settlement price final
+    removes_prices: bool = False  # RemoveSettlementPrice
+    ignores_delisted_volume: bool = False  # trades of earlier days in a delisted month do not keep a holiday open
 
 
 ONE: Final = Rules(1, "0.1.0", (), close_takes=_closes_history, least_to_close=_as_to_open, words=AS_STORED)
@@ -476,7 +480,17 @@ TWELVE: Final = ELEVEN._replace(
 THIRTEEN: Final = TWELVE._replace(
     level=13,
     release="0.16.0",
-    corrects=(),
+    corrects=(
+        "a liquidation that has placed no order ends below the liquidation level (a paid margin call was liquidated)",
+        "settlement lists an account for liquidation at the configured level (it did so from 100% at the latest)",
+        "a settlement price can be corrected once the trades since then are busted (any trade made it final)",
+        "a settlement price that was set by hand can be removed (it could only be replaced)",
+        "an untraded day that becomes a holiday moves on (the old volume of a delisted month prevented that)",
+    ),
+    accepts_paid_calls=True,
+    corrects_after_busts=True,
+    removes_prices=True,
+    ignores_delisted_volume=True,
 )
 
 LEVELS: Final = (ONE, TWO, THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE, TEN, ELEVEN, TWELVE, THIRTEEN)

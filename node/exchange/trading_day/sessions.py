@@ -212,7 +212,10 @@ def follow_calendars(state: State, events: list[Event]) -> bool:
     if not before:
         return False  # the first AdvanceClock opens a day
     settled_day = next(reversed(state.settlements.results), 0)
-    traded = any(instrument.day_volume for instrument in state.instruments.values())
+    if state.rules.ignores_delisted_volume:
+        traded = any(instrument.has_traded_on(before) for instrument in state.instruments.values())
+    else:
+        traded = any(instrument.day_volume for instrument in state.instruments.values())
     day = state.rules.open_day(state.calendars.values(), state.time_ns, before, settled_day, traded)
     if day == before:
         return False

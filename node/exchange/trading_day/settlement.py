@@ -42,6 +42,7 @@ from node.exchange.commands import (
     RecordAttempt,
     RecordLogin,
     RegisterUser,
+    RemoveSettlementPrice,
     ResetPassword,
     RevokeTokens,
     SetFactor,
@@ -69,6 +70,7 @@ from node.exchange.events import (
 from node.exchange.execution import auction, limit_priority
 from node.exchange.funds import debts, risk_monitor
 from node.exchange.funds.ledger import Account
+from node.exchange.identity.logins import check_known
 from node.exchange.limits.budget_checks import is_duplicate
 from node.exchange.markets import history_import, market_account, price_bound
 from node.exchange.messages import Message
@@ -203,6 +205,15 @@ def set_prices(state: State, command: SetSettlementPrices, raw: bytes, events: l
     for instrument_id, ticks in chosen.items():
         state.instruments[instrument_id].settlement_ticks = ticks
     events.append(SettlementPricesSet(command.trading_day, len(chosen)))
+
+
+def remove_price(state: State, command: RemoveSettlementPrice, raw: bytes, events: list[Event]) -> None:
+    """Remove a price that was set. The event counts the removed prices, so a repeat reports 0."""
+    check_known(state, command, state.rules.removes_prices)
+    _check_day(state, command.trading_day)
+    instrument = state.instrument(command.instrument_id)
+    events.append(SettlementPricesSet(command.trading_day, int(instrument.settlement_ticks > 0)))
+    instrument.settlement_ticks = 0
 
 
 def preview_prices(state: State, command: SetSettlementPrices) -> dict[str, Price]:
@@ -469,12 +480,19 @@ def _settle(
     running.settled += 1
     running.commission_units += marked.commission
     running.profit_units += marked.close_profit + marked.position_profit
-    margin, balance = account.margin, account.pre_balance
-    over = margin > 0 and margin * 100 >= balance * state.risk.liquidation_percent
-    if over or account.available() < 0:
+    if is_underfunded(state, account.margin, account.pre_balance, account.available()):
         state.settlements.listed.append(account.account_id)
     budget.left -= 1
     return True
+
+
+def is_underfunded(state: State, margin: int, balance: int, available: int) -> bool:
+    """Return True if a settlement lists an account with these funds for liquidation."""
+    if risk_monitor.level_of(state.risk, margin, balance) == risk_monitor.LIQUIDATION:
+        return True
+    if state.rules.accepts_paid_calls:
+        return balance < 0
+    return available < 0
 
 
 def _open_next_day(state: State, running: Running, events: list[Event]) -> None:
@@ -503,4 +521,8 @@ def _open_next_day(state: State, running: Running, events: list[Event]) -> None:
     sessions.open_next_day(state, next_day, events)
 
 
-HANDLERS: Final[Handlers] = {SetSettlementPrices: set_prices, SettleDay: settle_day}
+HANDLERS: Final[Handlers] = {
+    SetSettlementPrices: set_prices,
+    RemoveSettlementPrice: remove_price,
+    SettleDay: settle_day,
+}

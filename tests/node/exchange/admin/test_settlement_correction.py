@@ -6,8 +6,9 @@ import pytest
 
 from node.exchange import commands, queries, rejects
 from node.exchange.events import OrderCancelled, RequestRepeated, SettlementCorrected, StatementCorrected
+from node.exchange.levels.rules import NEWEST
 from node.exchange.machine import Machine
-from node.exchange.types import TimeCondition
+from node.exchange.types import InstrumentStatus, TimeCondition
 from tests.node.exchange.admin.test_trade_bust import Market
 from tests.node.exchange.contracts.test_listing import modification
 from tests.node.exchange.driver import BUY, CLOSE, SELL, YUAN, Driver, code, copper, index_future, of
@@ -15,9 +16,9 @@ from tests.node.exchange.driver import BUY, CLOSE, SELL, YUAN, Driver, code, cop
 BY_RATE = {"margin_long_amount": 0, "margin_short_amount": 0, "margin_long_rate": 10**8, "margin_short_rate": 10**8}
 
 
-def settled(ticks, cash=80_000, **terms):
+def settled(ticks, cash=80_000, level=NEWEST.level, **terms):
     """Settle a day on which the account `thin` bought 2 lots at 7,000 ticks."""
-    market = Market(copper(**BY_RATE | terms))
+    market = Market(copper(**BY_RATE | terms), level=level)
     market.thin, market.day = market.account(cash), market.machine.trading_day
     market.trade(market.thin, market.b, 2, 0)
     market.trade(market.a, market.c, 3, 5)
@@ -100,9 +101,7 @@ def test_price_must_be_new_and_within_the_limits_of_the_settled_day():
 
 def test_a_trade_or_the_next_settlement_makes_the_price_final():
     traded, later, expired = settled(7_010), settled(7_010), settled(7_010, expiry_day=20261123)
-    trade = traded.trade(traded.b, traded.a, 1, 0, CLOSE, CLOSE)
-    assert code(correct(traded, 7_000)) == rejects.SETTLEMENT_FINAL.code
-    traded.bust(trade)
+    traded.trade(traded.b, traded.a, 1, 0, CLOSE, CLOSE)
     later.place(later.a, SELL, 1, 7_020)
     later.settle({later.name: 7_010})
     for market in (traded, later, expired):
@@ -120,6 +119,26 @@ def test_the_markets_own_trades_do_not_make_the_price_final(wrong, right):
     assert outcome(market) == outcome(reference)
     market.place(market.a, BUY, 1, 6_960)
     assert code(correct(market, wrong)) == rejects.SETTLEMENT_FINAL.code
+
+
+@pytest.mark.parametrize("level", [12, 13])
+def test_a_price_can_be_corrected_after_its_liquidation_is_busted(level):
+    market, reference = settled(6_370, level=level), settled(7_000, level=level)
+    market.trade(market.a, market.d, 1, -600)
+    market.place(market.b, BUY, 2, 6_400)
+    market.let_pass(2)
+    assert not market.machine.accounts[market.thin].margin
+    market.do(commands.SetInstrumentStatus(market.name, InstrumentStatus.SUSPENDED))
+    for _, trade_id in list(market.day_trades.trades):
+        assert code(correct(market, 7_000)) == rejects.SETTLEMENT_FINAL.code
+        market.bust(trade_id)
+    market.let_pass(2)
+    events = correct(market, 7_000)
+    if level == 12:
+        assert code(events) == rejects.SETTLEMENT_FINAL.code
+    else:
+        market.let_pass(2)
+        assert outcome(market) == outcome(reference)
 
 
 def with_later_months(terms, ticks):

@@ -48,6 +48,8 @@ def about_the_exchange(rng: random.Random, machine: Machine, kind: type, account
         live = [i for i in machine.instruments.values() if i.status < InstrumentStatus.DELISTED]
         away = rng.choice((3, 30, 300))
         return commands.SetSettlementPrices(machine.trading_day, [(i.instrument_id, near(rng, i, away)) for i in live])
+    if kind is commands.RemoveSettlementPrice:
+        return commands.RemoveSettlementPrice(machine.trading_day, rng.choice(list(machine.instruments)))
     if kind is commands.SettleDay:
         return commands.SettleDay(machine.trading_day)
     if kind is commands.PublishAnnouncement:

@@ -30,7 +30,7 @@ ODDS = {
     commands.DelistInstrument: 1, commands.SetCalendar: 2, commands.SetSession: 6,
     commands.SetSchedule: 5, commands.SetPriceBand: 3, commands.SetFund: 3, commands.CoverDebt: 3,
     commands.SetRiskParameters: 4, commands.ForceLiquidate: 4, commands.SetSettlementPrices: 4, commands.SettleDay: 2,
-    commands.PublishAnnouncement: 4, commands.WithdrawAnnouncement: 4,
+    commands.PublishAnnouncement: 4, commands.WithdrawAnnouncement: 4, commands.RemoveSettlementPrice: 1,
     commands.OpenFixSession: 1, commands.AdvanceFixSession: 1,
     commands.ArmSession: 6, commands.LoseSession: 6, commands.RaiseRules: 1,
     commands.CreateUser: 1, commands.ChangePassword: 2, commands.RecordAttempt: 12, commands.LiftDelays: 1,

@@ -372,7 +372,7 @@ def test_an_account_whose_margin_is_its_whole_balance_is_listed(left: int, liste
     assert (there.long in there.machine.settlements.listed) is listed
 
 
-def test_closing_fees_can_list_an_account_and_cancel_its_opening_orders() -> None:
+def test_closing_fees_cancel_opening_orders_but_start_no_liquidation() -> None:
     """Closing orders are never rejected for their fees, which here push the available funds below zero."""
     there = market(copper(close_amount=1_000 * YUAN), cash=107_000)
     there.exchange.do(commands.Deposit(there.short, 10**12))
@@ -387,7 +387,7 @@ def test_closing_fees_can_list_an_account_and_cancel_its_opening_orders() -> Non
     figures = there.figures(there.long)
     assert 0 < figures.margin < figures.balance
     assert figures.available < 0
-    assert there.machine.settlements.listed == [there.long]
+    assert there.machine.settlements.listed == []  # its statement calls for nothing
 
 
 def test_the_risk_monitor_rerates_accounts_after_settlement() -> None:
