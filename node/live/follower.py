@@ -16,7 +16,7 @@ from node.live.ticks import LiveTick
 from node.live.tracker import Pending, Tracker, Unusable
 from node.recordings.contracts import identify
 from node.terms.products import Product
-from qaexchange import ClientError, Instrument, OutcomeUnknown, RateLimited, ServerError, SyncClient, Unavailable
+from qaexchange import Instrument, OutcomeUnknown, RateLimited, ServerError, SyncClient, Unavailable
 from qaexchange.bodies.admin.live import LiveSnapshot, LiveStatus
 
 log = logging.getLogger(__name__)
@@ -26,7 +26,6 @@ PAUSE_S: Final = 0.01  # between requests, so that ticks share log entries
 RETRY_S: Final = 0.5
 REQUEST_S: Final = 5.0
 CONTRACTS_S: Final = 60.0  # how often it looks for new months
-REFRESH_S: Final = 1_200.0  # of the access token
 UNUSED_MAX: Final = 20  # ticks of a contract in a row that may be stale or out of hours without a warning
 TEMPORARY: Final = (Unavailable, OutcomeUnknown, RateLimited, ServerError)
 
@@ -73,7 +72,6 @@ class LiveMarket:
         self._index = 0
         self._note(client.play_live(silence_s=self._silence_s, any_time=any_time))
         self._load_contracts(client)
-        self._refreshed_at = time.monotonic() - REFRESH_S  # a saved login may be about to end
         self._recorder = None if save is None else Recorder(Path(save))
         self._thread = threading.Thread(target=self._run, name="live prices", daemon=True)
         self._thread.start()
@@ -279,12 +277,5 @@ class LiveMarket:
         self._day = int((status.trading_day or "0").replace("-", ""))
 
     def _maintain(self) -> None:
-        client, now = self._client, time.monotonic()
-        if now >= self._loaded_at + CONTRACTS_S:
-            self._load_contracts(client)
-        if now >= self._refreshed_at + REFRESH_S and not client.session.can_log_in:
-            self._refreshed_at = now
-            try:
-                client.use_token(client.refresh().token)
-            except ClientError as error:
-                log.warning("the login could not be renewed: %s", error.message)
+        if time.monotonic() >= self._loaded_at + CONTRACTS_S:
+            self._load_contracts(self._client)

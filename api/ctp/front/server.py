@@ -5,6 +5,7 @@ from __future__ import annotations
 import hmac
 import logging
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from operator import countOf
 from typing import Final
@@ -33,7 +34,7 @@ FILES_NEEDED: Final = 4 * CONNECTIONS_MAX + 1_024  # a trading session also has 
 GREETING_S: Final = 5.0
 LOGIN_S: Final = 60.0
 RETRY_S: Final = 1.0
-REFRESH_S: Final = 1_200.0  # of the front's own access token
+KEEP_ALIVE_S: Final = 30.0  # half of the shortest idle timeout
 
 
 class Front:
@@ -61,7 +62,7 @@ class Front:
     async def serve(self, listeners: list[trio.SocketListener]) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._keep_market)
-            nursery.start_soon(self._keep_token)
+            nursery.start_soon(self._stay_logged_in)
             await trio.serve_listeners(self._serve_connection, listeners)
 
     # Connections
@@ -174,14 +175,13 @@ class Front:
         self._tried.set()
         self._today, self._wanted, self._tried = today, trio.Event(), trio.Event()
 
-    async def _keep_token(self) -> None:
-        while True:
-            await trio.sleep(REFRESH_S)
-            if self._client.token is not None and not self._client.session.can_log_in:
-                try:
-                    self._client.use_token((await self._client.refresh()).token)
-                except ClientError as error:  # an API key cannot be refreshed, and does not need to be
-                    log.debug("the front's token was not refreshed: %s", error)
+    async def _stay_logged_in(self) -> None:
+        """Use the client while no program does, because the login of an unused client expires."""
+        while self._log_in is None:
+            if self._today is None:
+                with suppress(ClientError):
+                    await self._client.me()
+            await trio.sleep(KEEP_ALIVE_S)
 
 
 async def _close_after(market: Market, session: Session) -> None:

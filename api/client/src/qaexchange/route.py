@@ -6,6 +6,7 @@ does no I/O and reads no clock.
 
 from __future__ import annotations
 
+import copy
 import random
 import re
 from collections.abc import Sequence
@@ -81,6 +82,12 @@ class Route:
     def short_silence_s(self) -> float:
         """The time without a response after which the client asks another node who leads."""
         return SHORT_SILENCE_S + self.round_trip_s
+
+    def copy(self) -> Route:
+        """Return a route that starts at the same node, and moves independently."""
+        other = copy.copy(self)
+        other._learned = list(self._learned)
+        return other
 
     def responded(self, after_s: float) -> None:
         self.round_trip_s = min(after_s, self.round_trip_s or ROUND_TRIP_MAX_S)

@@ -1,6 +1,7 @@
 """The client's login state and REST retry loop.
 
-Each client owns one `Session` and executes its flows. The session does no I/O and uses the clock that it is given.
+Each client owns one `Session` and executes its flows. The session does no I/O, and takes its deadlines from the clock
+that it is given.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from typing import Any, Final, TypeVar
 from msgspec.structs import replace
 
 from qaexchange import errors
+from qaexchange.access_token import AccessToken
 from qaexchange.bodies.credentials import normalize_code, trim, trim_if_key
 from qaexchange.bodies.logins import OwnFactorEnded, RecoveryCodes
 from qaexchange.bodies.outcomes import NewPassword
@@ -35,6 +37,9 @@ from qaexchange.route import LAST_CHANCE_S, Route
 Renewed = TypeVar("Renewed", RecoveryCodes, OwnFactorEnded)
 
 BALANCED_RETRIES: Final = 2  # few, because the silence may also be that of a busy new leader
+RENEWAL_SHARE: Final = 0.25  # of a call's remaining time, for renewing the token first
+RENEWAL_MAX_S: Final = 2.0
+_REFRESH: Final = Request("POST", "/api/auth/refresh", "renew the token", b"{}")
 
 
 class Session:
@@ -60,12 +65,20 @@ class Session:
         self.route = route
         self.new_id = new_id
         self.timeout_s = timeout_s
-        self.token: str | None = None
+        self.access = AccessToken()
         self.user_id: str | None = None
         self.clock = clock
         self._attempt_timeout_s = attempt_timeout_s
         self._credentials: tuple[str, str] | None = None
         self._is_old_release = False  # the last node that responded cannot say who leads
+
+    @property
+    def token(self) -> str | None:
+        return self.access.text
+
+    @token.setter
+    def token(self, text: str | None) -> None:
+        self.access.set(text)
 
     @property
     def can_log_in(self) -> bool:
@@ -87,7 +100,8 @@ class Session:
         request = Request("POST", "/api/auth/login", asked, body, authenticated=False, reminds=True, share=PASSWORD)
         done = yield from self.call(request, deadline)
         login = decode(done.data, Login, asked)
-        self.token, self.user_id = login.token, login.user_id
+        self.access.set(login.token, is_new=True)
+        self.user_id = login.user_id
         self._credentials = credentials if not code else None  # a two-factor code cannot be reused
         return login
 
@@ -154,8 +168,30 @@ class Session:
             raise errors.Unavailable(reason, asked=f"GET {url}{path}")
         return outcome.status == 200, decode(outcome.body, dict[str, Any], f"GET {url}{path}")
 
+    def renew_token(self, timeout_s: float) -> Flow[None]:
+        """Replace the token with one that lasts longer. After a failure, the old one stays in use."""
+        old = self.token
+        # The renewal has its own route, because the next call may be meant for a follower.
+        other = Session(
+            self.route.copy(),
+            clock=self.clock,
+            new_id=self.new_id,
+            timeout_s=self.timeout_s,
+            attempt_timeout_s=self._attempt_timeout_s,
+        )
+        other.access.text = old  # without its times, so that this call renews nothing itself
+        try:
+            done = yield from other.call(_REFRESH, self.clock() + timeout_s)
+            self.access.end_renewal(old, decode(done.data, Login, _REFRESH.asked).token)
+        except errors.Unauthenticated:
+            self.access.end_renewal(old, None)
+        except errors.ClientError:
+            pass  # a later call tries again
+
     def call(self, request: Request, deadline: float) -> Flow[Done]:
         """Send a request, retrying it until there is a final response or the deadline passes."""
+        if request.authenticated and self.access.begin_renewal():
+            yield from self.renew_token(min(RENEWAL_MAX_S, RENEWAL_SHARE * (deadline - self.clock())))
         unknown = False  # True if an attempt may have been executed
         logged_in = False
         target: Target | None = None
@@ -244,6 +280,7 @@ class Session:
 
     def _learn_from(self, reply: Reply, after_s: float) -> None:
         self.route.responded(after_s)
+        self.access.note_date(reply.headers.get("date", ""))
         if "x-leader" in reply.headers:
             term = reply.headers.get("x-term", "")
             self._is_old_release = not term.isdecimal()

@@ -49,10 +49,10 @@ class Listener:
 
     async def _main(self) -> None:
         client = TrioClient(self._client.route.urls, ssl_context=self._client.ssl_context)
+        client.session.access = self._client.session.access  # the socket renews it while the strategy makes no calls
         try:
             async with client:
                 while not self._stopping:
-                    client.use_token(self._client.token or "")
                     try:
                         await self._read_socket(client)
                     except* retries.TRANSIENT:

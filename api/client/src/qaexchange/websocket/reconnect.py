@@ -17,11 +17,12 @@ import msgspec
 import trio
 
 from qaexchange import errors
+from qaexchange.access_token import RETRY_S, Claims
 from qaexchange.codec import JSON, PACKED
 from qaexchange.failover.inquiry import ROUND_TRIPS
 from qaexchange.failover.tasks import Inquiries
 from qaexchange.models import NodeTime
-from qaexchange.retry import Target
+from qaexchange.retry import Flow, Target
 from qaexchange.session import Session
 from qaexchange.shm import ChannelMessage, SharedMemoryReader
 from qaexchange.websocket import deadline_timer, packing, wire
@@ -51,6 +52,8 @@ class _Client(Protocol):
     session: Session
     local_address: str | None
     _inquiries: Inquiries
+
+    async def _carry_out(self, flow: Flow[Any]) -> Any: ...
 
     @property
     def relogin(self) -> Callable[[], Awaitable[object]]: ...
@@ -104,6 +107,9 @@ class ReconnectingSocket:
         self._target: Target | None = None  # the connected node, if the others can say whether it still leads
         self._is_redirected = False  # a node has just named the one that the socket connects to
         self._short_handshakes = 0  # that are left
+        self._accepted: Claims | None = None  # of the token that the node holds for this connection
+        self._offered: Claims | None = None  # of the token that was last sent to replace it
+        self._next_offer_at = 0.0
         self._failures = 0  # consecutive failed connections
         self._asked: dict[int, Callable[[], None]] = {}  # callbacks that retry a subscription, by message id
         self._interrupted: dict[int, BarFeed] = {}  # by the message id of their new subscription
@@ -252,6 +258,7 @@ class ReconnectingSocket:
         """Authenticate, and return any messages that arrived together with the response. Raises LinkLost."""
         if self._client.session.token is None:
             raise LinkLost("not logged in", CLOSE_UNAUTHENTICATED)
+        self._accepted = self._client.session.access.claims
         link.send(
             wire.message(
                 "auth",
@@ -367,6 +374,8 @@ class ReconnectingSocket:
                     self.shm_reader.from_socket(message)
             elif isinstance(message, wire.SubscribeResponse):
                 self._subscribed(message)
+            elif isinstance(message, wire.AuthResponse) and message.success:
+                self._accepted = self._offered
             elif isinstance(message, wire.LeaderChange):
                 self._leave(self._follow(message))
             elif isinstance(message, wire.Failure):
@@ -491,10 +500,29 @@ class ReconnectingSocket:
         if reason is not None:
             self._leave(LinkLost(reason))
             return
+        self._keep_token(now)
         if self._liveness.wants_ping(now, oldest, link.received_at):
             link.ping()
         if self._target is not None:
             self._ask_while_silent(self._target, now)
+
+    def _keep_token(self, now: float) -> None:
+        """Renew the client's token when it is due, and pass it to the node, which would close the socket at expiry."""
+        session = self._client.session
+        if self._lost is not None or self.pending.ended is not None:
+            return
+        if session.access.begin_renewal():
+            self._nursery.start_soon(self._renew_token)
+        claims = session.access.claims
+        if claims is None or self._accepted is None or not claims.extends(self._accepted):
+            return
+        if claims != self._offered or now >= self._next_offer_at:  # the node may have rate-limited the last offer
+            self._offered = claims
+            self._next_offer_at = now + RETRY_S
+            self._send_once("auth", token=session.token)
+
+    async def _renew_token(self) -> None:
+        await self._client._carry_out(self._client.session.renew_token(RETRY_S))
 
     def _ask_while_silent(self, target: Target, now: float) -> None:
         if not self._liveness.is_silent(now):
