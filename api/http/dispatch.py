@@ -28,7 +28,7 @@ from api.http.paths import absolute_path
 from api.identity import forwarded, node_tokens
 from api.identity.client_address import client_behind
 from api.identity.principal import Principal, authenticate
-from api.limits import request_cost
+from api.limits import dead_credentials, request_cost
 from api.limits.connections import mark_known
 from api.limits.defaults import LEADER_WAIT_S
 from api.monitoring.health import passes_transfers_on, staleness_ms
@@ -318,7 +318,7 @@ def _admit(services: Services, route: Route, request: HttpRequest) -> tuple[Prin
     try:
         caller = _identify(services, route, request.authorization, request.address)
     except Unauthenticated as error:
-        rates.address_requests.take(request.address)
+        dead_credentials.charge_request(rates, request.address, request.authorization or "")
         if request.authorization is None and "redirect" in request.arguments:
             raise Unauthenticated(f"{error}; {REDIRECT_HINT}") from None
         raise

@@ -24,6 +24,7 @@ from api.identity.normalization import canonical_name
 from api.identity.principal import Principal, lacks_factor
 from api.identity.redaction import without_credentials
 from api.identity.tokens import Claims, Grant
+from api.limits import dead_credentials
 from api.services import Services
 from node.exchange import rejects
 from node.exchange.codec import encode_command, with_origin
@@ -90,6 +91,7 @@ async def _by_key(services: Services, name: str, key: str, origin: str) -> tuple
         if name != user.user_id and canonical_name(name) != canonical_name(user.username):
             raise Unauthenticated(f"the API key does not belong to {name!r}")
     except Unauthenticated as error:
+        dead_credentials.charge_login(services.rates, origin, key)
         await _record(services, RecordAccess("login", code=LOGIN_FAILED.code, detail=str(error)), origin)
         raise Unauthenticated(str(error), LOGIN_FAILED) from None
     return user, claims

@@ -104,6 +104,9 @@ class Buckets:
         self._buckets: OrderedDict[str, Bucket] = OrderedDict()
         self.applies: Callable[[], bool] = lambda: True  # whether usage is to be charged now
 
+    def __contains__(self, key: str) -> bool:
+        return key in self._buckets
+
     def of(self, key: str) -> Bucket:
         bucket = self._buckets.get(key)
         if bucket is None:
@@ -161,6 +164,7 @@ class Rates:
         self.update_rows = made("rows in FIX market data updates per user", rows * UPDATE_ROWS_SHARE, now_s)
         self.rows.applies = LoopLoad(rows_busy_percent).is_busy
         self.address_requests = made("requests per address", address_requests, now_s)
+        self.dead_credentials = made("requests per address", address_requests, now_s)  # see `dead_credentials`
         self.socket_requests = made("socket requests per user", socket_requests, now_s)
         self.orders = made("orders per user", orders, now_s)
         self.cancels = made("cancels and modifications per user", CANCELS_PER_ORDER * orders, now_s)

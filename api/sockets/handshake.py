@@ -17,7 +17,7 @@ from api.http.unavailable import send_error, service_unavailable
 from api.identity import forwarded
 from api.identity.client_address import client_behind
 from api.identity.principal import bearer
-from api.limits import files
+from api.limits import dead_credentials, files
 from api.limits.connections import mark_known
 from api.limits.pacing import pace
 from api.services import Services
@@ -60,7 +60,7 @@ def admit(services: Services, protocol: AnySocketProtocol, peer: str, headers: H
         except Unauthenticated as error:
             refusal = error
             try:
-                services.rates.address_requests.take(address)
+                dead_credentials.charge_request(services.rates, address, authorization)
             except ApiError as too_many:
                 refusal = too_many
         except Forbidden as error:
