@@ -50,7 +50,8 @@ class AccessToken:
         self.text: str | None = None
         self.claims: Claims | None = None  # None for an API key
         self._due_s = math.inf  # on the exchange's clock
-        self._ahead_s: float | None = None  # how far that clock is ahead of ours, once known
+        self._tried_s = -math.inf  # on ours
+        self._ahead_s: float | None = None  # how far the exchange's clock is ahead of ours, once known
 
     def set(self, text: str | None, *, is_new: bool = False) -> None:
         """Replace the token. `is_new` means that the exchange has just issued it."""
@@ -72,18 +73,17 @@ class AccessToken:
 
     def begin_renewal(self) -> bool:
         """Return True if the caller should renew the token now. For `RETRY_S`, no other caller is told to."""
-        now_s = time.time() + (self._ahead_s or 0.0)
-        if now_s < self._due_s:
+        now_s = time.time()
+        if now_s + (self._ahead_s or 0.0) < self._due_s or 0 <= now_s - self._tried_s < RETRY_S:
             return False
-        self._due_s = now_s + RETRY_S
+        self._tried_s = now_s
         return True
 
     def end_renewal(self, old: str | None, new: str | None) -> None:
         """Take the token that the exchange gave for `old`, or None if it rejected `old`."""
         if self.text != old:  # the program has logged in or out meanwhile
             return
-        earlier = self.claims
-        if new is not None:
+        if new is None:
+            self._due_s = math.inf
+        else:
             self.set(new, is_new=True)
-        if self.claims is None or earlier is None or self.claims.exp == earlier.exp:
-            self._due_s = math.inf  # the login ends with this token
