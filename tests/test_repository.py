@@ -10,11 +10,14 @@ from pathlib import Path
 
 import pytest
 
+from tests.install.bounds import PROJECT, lowest
+
 ROOT = Path(__file__).parents[1]
 BIN = Path(sys.executable).parent
 AGREED = {
     ".ci",
     ".gitattributes",
+    ".github",  # in a fork that has copied .ci/github.yml
     ".gitignore",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
@@ -61,13 +64,21 @@ def test_static_check_passes(command: tuple[str, ...]) -> None:
 
 def test_every_dependency_is_pinned_without_a_host() -> None:
     lines = [line for line in (ROOT / "constraints.txt").read_text().splitlines() if line and not line.startswith("#")]
-    assert all(re.fullmatch(r"[A-Za-z0-9._-]+==[A-Za-z0-9.]+(; [a-z0-9_ \"=!]+)?", line) for line in lines)
+    assert all(re.fullmatch(r"[A-Za-z0-9._-]+==[A-Za-z0-9.]+(; [a-z0-9_. \"=!]+)?", line) for line in lines)
     pinned = {re.sub(r"[-_.]+", "-", line.partition("==")[0]).lower() for line in lines}
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     extras = project["optional-dependencies"] | {"vnpy": []}  # its users have their own version
     wanted = [*project["dependencies"], *(spec for specs in extras.values() for spec in specs)]
     names = {re.sub(r"[-_.]+", "-", re.split(r"[=<>;\[]", spec)[0]).lower() for spec in wanted}
     assert names <= pinned
+
+
+def test_every_package_that_users_install_has_a_lower_bound() -> None:
+    wanted = list(PROJECT["dependencies"])
+    for extra, requirements in PROJECT["optional-dependencies"].items():
+        if extra not in ("dev", "docs"):
+            wanted += requirements
+    assert len(lowest(wanted)) == len(wanted)
 
 
 def test_no_tracked_file_names_a_registry_host_or_a_path_of_a_machine() -> None:

@@ -2,38 +2,20 @@
 
 import inspect
 import math
-import numbers
 import re
 from decimal import Decimal
 from typing import get_type_hints
 
+import numpy
 import pytest
 from msgspec.structs import asdict, replace
+from numpy import float64, int64, str_
 
 from qaexchange import BadRequest, Cancel, Modify, NewOrder
 from qaexchange.calls import Calls
 from qaexchange.operation import Operation
 from tests.api.client.flow_harness import FlowHarness
 from tests.api.client.websocket.test_socket import buy, socket
-
-try:
-    from numpy import float64, int64, str_
-except ImportError:
-
-    class str_(str):
-        __module__ = "numpy"
-        __slots__ = ()
-
-    class float64(float):
-        __module__ = "numpy"
-
-    @numbers.Integral.register
-    class int64:
-        __module__ = "numpy"
-
-        def __init__(self, value):
-            self.item = lambda: value
-
 
 NOT_FINITE = [math.nan, -math.inf, float64("nan"), Decimal("Infinity"), Decimal("sNaN")]
 ORDER = NewOrder("ACC_00000001", "cu", "BUY", "OPEN", 1, 70_000)
@@ -91,7 +73,6 @@ def test_a_missing_value_of_pandas_is_named():
 
 
 def test_narrow_floats_booleans_and_arrays():
-    numpy = pytest.importorskip("numpy")
     values = [numpy.float32(3800.2), numpy.bool_(True), numpy.array(["a"]), numpy.array([0.1], dtype="float32")]
     assert first_request("query", {"request": {"values": values}}).body == b'{"values":[3800.2,true,["a"],[0.1]]}'
 

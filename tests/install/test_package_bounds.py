@@ -1,4 +1,4 @@
-"""The wheel works without constraints.txt: with the newest packages that it allows, on the newest Python."""
+"""The wheel works without constraints.txt: with the lowest packages that it allows, and with the newest."""
 
 from __future__ import annotations
 
@@ -13,18 +13,37 @@ from node.local.cluster import Launch, LocalCluster
 from node.security.secrets import ADMIN_USERNAME
 from qaexchange import TrioClient
 from tests.api.client.real import CU, order, trader
+from tests.install.bounds import lowest
 from tests.install.conftest import Wheels
 from tests.install.pythons import environment, run
 from tests.raft_timings import RELAXED_TIMINGS
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]  # it may wait for hundreds of megabytes of packages
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]  # it may wait for hundreds of megabytes of packages
+
+TRADE_OVER_A_SOCKET = """
+import sys, trio
+from qaexchange import NewOrder, TrioClient
+
+async def sell(url, token, account_id, instrument_id):
+    async with TrioClient([url], token=token, timeout_s=120) as client, client.open_socket() as socket:
+        sold = await socket.submit(NewOrder(account_id, instrument_id, "SELL", "OPEN", 2, 69_000))
+        print(sold.filled_volume)
+
+trio.run(sell, *sys.argv[1:])
+"""
 
 
-@pytest.fixture
-def programs(another_python: Path, wheels: Wheels, tmp_path: Path) -> Path:
-    minor = int(run(another_python, "-c", "import sys; print(sys.version_info.minor)"))
-    newest = another_python if minor > sys.version_info.minor else Path(sys.executable)
-    return environment(newest, tmp_path, wheels.exchange, constrained=False)
+@pytest.fixture(params=["lowest", "newest"])
+def programs(request: pytest.FixtureRequest, wheels: Wheels, tmp_path: Path) -> Path:
+    python = Path(sys.executable)
+    if request.param == "lowest":
+        if sys.version_info[:2] != (3, 11):
+            pytest.skip("the lowest packages have wheels only for the oldest supported Python")
+        return environment(python, tmp_path, wheels.exchange, *lowest(), constrained=False)
+    another = request.getfixturevalue("another_python")
+    if int(run(another, "-c", "import sys; print(sys.version_info.minor)")) > sys.version_info.minor:
+        python = another
+    return environment(python, tmp_path, wheels.exchange, constrained=False)
 
 
 async def test_a_plain_install_trades_exports_and_takes_a_backup(
@@ -45,8 +64,9 @@ async def test_a_plain_install_trades_exports_and_takes_a_backup(
         # The first query compiles the bytecode of its packages, which a new environment lacks.
         async with TrioClient([url], timeout_s=120) as ada, TrioClient([url], timeout_s=120) as grace:
             await ada.submit(order(await trader(ada, "ada"), "BUY", 69_000, lots=2))
-            sold = await grace.submit(order(await trader(grace, "grace"), "SELL", 69_000, lots=2))
-            assert sold.filled_volume == 2
+            account_id = await trader(grace, "grace")
+            sell = (programs / "python", "-c", TRADE_OVER_A_SOCKET, url, grace.token, account_id, CU)
+            assert await trio.to_thread.run_sync(run, *sell) == "2\n"
             exported = await ada.export(sql="SELECT instrument_id, volume FROM fills")
             assert exported.decode("utf-8-sig").split() == ["instrument_id,volume", f"{CU},2"]
             login = await ada.login(ADMIN_USERNAME, cluster.administrator_password)
