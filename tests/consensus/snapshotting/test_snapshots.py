@@ -177,6 +177,14 @@ def lag(nodes: Cluster, name: str, others: str) -> None:
         )
 
 
+async def lag_a_follower(nodes: Cluster) -> str:
+    """Make one follower lag, and return the names of the other nodes."""
+    follower = "b" if await nodes.leader() == "c" else "c"
+    others = "abc".replace(follower, "")
+    lag(nodes, follower, others)
+    return others
+
+
 async def test_entries_are_kept_for_a_connected_lagging_member(
     tmp_path: Path,
 ) -> None:
@@ -184,12 +192,10 @@ async def test_entries_are_kept_for_a_connected_lagging_member(
         await nodes.start()
         await nodes.leader()
         await trade(nodes, 10)
-        lag(nodes, "c", "ab")
-        if await nodes.leader() == "c":
-            return  # a leader cannot lag behind itself
-        await trade_past(nodes, "ab", 60)
+        others = await lag_a_follower(nodes)
+        await trade_past(nodes, others, 60)
         await trio.sleep(0.7)  # the members learn which index all of them have
-        assert max(held(nodes, name).base.index for name in "ab") < 15
+        assert max(held(nodes, name).base.index for name in others) < 15
 
 
 async def test_a_log_is_not_kept_for_a_member_that_lacks_more_than_log_entries_max(tmp_path: Path) -> None:
@@ -197,10 +203,8 @@ async def test_a_log_is_not_kept_for_a_member_that_lacks_more_than_log_entries_m
         await nodes.start()
         await nodes.leader()
         await trade(nodes, 10)
-        lag(nodes, "c", "ab")
-        if await nodes.leader() == "c":
-            return
-        await trade_until_trimmed(nodes, "ab", 60)
+        others = await lag_a_follower(nodes)
+        await trade_until_trimmed(nodes, others, 60)
 
 
 def test_a_log_over_its_memory_limit_is_trimmed_to_the_older_snapshot(tmp_path: Path) -> None:

@@ -7,8 +7,6 @@ import pytest
 
 from tests.node.backtest.test_bar_fills import CALM, frame, minutes, run
 
-pytestmark = pytest.mark.integration
-
 CLOSES = [4500, 4510, 4490, 4520, 4530, 4540, 4535]
 BARS = [(close - 3, close + 9, close - 9, close) for close in CLOSES]
 

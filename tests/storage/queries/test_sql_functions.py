@@ -15,6 +15,7 @@ NOW = 1_800_000_000 * 10**9
 PRICES = (50_000, 60_000, 80_000, 130_000, 130_000, 20_000, 70_000)
 HISTORY = view(*(trade(NOW + n, "ab"[n % 2], price, n + 1, (-1) ** n) for n, price in enumerate(PRICES)))
 OVER = "OVER (ORDER BY timestamp)"
+ROLLING = "OVER (ORDER BY timestamp ROWS BETWEEN 2 PRECEDING AND CURRENT ROW)"
 
 EXPRESSIONS = [
     "COUNT(*)", "COUNT(DISTINCT price)", "SUM(volume)", "SUM(turnover)", "SUM(timestamp)", "SUM(timestamp - 1)",
@@ -37,6 +38,8 @@ WINDOWS = [
     "STDDEV_POP(price) OVER (PARTITION BY instrument_id)",
     "LAST_VALUE(price) OVER (PARTITION BY instrument_id ORDER BY timestamp "
     "ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING)",
+    f"SUM(turnover) {ROLLING}", f"MIN(turnover) {ROLLING}", f"MAX(turnover) {ROLLING}", f"AVG(price) {ROLLING}",
+    f"STDDEV(price) {ROLLING}", f"VAR_POP(price) {ROLLING}", f"AVG(price) {OVER}", f"NTILE(3) {OVER}",
 ]  # fmt: skip
 
 
@@ -63,7 +66,6 @@ def same(ours: Any, theirs: Any) -> bool:
     return bool(ours == theirs)
 
 
-@pytest.mark.integration
 @pytest.mark.parametrize("expression", [*EXPRESSIONS, *WINDOWS])
 def test_function_results_match_duckdb(reference: duckdb.DuckDBPyConnection, expression: str) -> None:
     ordered = "(SELECT * FROM trades ORDER BY timestamp) AS t"

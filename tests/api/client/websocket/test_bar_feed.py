@@ -62,8 +62,9 @@ class Market:
         self.advance(self.feed.take)
 
 
-@pytest.mark.integration
-@pytest.mark.parametrize("failure_rate", [0, 0.2, 0.9])
+@pytest.mark.parametrize(
+    "failure_rate", [0, *(pytest.param(rate, marks=pytest.mark.integration) for rate in (0.2, 0.9))]
+)
 async def test_random_reconnects(autojump_clock, monkeypatch, failure_rate):
     monkeypatch.setattr(bar_feed, "PAGE_ROWS", 6)
     monkeypatch.setattr(bar_feed, "CATCH_UP_S", 90)  # each of these tiny pages takes a second
