@@ -28,7 +28,9 @@ if not IS_PORTABLE:  # only Linux has what the fork servers need
     from tests.fork_server import ForkServerPool, quick_salt
     from tests.shared_fork_servers import SharedForkServers
 
-pytest_plugins = ["tests.timeouts"] if hasattr(signal, "SIGALRM") else []
+pytest_plugins = ["tests.skips"]
+if hasattr(signal, "SIGALRM"):
+    pytest_plugins.append("tests.timeouts")
 collect_ignore = [] if IS_PORTABLE else ["portable"]
 
 GC_THRESHOLD = (

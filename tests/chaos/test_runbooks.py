@@ -10,7 +10,7 @@ from chaos.network import OUTSIDE
 from tests.machines import simulated_machines
 from tests.markdown_steps import steps_in
 
-pytestmark = pytest.mark.integration
+pytestmark = pytest.mark.slow
 
 RUNBOOKS = Path(chaos.__file__).parent / "runbooks"
 ALERTS = RUNBOOKS.parents[1] / "docs" / "alerts.md"  # has commands for each alert

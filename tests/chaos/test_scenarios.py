@@ -56,7 +56,7 @@ def test_catalogue_is_complete_and_needs_only_known_capabilities() -> None:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("ids", ["S01 S04 S17 S24 S13 S22 S29 transfer", "S05 S06 S07", "S11 S14 S16", "S30"])
+@pytest.mark.parametrize("ids", ["S01 S04 S17 S24 S13 S22 transfer", "S29", "S05 S06 S07", "S11 S14 S16", "S30"])
 def test_smoke_scenarios_pass(ids: str, tmp_path: Path) -> None:
     verdict = verdict_of(together(*(TOGETHER[one] for one in ids.split())), tmp_path / "run")
     assert verdict.violations == []

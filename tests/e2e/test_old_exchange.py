@@ -66,7 +66,7 @@ async def failed_routes(node: Running, values: dict[str, object]) -> dict[str, s
     return failed
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.timeout(1_800)  # its queries run at low priority, beside the other tests
 async def test_everything_that_reads_works_after_twelve_hours(tmp_path):
     config = tables_of(config_default.path())

@@ -32,7 +32,7 @@ from tests.install.test_vnpy import CTA_PACKAGES, PACKAGES
 from tests.node.playback import ticks
 from tests.raft_timings import RELAXED_TIMINGS
 
-pytestmark = pytest.mark.integration
+pytestmark = pytest.mark.slow
 
 CTP = (sys.executable, "-m", "node", "ctp")
 DAYS = ("20210309", "20210310", "20210311")

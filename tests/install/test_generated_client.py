@@ -24,7 +24,7 @@ from tests.api.exchange import exchange as cluster_of
 from tests.install.pythons import ENVIRON, environment, run
 from tests.node.exchange.stream import run as exchange
 
-pytestmark = pytest.mark.integration
+pytestmark = pytest.mark.slow
 
 
 GUIDE = Path(__file__).parents[2] / "docs/administration.md"

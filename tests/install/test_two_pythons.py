@@ -16,7 +16,7 @@ from tests.api.client.real import CU, order, trader
 from tests.raft_timings import RELAXED_TIMINGS
 
 pytestmark = [
-    pytest.mark.integration,
+    pytest.mark.slow,
     pytest.mark.timeout(900),
 ]  # the first test waits for hundreds of megabytes of packages
 

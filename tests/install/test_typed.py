@@ -13,7 +13,7 @@ import pytest
 from tests.install.conftest import Wheels
 from tests.install.pythons import ROOT, environment, pip_install
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 PROGRAM = """\
 from decimal import Decimal

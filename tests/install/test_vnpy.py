@@ -76,22 +76,26 @@ def test_cta_strategies_run_in_a_backtest(tmp_path: Path) -> None:
     run_with((*PACKAGES, *CTA_PACKAGES), tmp_path, "tests/install/cta_backtests.py")
 
 
+@pytest.mark.slow
 def test_stock_strategies_trade_as_in_the_backtester_of_vnpy(tmp_path: Path) -> None:
     run_with(BOTH_ENGINES, tmp_path, "tests/install/cta_judge.py tests/install/portfolio_judge.py")
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.slow
 def test_random_templates_see_what_the_backtesters_of_vnpy_show_them(tmp_path: Path) -> None:
     run_with(BOTH_ENGINES, tmp_path, "tests/install/template_records.py tests/install/template_accounts.py")
 
 
 @pytest.mark.timeout(900)
+@pytest.mark.slow
 def test_a_live_run_gets_the_bars_of_its_backtest(tmp_path: Path) -> None:
     seeds = os.environ.get("QAEXCHANGE_SEEDS", "0..0")
     files = "tests/install/live_bars.py tests/install/live_templates.py"
     run_with(BOTH_ENGINES, tmp_path, files, f"QAEXCHANGE_SEEDS={seeds}")
 
 
+@pytest.mark.slow
 def test_backtests_take_pandas_frames_and_sweep_on_dask(tmp_path: Path) -> None:
     run_with(("distributed", "pandas"), tmp_path, "tests/install/notebooks.py", dependencies=True)
 

@@ -9,7 +9,7 @@ from tests.install import wine
 from tests.install.debian import NotHere
 from tests.install.pythons import ROOT
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(1_800)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1_800)]
 
 TOOLS = ("hypothesis", "pytest", "pytest-timeout", "pytest-trio", "pytest-xdist")
 

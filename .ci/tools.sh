@@ -1,0 +1,26 @@
+# Sourced by .ci/run: installs the tools of the costly tests. A test whose tool is missing is skipped with a reason.
+# With CI set, the tests of the pages, CTP and FIX fail instead.
+[ -z "${CI:-}" ] || export QAEXCHANGE_PAGES=required  # fail if the web pages cannot be built and tested
+[ -z "${CI:-}" ] || [ "$(uname -m)" != x86_64 ] || ! command -v g++ > /dev/null || export QAEXCHANGE_CTP_CLIENTS=required
+# Tools for network, disk and clock faults, and a browser.
+if [ "$(id -u)" = 0 ] && command -v apt-get > /dev/null; then
+    tools="iproute2 nftables fuse3 chromium fonts-noto-cjk"
+    # shellcheck disable=SC2086
+    dpkg --status $tools > /dev/null 2>&1 \
+        || { apt-get -qq update && DEBIAN_FRONTEND=noninteractive apt-get -qq install --yes $tools > /dev/null; } \
+        || echo "could not install $tools"
+fi
+.ci/quickfix > /dev/null 2>&1 &
+quickfix=$!
+# Unpack only the Prometheus and nginx binaries, because installing the packages would start servers.
+take() (
+    package="$1" bin="$PWD/.venv/bin"
+    shift
+    cd "$(mktemp -d)"
+    apt-get -qq download "$package" || { apt-get -qq update && apt-get -qq download "$package"; }
+    dpkg-deb --extract "$package"_*.deb . && cp "$@" "$bin"
+) > /dev/null 2>&1
+[ -x .venv/bin/promtool ] || take prometheus usr/bin/prometheus usr/bin/promtool || echo "could not take prometheus"
+[ -x .venv/bin/nginx ] || take nginx usr/sbin/nginx || echo "could not take nginx"
+wait "$quickfix" && { [ -z "${CI:-}" ] || ! command -v g++ > /dev/null || export QAEXCHANGE_QUICKFIX=required; } \
+    || echo "could not take QuickFIX"
