@@ -13,6 +13,7 @@ from api.tables.writer import write_csv
 from node.exchange.admin.contest_results import gain_units
 from node.exchange.admin.contests import ONE, Contest, Entrant, Scoring, Standing, Status, public_id
 from node.exchange.machine import Machine
+from node.exchange.types import UserStatus
 from qaexchange.bodies import contests as bodies
 
 STATUSES: Final = tuple(status.name.lower() for status in Status)
@@ -39,7 +40,7 @@ def contest_body(contest: Contest, user_id: str) -> dict[str, Any]:
         "instruments": contest.instruments,
         "start_ns": contest.start_ns or None,
         "end_ns": contest.end_ns or None,
-        "entrants": len(contest.entrants),
+        "entrants": len(listed_entrants(contest)),
         "account_id": None if own is None else own.account.account_id,
         "provisional": contest.provisional,
     }
@@ -57,6 +58,19 @@ def entrant_body(entrant: Entrant) -> dict[str, Any]:
         "group": entrant.group,
         "disqualified": entrant.disqualified,
     }
+
+
+def listed_entrants(contest: Contest) -> list[Entrant]:
+    """Return a contest's entrants, without the deleted users whose scores it keeps."""
+    return [one for one in contest.entrants.values() if one.account.user.status != UserStatus.DELETED]
+
+
+def _username(machine: Machine, user_id: str) -> str | None:
+    """Return the user name for a leaderboard. That of a deleted user is hidden, since it is often a student number."""
+    user = machine.users[user_id]
+    if user.status == UserStatus.DELETED:
+        return None
+    return user.username
 
 
 def _tags(people: list[Standing]) -> dict[str, str]:
@@ -106,7 +120,7 @@ def standings(
                 rank=rank,
                 name=standing.name,
                 student_number=standing.student_number if known else None,
-                username=machine.users[standing.user_id].username if known else None,
+                username=_username(machine, standing.user_id) if known else None,
                 account_id=standing.account_id if known else None,
                 score=_fraction(contest.points(score)),
                 equity=_money(score.equity_units),
@@ -145,7 +159,7 @@ def totals(machine: Machine, contest: Contest, viewer: str | None) -> bodies.Tot
                 tag=tags.get(person.user_id, ""),
                 group=person.group,
                 student_number=person.student_number if known else None,
-                username=machine.users[person.user_id].username if known else None,
+                username=_username(machine, person.user_id) if known else None,
                 score=_fraction(total),
                 profit=_money(profit),
                 scores=[None if one is None else _fraction(one) for one in points],

@@ -346,6 +346,7 @@ class Role(IntEnum):
 
 
 ROLES_MASK: Final = 0x9F
+TRADING_ROLES: Final = int(Role.TRADER | Role.ADMIN)  # the roles that may open positions
 
 
 def half_even(numerator: int, denominator: int) -> int:

@@ -1194,6 +1194,10 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "用户 {user_id} 已冻结或注销，只能平仓",
     ),
     "user_deleted": ("user {user_id!r} was deleted", "用户 {user_id!r} 已注销"),
+    "user_lacks_trading_role": (
+        "user {user_id} no longer has a role that may trade, and cannot open positions",
+        "用户 {user_id} 已没有可交易的角色，不能开仓",
+    ),
     "user_ids_full": (
         "the user has reached the limit of {most} stored request IDs (idempotency keys)",
         "该用户保留的请求编号已达上限 {most} 个",

@@ -128,7 +128,7 @@ def _totals(call: Call) -> bodies.Totals:
 
 async def entrants(call: Call) -> Result:
     """List a contest's entrants in the order in which they were added, with their user names and accounts."""
-    found = named(call).entrants.values()
+    found = views.listed_entrants(named(call))
     request_cost.count(len(found))
     return Result({"entrants": [views.entrant_body(one) for one in found]})
 

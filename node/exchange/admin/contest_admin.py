@@ -48,7 +48,7 @@ from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
 from node.exchange.texts import check_note, is_label
-from node.exchange.types import ORDER_MATCHES_MAX, TEXT_MAX, TRANSFER_UNITS_MAX, FundsKind
+from node.exchange.types import ORDER_MATCHES_MAX, TEXT_MAX, TRANSFER_UNITS_MAX, FundsKind, UserStatus
 
 NAME_MAX: Final = TEXT_MAX - 4  # leaves room for the round in an account's name
 REMOVED: Final = "removed by the organiser"
@@ -204,6 +204,9 @@ def reset(state: State, command: ResetContest, raw: bytes, events: list[Event]) 
     events.append(changed(contest))
     for entrant in list(contest.entrants.values()):
         contest_progress.retire(state, entrant)
+        if entrant.account.user.status == UserStatus.DELETED:
+            del contest.entrants[entrant.account.user.user_id]
+            continue
         new = _enter(state, contest, entrant.account.user, entrant.name, entrant.student_number, events)
         new.group = entrant.group
     contest_progress.clean_up(state, events)

@@ -16,11 +16,12 @@ from node.exchange import rejects
 from node.exchange.admin.equity_curve import ONE, EquityCurve, Holding, Sample, encode_holdings, fall_from
 from node.exchange.messages import Message, first_names
 from node.exchange.rejects import Refused
-from node.exchange.types import half_even, saturate
+from node.exchange.types import UserStatus, half_even, saturate
 
 if TYPE_CHECKING:
     from node.exchange.contracts.instruments import Instrument
     from node.exchange.funds.ledger import Account
+    from node.exchange.identity.users import User
 
 CONTESTS_MAX: Final = 100
 ENTRANTS_MAX: Final = 1_000  # per contest; one command opens an account for each of them
@@ -31,6 +32,7 @@ DAYS_KEPT: Final = 250  # daily scores per entrant
 PARTNERS_KEPT: Final = 32  # per entrant: the other entrants with whom they traded the most
 NAMED_MAX: Final = 5  # instruments named in a rejection
 TAPE_KEPT: Final = 16  # latest trades per contest and instrument
+ERASED: Final = "—"  # replaces the name of a deleted user, and the reason for a disqualification
 DRAWDOWN_MIN: Final = ONE // 100  # a smaller drawdown counts as this much in a score
 
 
@@ -358,6 +360,26 @@ class Contest:
         equity = saturate(old.equity_units + change_units)
         score = Score(old.trading_day, equity, entrant.drawdown, entrant.trades, entrant.lots)
         rows[place] = _encode_standing(entrant.standing(score))
+
+    def anonymise_deleted(self, users: dict[str, User], user_id: str = "") -> None:
+        """Remove the names and student numbers of deleted users, and keep their scores. If only one user is newly
+        deleted, `user_id` saves decoding the others' rows.
+        """
+        for entrant in self.entrants.values():
+            if entrant.account.user.status == UserStatus.DELETED:
+                entrant.name = ERASED
+                entrant.student_number = ""
+                entrant.disqualified = entrant.disqualified and ERASED
+        wanted = user_id.encode()
+        for rows in self.results:
+            for place, row in enumerate(rows):
+                if wanted not in row:
+                    continue
+                standing = _standing_decoder.decode(row)
+                if users[standing.user_id].status == UserStatus.DELETED:
+                    reason = standing.disqualified and ERASED
+                    standing = msgspec.structs.replace(standing, name=ERASED, student_number="", disqualified=reason)
+                    rows[place] = _encode_standing(standing)
 
     def result(self, round_number: int) -> list[Standing]:
         """Return every entrant's final score in a finished round, in the order in which they joined the contest."""

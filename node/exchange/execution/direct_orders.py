@@ -28,6 +28,7 @@ from node.exchange.state import State
 from node.exchange.types import (
     PRICE_TICKS_MAX,
     TEXT_MAX,
+    TRADING_ROLES,
     VOLUME_MAX,
 )
 
@@ -52,6 +53,7 @@ def _is_ordinary(state: State, account: Account, instrument: Instrument) -> bool
         or account.order_turnover_max
         or user.status
         or user.debt
+        or not user.roles & TRADING_ROLES
     )
 
 

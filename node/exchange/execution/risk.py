@@ -47,6 +47,8 @@ from node.exchange.execution.orders import Order
 from node.exchange.funds import clearing
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.positions import SUM, Position, PositionSide, ProductMargin
+from node.exchange.identity.users import User
+from node.exchange.levels.rules import Rules
 from node.exchange.markets.market_account import BACKSTOP_TICKS
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
@@ -56,6 +58,7 @@ from node.exchange.types import (
     ORDERS_ALIVE_PER_ACCOUNT_MAX,
     PRICE_TICKS_MAX,
     TEXT_MAX,
+    TRADING_ROLES,
     VOLUME_MAX,
     CloseTakes,
     FreezeKind,
@@ -388,6 +391,11 @@ def check_rights(account: Account, closing: bool) -> None:
         raise Refused(rejects.USER_FROZEN, Message("user_close_only", user_id=account.user.user_id))
 
 
+def lacks_trading_role(user: User, rules: Rules) -> bool:
+    """Return True if the user's roles forbid opening positions, also through orders that were placed earlier."""
+    return not user.roles & TRADING_ROLES and rules.opening_needs_role
+
+
 def refuse_debtor(account: Account, instrument: Instrument) -> None:
     """Reject an opening order because the account's owner is in debt. Raises Refused."""
     user, words = account.user, instrument.rules.words
@@ -571,6 +579,8 @@ def pre_trade(
         check_volume(instrument, account, volume, command.price_type, source, opening)
     if source != LIQUIDATION and (account.freeze or account.closed or account.user.status):
         check_rights(account, not opening)
+    if opening and lacks_trading_role(account.user, instrument.rules):
+        raise Refused(rejects.USER_FROZEN, Message("user_lacks_trading_role", user_id=account.user.user_id))
     if opening and account.user.debt:
         refuse_debtor(account, instrument)
     side = None

@@ -1,4 +1,5 @@
-"""Cancels the resting opening orders of users in debt (RULES.md, debts) and, from rules level 7 on, of frozen users.
+"""Cancels the resting opening orders of users in debt (RULES.md, debts), of frozen users (from rules level 7), and of
+users without a trading role (from level 13).
 
 The cancellation is scheduled when a debt is recorded, and stays scheduled until the orders or the debt are gone.
 Conditional orders are not cancelled: they reserve no funds, and are rejected like any other order if they trigger while
@@ -22,7 +23,7 @@ RETRY_NS: Final = 10**9  # retry delay for orders that cannot be cancelled until
 
 
 def add(state: State, user: User) -> None:
-    """Schedule the cancellation of the opening orders of a user who is newly in debt or frozen."""
+    """Schedule the cancellation of the opening orders of a user who may no longer open positions."""
     if state.rules.debtors_lose_orders and user.live_orders:
         state.fund.debtors.set(user.user_id, state.time_ns)
 
@@ -33,7 +34,7 @@ def due_ns(state: State) -> int:
 
 
 def advance(state: State, events: list[Event]) -> None:
-    """Cancel the opening orders of users who are in debt or frozen. If there are too many for one command, the rest
+    """Cancel the opening orders of users who may not open any. If there are too many for one command, the rest
     stay due for the next AdvanceClock command.
     """
     agenda = state.fund.debtors
@@ -41,7 +42,8 @@ def advance(state: State, events: list[Event]) -> None:
     while budget > 0 and (user_ids := agenda.take(state.time_ns, 1)):
         user = state.users[user_ids[0]]
         budget -= 1
-        if not user.debt and not (user.status and state.rules.has_corrections):
+        is_frozen = bool(user.status) and state.rules.has_corrections
+        if not (user.debt or is_frozen or risk.lacks_trading_role(user, state.rules)):
             continue
         orders, locked = _opening_orders(user, budget + 1)
         trading.cancel_each(state, orders, DEBT if user.debt else BY_ADMINISTRATOR, events)

@@ -11,6 +11,7 @@ from zlib import crc32
 from msgspec.structs import replace
 
 from node.exchange import rejects
+from node.exchange.admin.contests import Status
 from node.exchange.codec import encode_command
 from node.exchange.commands import (
     ChangeEmail,
@@ -37,8 +38,10 @@ from node.exchange.events import (
     UserRegistered,
     UserStatusChanged,
 )
+from node.exchange.execution import risk
 from node.exchange.funds import debtor_orders
 from node.exchange.funds.accounts import close, closing_blockers
+from node.exchange.funds.ledger import Account
 from node.exchange.identity.logins import check_administrator, check_known, check_level, check_requester, existing_user
 from node.exchange.identity.users import User, next_user_number
 from node.exchange.limits.idempotency import Request, repeated
@@ -183,6 +186,10 @@ def set_roles(state: State, command: SetRoles, raw: bytes, events: list[Event]) 
     user.roles = command.roles
     user.revoke()
     events.append(RolesChanged(user.user_id, user.roles, user.generation))
+    if risk.lacks_trading_role(user, state.rules):
+        debtor_orders.add(state, user)
+        if state.settlements.running is None:
+            debtor_orders.advance(state, events)
 
 
 def set_user_status(state: State, command: SetUserStatus, raw: bytes, events: list[Event]) -> None:
@@ -197,7 +204,7 @@ def set_user_status(state: State, command: SetUserStatus, raw: bytes, events: li
         _check_administrator_remains(state, user)
     closing = []
     if status == DELETED:
-        closing = [account for account in user.accounts.values() if not account.closed]
+        closing = [account for account in user.accounts.values() if _closes_with_user(state, account)]
         for account in closing:
             left = closing_blockers(account, state.rules.words)
             if left:
@@ -218,6 +225,19 @@ def set_user_status(state: State, command: SetUserStatus, raw: bytes, events: li
         user.factor = None
         for account in closing:
             close(state, account, events)
+        if state.rules.forgets_entrants:
+            for contest in state.contests.by_id.values():
+                contest.anonymise_deleted(state.users, user.user_id)
+
+
+def _closes_with_user(state: State, account: Account) -> bool:
+    """Return True if deleting its owner must close an account. That of a finished round is left to its contest, so
+    that the other entrants' ranks stay.
+    """
+    entrant = account.entrant
+    if entrant is None or not state.rules.forgets_entrants:
+        return not account.closed
+    return entrant.contest is not None and entrant.contest.status != Status.FINISHED
 
 
 def set_profile(state: State, command: SetProfile, raw: bytes, events: list[Event]) -> None:

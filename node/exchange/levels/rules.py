@@ -194,6 +194,8 @@ class Rules(NamedTuple):
     corrects_after_busts: bool = False  # busted trades do not make a settlement price final
     removes_prices: bool = False  # RemoveSettlementPrice
     ignores_delisted_volume: bool = False  # trades of earlier days in a delisted month do not keep a holiday open
+    opening_needs_role: bool = False  # a user without a trading role can only close positions
+    forgets_entrants: bool = False  # audit rows omit entrants' names, and deleting a user removes them from contests
 
 
 ONE: Final = Rules(1, "0.1.0", (), close_takes=_closes_history, least_to_close=_as_to_open, words=AS_STORED)
@@ -481,6 +483,8 @@ THIRTEEN: Final = TWELVE._replace(
     level=13,
     release="0.16.0",
     corrects=(
+        "a user whose roles no longer allow trading opens nothing (resting and conditional orders went on opening)",
+        "an entrant can be deleted after a contest, and the name leaves its results (the name stayed)",
         "a liquidation that has placed no order ends below the liquidation level (a paid margin call was liquidated)",
         "settlement lists an account for liquidation at the configured level (it did so from 100% at the latest)",
         "a settlement price can be corrected once the trades since then are busted (any trade made it final)",
@@ -491,6 +495,8 @@ THIRTEEN: Final = TWELVE._replace(
     corrects_after_busts=True,
     removes_prices=True,
     ignores_delisted_volume=True,
+    opening_needs_role=True,
+    forgets_entrants=True,
 )
 
 LEVELS: Final = (ONE, TWO, THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE, TEN, ELEVEN, TWELVE, THIRTEEN)

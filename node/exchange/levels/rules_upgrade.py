@@ -15,7 +15,7 @@ from node.exchange.commands import RaiseRules
 from node.exchange.contracts import main_contracts
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import Event, RulesRaised
-from node.exchange.execution import auction, limit_priority
+from node.exchange.execution import auction, limit_priority, risk
 from node.exchange.funds import clearing, closed_accounts, debtor_orders, debts, open_lots, risk_monitor
 from node.exchange.funds.ledger import Account
 from node.exchange.levels.rules import EIGHT, ELEVEN, LaterRelease, Rules, needs
@@ -63,6 +63,13 @@ def follow(state: State, rules: Rules) -> None:
         for user in state.users.values():
             if user.debt:
                 debtor_orders.add(state, user)
+    if rules.opening_needs_role and not before_rules.opening_needs_role:
+        for user in state.users.values():
+            if risk.lacks_trading_role(user, rules):
+                debtor_orders.add(state, user)
+    if rules.forgets_entrants and not before_rules.forgets_entrants:
+        for contest in state.contests.by_id.values():
+            contest.anonymise_deleted(state.users)
     if rules.shares_ids and not before_rules.shares_ids:
         for user in state.users.values():
             if user.requests.total:
