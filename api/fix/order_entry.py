@@ -14,13 +14,14 @@ import trio
 from msgspec.structs import replace
 
 from api.backend import requests
+from api.backend.access import authorize
 from api.backend.fix_client_ids import ClientIds, Earlier, is_resent
 from api.backend.fix_gateway import FixGateway
 from api.backend.fix_reports import Execution
 from api.backend.fix_streams import Stream
-from api.backend.queries import RecordDenial, ResolveInstrument
+from api.backend.queries import ResolveInstrument
 from api.backend.values import Caller, Contract
-from api.errors import OVERLOADED, TOO_MANY_REQUESTS, ApiError, Forbidden, Refused, from_consensus
+from api.errors import OVERLOADED, TOO_MANY_REQUESTS, ApiError, Refused, from_consensus
 from api.fix import instruments, order_messages
 from api.fix.messages import Message, parse, routed, timestamp
 from api.fix.plain_orders import PlainOrders
@@ -33,7 +34,13 @@ from node.exchange import rejects
 from node.exchange.commands import Command
 from node.exchange.events import AllCancelled, CommandRejected, OrderAccepted, RequestRepeated
 
-ORDER_TYPES: Final = frozenset("DFGq")
+_RULES: Final = {
+    "D": actions.PLACE_ORDER,
+    "F": actions.CANCEL_ORDER,
+    "G": actions.MODIFY_ORDER,
+    "q": actions.CANCEL_ORDER,
+}
+ORDER_TYPES: Final = frozenset(_RULES)
 BATCH_MESSAGES_MAX: Final = 100
 IN_FLIGHT_MAX: Final = 4_096  # uncommitted commands per connection
 STALE_S: Final = 0.25  # stop reading once a batch has waited this long
@@ -164,8 +171,6 @@ class OrderEntry:
         return True
 
     def _refuse(self, message: Message, error: ApiError, earlier: Earlier | None) -> None:
-        if isinstance(error, Forbidden):
-            self._backend.ask(RecordDenial(self._caller, f"FIX {message['35']}", str(error)))
         self._shed = self._shed or error.body.code in (OVERLOADED.code, TOO_MANY_REQUESTS.code)
         if earlier is None or message["35"] == "q":
             self.reply(self._rejection(message, error))
@@ -196,13 +201,13 @@ class OrderEntry:
 
     def _commands(self, message: Message, earlier: Earlier | None) -> list[Command]:
         kind, caller, gateway = message["35"], self._caller, self._gateway
+        authorize(self._backend, caller, _RULES[kind], f"FIX {kind}")
         if kind == "D":
             request: Any = order_messages.new_order(message)
             request = replace(request, instrument_id=instruments.symbol_of(message, self._contract))
             self._admit(self._rates.orders, cancels=False)
         elif kind == "q":
             symbol, request_id = order_messages.mass_cancel_symbol(message), self._mass_cancel_key(message, earlier)
-            caller.require(actions.CANCEL_ORDER)
             account_ids = gateway.account_ids(caller, message.identifier("1"), request_id)
             self._admit(self._rates.cancels, cancels=True, count=len(account_ids) or 1)
             if symbol:

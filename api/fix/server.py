@@ -15,6 +15,7 @@ from typing import Final, TypeVar
 
 import trio
 
+from api.audit_origin import origin_of
 from api.backend.access import deny
 from api.backend.fix_gateway import FixGateway
 from api.backend.fix_reports import BUSTED, Execution
@@ -218,7 +219,8 @@ class Connection:
                 raise Malformed("the session starts again at 1; reset your sequence numbers, or set tag 141")
             if not (bodies := await self._try_restart(logon, own)):
                 return
-        command = OpenFixSession(user_id, logon.name, logon.scope, start.reset, "", user_id, self._address)
+        origin = origin_of(self._address, caller.key_id)
+        command = OpenFixSession(user_id, logon.name, logon.scope, start.reset, "", user_id, origin)
         stream = await server.gateway.open(command, server.connected)
         _check_numbers(logon, stream)
         skipped = 2 if start.is_guess else schedule.skipped(logon, stream, start)

@@ -19,6 +19,7 @@ from typing import Any, Final
 import trio
 from msgspec.structs import replace
 
+from api.audit_origin import origin_of
 from api.cancellation import while_connected
 from api.errors import NOT_LEADER, REDIRECT_HINT, ApiError, Forbidden, Internal, Unauthenticated
 from api.http.content_encoding import negotiate
@@ -286,11 +287,16 @@ async def _serve(
     holder = principal.user_id if principal is not None else member or request.address
     with services.in_flight.enter((holder, route.relief), administrator=administrator):
         metered = principal is not None or route.allow.market_data
-        if route.access is Access.READ and metered and not administrator:
-            with request_cost.Meter(services.rates.rows, holder, request_cost.ORDINARY_ROWS):
+        try:
+            if route.access is Access.READ and metered and not administrator:
+                with request_cost.Meter(services.rates.rows, holder, request_cost.ORDINARY_ROWS):
+                    result = await route.handler(call)
+            else:
                 result = await route.handler(call)
-        else:
-            result = await route.handler(call)
+        except Forbidden as error:
+            if principal is not None:
+                _record_denial(services, route, principal, request.address, error)
+            raise
     mark_known()
     if "X-Gaps" not in result.headers:
         result.headers.update(history_pages.gap_header())
@@ -333,9 +339,14 @@ def _admit(services: Services, route: Route, request: HttpRequest) -> tuple[Prin
     try:
         caller.require(route.allow)
     except Forbidden as error:
-        services.trail.refused(caller.user_id, f"{route.method} {route.path}", str(error), request.address)
+        _record_denial(services, route, caller, request.address, error)
         raise
     return caller, headers
+
+
+def _record_denial(services: Services, route: Route, caller: Principal, address: str, error: Forbidden) -> None:
+    origin = origin_of(address, caller.claims.grant.key_id)
+    services.trail.refused(caller.user_id, f"{route.method} {route.path}", str(error), origin)
 
 
 def _identify(services: Services, route: Route, authorization: str | None, address: str) -> Principal | str:

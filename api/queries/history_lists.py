@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
+from api.audit_origin import split_origin
 from api.context import ApiContext
 from api.errors import SERVICE_UNAVAILABLE, ApiError
 from api.ports import Scope
@@ -266,6 +267,7 @@ async def audit_records(context: ApiContext, query: PastQuery, where: Sequence[M
 
 def _audit_record(row: Row, context: ApiContext) -> dict[str, Any]:
     values = None if row["code"] else audit_views.values(row["action"], row["detail"], context.machine.resolve)
+    address, key_id = split_origin(row["origin"])
     return {
         "log_id": f"{row['log_index']}-{row['seq']}",
         "user_id": row["actor"] or None,
@@ -273,12 +275,13 @@ def _audit_record(row: Row, context: ApiContext) -> dict[str, Any]:
         "subject": row["subject"] or None,
         "result": "FAILED" if row["code"] else "SUCCESS",
         "code": row["code"] or None,
-        "ip_address": row["origin"] or None,
+        "ip_address": address or None,
         "details": _details(row["detail"]),
         "time_ns": row["timestamp"],
         "log_index": row["log_index"],
         "action_name": audit_views.action_name(row["action"]),
         "values": values,
+        "key_id": key_id or None,
     }
 
 

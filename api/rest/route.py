@@ -9,6 +9,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from api.audit_origin import origin_of
 from api.commands.trading import check_admission, require_disk_space
 from api.context import ApiContext
 from api.errors import Refused, Unauthenticated, from_consensus
@@ -139,12 +140,15 @@ class Call:
                 raise refusal
             refused = [from_consensus(refusal, None)] * (len(commands) - 1)  # admit only the first, as on a WebSocket
             commands = commands[:1]
+        origin = self.origin
+        if self.maybe_principal is not None:
+            origin = origin_of(origin, self.maybe_principal.claims.grant.key_id)
         pending_by_user[user_id] += 1
         if self.trace is not None:
             self.trace.submits()
         try:
             receipts = await self.context.replica.submit(
-                [encode_command(with_origin(command, self.origin)) for command in commands]
+                [encode_command(with_origin(command, origin)) for command in commands]
             )
         finally:
             pending_by_user[user_id] -= 1

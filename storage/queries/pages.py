@@ -42,6 +42,7 @@ class Match(msgspec.Struct, frozen=True):
     values: tuple[str | int, ...]
     negated: bool = False
     lowercase: bool = False  # compare the columns in lower case
+    unless: tuple[str, str] | None = None  # a column and a text: a row whose column contains it does not match
 
     def expression(self) -> pl.Expr:
         columns = [pl.col(name).str.to_lowercase() if self.lowercase else pl.col(name) for name in self.columns]
@@ -49,6 +50,9 @@ class Match(msgspec.Struct, frozen=True):
             found = pl.any_horizontal(column.is_in(list(self.values)) for column in columns)
         else:
             found = pl.any_horizontal(column == value for column in columns for value in self.values)
+        if self.unless is not None:
+            name, text = self.unless
+            found &= ~pl.col(name).str.contains(text, literal=True)
         return ~found if self.negated else found
 
 

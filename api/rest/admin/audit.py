@@ -24,20 +24,22 @@ from node.exchange.machine import Machine
 VIEW: Final = any_of(P.VIEW_AUDIT_LOGS)
 ENTRIES: Final = any_of(P.MANAGE_CLUSTER)
 OWN_ORIGINS: Final = ("", ADDED, SOURCE_LIMITS)  # instead of a client's address
+FAILED_LOGIN: Final = ("detail", '"success":false')  # recording a wrong password succeeds, so its code is 0
 PLAUSIBLE_NS_MIN: Final = 10**17  # in 1973; today in seconds, milliseconds or microseconds is far less
 
 
 class AuditQuery(trading_schemas.PastQuery, frozen=True, kw_only=True):
     """Audit trail filters."""
 
-    user_id: trading_schemas.Text = ""  # Only what this user (an id or a name) did, and what was done to them.
+    # Only what this user (an id or a name) did, and what was done to them or to their accounts.
+    user_id: trading_schemas.Text = ""
     account_id: trading_schemas.Text = ""  # Only records about this account.
     # Only records about this account, user, instrument or product. An instrument's records include those of its
     # product, and a product's those of all its months.
     subject: trading_schemas.Text = ""
     # Only this `action_name` or `action`, in any letter case, such as `ModifyProduct`, `SetRoles` or `AttemptLogin`.
     action: trading_schemas.Text = ""
-    result: Literal["SUCCESS", "FAILED", ""] = ""  # Only executed requests, or only rejected ones.
+    result: Literal["SUCCESS", "FAILED", ""] = ""  # Only executed requests, or only rejected ones and failed logins.
     # If false, only requests from a client's address. If true, only the rest, such as the listings and the simulated
     # history that the exchange adds by itself.
     automatic: bool | None = None
@@ -75,6 +77,12 @@ async def _user_subjects(call: Call, text: str) -> list[str]:
     return [text] if user is None else [text, user.user_id, user.username]
 
 
+def _account_ids(machine: Machine, subjects: list[str]) -> list[str]:
+    """Return the accounts of the users among `subjects`."""
+    users = [machine.users[subject] for subject in subjects if subject in machine.users]
+    return [account_id for user in users for account_id in user.accounts]
+
+
 async def logs(call: Call) -> Result:
     """Search the audit trail, newest first. It records every change except orders, and every denied login or
     permission.
@@ -83,7 +91,7 @@ async def logs(call: Call) -> Result:
     where = []
     user = await _user_subjects(call, query.user_id) if query.user_id else []
     if user:
-        where.append(match(("actor", "subject"), *user))
+        where.append(match(("actor", "subject"), *user, *_account_ids(call.context.machine, user)))
     if query.account_id:
         where.append(match("subject", query.account_id))
     if query.subject:
@@ -92,7 +100,7 @@ async def logs(call: Call) -> Result:
     if query.action:
         where.append(match("action", *stored_actions(query.action), lowercase=True))
     if query.result:
-        where.append(match("code", 0, negated=query.result != "SUCCESS"))
+        where.append(match("code", 0, negated=query.result != "SUCCESS") | {"unless": FAILED_LOGIN})
     if query.automatic is not None:
         where.append(match("origin", *OWN_ORIGINS, negated=not query.automatic))
     found = await history_lists.audit_records(call.context, query, where)

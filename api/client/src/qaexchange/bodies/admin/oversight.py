@@ -132,6 +132,7 @@ class Decision(msgspec.Struct):
     # What was set, in the API's names and units; null for a rejection or a note. A very long record is cut, and has
     # `truncated`. Settlement and trade prices are converted with the contract's current tick size.
     values: dict[str, Any] | None = None
+    key_id: str | None = None  # the API key that made the request
 
 
 class DecisionPage(PastPage, kw_only=True):
