@@ -34,6 +34,7 @@ from node.exchange.events import (
 )
 from node.exchange.execution.orders import Order
 from node.exchange.funds.ledger import Account
+from node.exchange.levels.rules import THIRTEEN
 from node.exchange.types import MARKET_ACCOUNT
 
 _OF_ORDERS = (OrderAccepted, OrderCancelled, OrderModified)
@@ -137,6 +138,9 @@ class Streams(Checker):
                 elif isinstance(event, _OF_ACCOUNTS):
                     accounts[event.account_id] = None
         machine = step.machine
+        if machine.rules.level >= THIRTEEN.level:
+            changed = sorted(account.account_id for account in machine.sums.changes.accounts)
+            accounts |= {account_id: None for account_id in changed if account_id in machine.accounts}
         subjects += [
             (account_id, machine.orders[order_id])
             for order_id, account_id in orders.items()

@@ -112,6 +112,7 @@ class Machine(State):
         settlements, work = self.settlements, self.work
         contests, retired = self.contests.by_id, self.contests.retired
         work.clear()  # this node may have run checks for a query since the last entry
+        self.sums.changes.begin_entry(self.fund)
         direct = DirectOrders(self)
         halted = settlements.running is not None
         results: list[list[Event]] = []
@@ -133,6 +134,7 @@ class Machine(State):
         if contests or retired:
             contest_progress.end_entry(self, results)
         work.clear()
+        self.sums.changes.end_entry(self.fund, self.accounts)
         idempotency_eviction.end_entry(self, len(commands))
         chained = blake2b(self._digest, digest_size=32)
         chained.update(encode_applied(index, time_ns, commands, results))

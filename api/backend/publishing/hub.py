@@ -9,13 +9,15 @@ from __future__ import annotations
 import logging
 from collections import OrderedDict
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Final, Protocol
 
 from api.backend.disconnects import SessionRegistry
 from api.backend.fix_streams import FixStreams
 from api.backend.publishing.books import Books
 from api.backend.publishing.changes import Changes
-from api.backend.publishing.private import PrivateStreams
+from api.backend.publishing.private import PrivateStreams, UserStream
+from api.sockets.timers import Timer
 from node.exchange.events import (
     Event,
     FixSessionOpened,
@@ -111,6 +113,8 @@ class Hub:
             if self.fix.count or FixSessionOpened in map(type, notable):
                 self.fix.observe(index, time_ns, commands, summary.results)
             self.private.observe(index, time_ns, events)
+            if self.private.waiting:
+                Timer(0, partial(self._send_postponed, self.private.take_waiting()), self._abandon_sockets)
             self.market.observe(index, time_ns, notable)
             self.changes.observe(index, events, notable)
             if revoked := {event.user_id for event in notable if type(event) in REVOKING}:
@@ -123,6 +127,11 @@ class Hub:
             whole = True
         for callback in self._after:
             callback(whole)
+
+    def _send_postponed(self, streams: list[UserStream]) -> None:
+        """Send the postponed account updates. Timers run a few at a time, so orders and heartbeats go in between."""
+        for stream in streams:
+            Timer(0, stream.send_postponed, self._abandon_sockets)
 
     def on_published(self, callback: Callable[[bool], None]) -> None:
         """Register a callback that runs after each log entry is published to the subscribers.

@@ -5,7 +5,11 @@ An applied entry produces a user's events in this order:
 
 1. One `TradeSide` for each of the user's sides of a trade, in execution order.
 2. One `OrderChange` for each order touched, in order of first touch, with its state after the whole entry.
-3. One `AccountChange` for each account touched.
+3. One `AccountChange` for each account that the entry's events name, in order of first touch.
+4. From rules level 13, one for each other account that the ledger has changed (`LedgerChanges`), by account id.
+
+A new margin rate can change thousands of accounts at once. Writing to all their sockets inside `apply` would delay the
+leader's heartbeats, so most of those updates wait for `send_postponed`, or until their stream is used again.
 
 The newest `EVENTS_KEPT_MAX` events across all users are kept for clients that resume, and are encoded only when read. A
 few events per user are spared from eviction, so that one busy user cannot push out everyone else's. During log replay,
@@ -31,6 +35,7 @@ from api.backend.publishing.saved_accounts import SavedAccount, SavedPosition
 from api.backend.publishing.saved_orders import ORDERS_MAX, OrderSaver, SavedOrders, plain_events
 from api.backend.values import PrivateEvent, PrivateEvents, TradeSide
 from api.sockets.encoding import Update
+from node.exchange.codes import OPEN
 from node.exchange.events import (
     AccountBound,
     AccountClosed,
@@ -49,6 +54,7 @@ from node.exchange.events import (
 )
 from node.exchange.execution.orders import Order
 from node.exchange.funds.ledger import Account
+from node.exchange.levels.rules import THIRTEEN
 from node.exchange.machine import Machine
 from node.exchange.queries import Lots, account_values, lot_values
 
@@ -60,6 +66,8 @@ NO_LOTS: Final = Lots(0, 0, 0, 0, 0, 0, 0, 0, 0)
 EVENTS_KEPT_MAX: Final = 131_072  # across all users; the oldest are evicted first
 # A user's events are protected from eviction up to 1/256 of the buffer; all users together, up to half.
 SPARED_PARTS: Final = 256
+ALL_CHANGES_LEVEL: Final[int] = THIRTEEN.level
+SENT_AT_ONCE_MAX: Final = 64  # users whose accounts changed without an event
 
 _ACCEPTED: Final[Any] = OrderAccepted
 _CANCELLED: Final[Any] = OrderCancelled
@@ -83,6 +91,7 @@ class NewEvents:
         self.stream = stream
         self.events: list[Any] = []
         self.orders: list[Order] = []  # touched, and not in `events` yet
+        self.may_wait = False  # no event of the entry names one of the user's accounts
         self._index = index
 
     def save_orders(self) -> None:
@@ -110,13 +119,25 @@ class UserStream:
     holds the most recent ones without gaps.
     """
 
-    __slots__ = ("kept", "listeners", "seq", "spared")
+    __slots__ = ("kept", "listeners", "postponed", "seq", "spared")
 
     def __init__(self) -> None:
         self.seq = 0
         self.kept: deque[PrivateEvent | SavedOrders | SavedAccount] = deque()
         self.listeners: list[Listener] = []
         self.spared = 0  # how many of `kept` are protected from eviction
+        self.postponed: list[PrivateUpdate] | None = None  # the newest events, if the listeners do not have them yet
+
+    def send(self, update: PrivateUpdate) -> None:
+        for listener in tuple(self.listeners):
+            listener.private(update)
+
+    def send_postponed(self) -> None:
+        updates = self.postponed
+        if updates is not None:
+            self.postponed = None
+            for update in updates:
+                self.send(update)
 
     def since(self, seq: int, count: int) -> list[PrivateEvent] | None:
         """Return up to `count` of the user's events after sequence number `seq`, or None if `seq` is too old or in the
@@ -159,6 +180,7 @@ class PrivateStreams:
         self._kept_max = kept_max
         self._share = kept_max // SPARED_PARTS
         self._count_before = 0  # below this log index, events are counted but not built
+        self.waiting: list[UserStream] = []  # the streams with postponed events
 
     def of(self, user_id: str) -> UserStream:
         """Return a user's stream of trade, order and account events.
@@ -166,7 +188,14 @@ class PrivateStreams:
         During log replay at startup, events are only counted (`count_before`). After this call they are also stored.
         """
         self._count_before = 0
-        return self._stream(user_id)
+        stream = self._stream(user_id)
+        stream.send_postponed()  # a client that starts from `seq` must not get them again
+        return stream
+
+    def take_waiting(self) -> list[UserStream]:
+        """Return the streams with newly postponed events. The caller must call their `send_postponed` soon."""
+        waiting, self.waiting = self.waiting, []
+        return waiting
 
     def listen(self, listener: Listener, user_id: str) -> None:
         listeners = self.of(user_id).listeners
@@ -224,6 +253,8 @@ class PrivateStreams:
                     continue
                 if touched is None or touched.account is not order.account:
                     touched = self._touch(order.account.account_id)
+                if order.offset != OPEN:  # it freezes or frees lots
+                    touched.held[order.instrument.instrument_id] = None
                 if kind is _ACCEPTED:
                     if not 0 < self._first_order < order.order_id:
                         self._first_order = order.order_id
@@ -237,14 +268,36 @@ class PrivateStreams:
                 self._trade(event, -1, event.sell_order_id, event.sell_account_id, boxed_index, boxed_ns)
             else:
                 self._other(event)
+        self._add_ledger_changes()
         for changed in self._accounts.values():
             changed.new.save_orders()
             changed.new.events.append(self._saved_account(changed) if builds else None)
         for stream, new in self._new.items():
             if builds:
-                self._publish(stream, new.events)
+                self._publish(stream, new.events, new.may_wait)
             else:
                 stream.seq += len(new.events)
+
+    def _add_ledger_changes(self) -> None:
+        """Add the accounts and positions that have changed although no event names them."""
+        machine = self._machine
+        changes = machine.sums.changes
+        if machine.rules.level >= ALL_CHANGES_LEVEL:
+            unnamed = [one.account_id for one in changes.accounts if one.account_id not in self._accounts]
+            if unnamed:
+                self._touch_unnamed(unnamed)
+        for position, account in changes.positions.items():
+            touched = self._accounts.get(account.account_id)
+            if touched is not None:
+                touched.held[position.instrument.instrument_id] = None
+
+    def _touch_unnamed(self, account_ids: list[str]) -> None:
+        named_users = len(self._new)
+        for account_id in sorted(account_ids):
+            if account_id in self._machine.accounts:  # the entry may have evicted a closed account
+                self._touch(account_id)
+        for new in list(self._new.values())[named_users + SENT_AT_ONCE_MAX :]:
+            new.may_wait = True
 
     def _is_untouched(self, order: Order, number: object) -> bool:
         """Return True if no earlier event of the current entry concerned the order, whose id is `number`."""
@@ -289,7 +342,10 @@ class PrivateStreams:
         elif kind is PositionSettled:  # the account's own event follows
             self._held.setdefault(event.account_id, {})[event.instrument_id] = None
         elif kind in ACCOUNT_EVENTS:
-            self._touch(event.account_id)
+            touched = self._touch(event.account_id)
+            if kind is AccountBound:  # the new owner knows none of its positions
+                for instrument_id in touched.account.positions:
+                    touched.held[instrument_id] = None
 
     def _saved_account(self, touched: TouchedAccount) -> SavedAccount:
         account = touched.account
@@ -313,7 +369,7 @@ class PrivateStreams:
             stream = self._streams[user_id] = UserStream()
         return stream
 
-    def _publish(self, stream: UserStream, events: list[Any]) -> None:
+    def _publish(self, stream: UserStream, events: list[Any], may_wait: bool) -> None:
         first = stream.seq + 1
         stream.seq += len(events)
         stream.kept.extend(events)
@@ -323,8 +379,18 @@ class PrivateStreams:
             self._evict(self._ages[0], self._kept - self._kept_max)
         if stream.listeners:
             update = PrivateUpdate(first, events)
-            for listener in tuple(stream.listeners):
-                listener.private(update)
+            if may_wait:
+                self._postpone(stream, update)
+            else:
+                stream.send_postponed()
+                stream.send(update)
+
+    def _postpone(self, stream: UserStream, update: PrivateUpdate) -> None:
+        if stream.postponed is None:
+            stream.postponed = [update]
+            self.waiting.append(stream)
+        else:
+            stream.postponed.append(update)
 
     def _evict(self, run: EventRun, most: int) -> None:
         """Evict up to `most` of the oldest events from the buffer that is kept for reconnecting clients.

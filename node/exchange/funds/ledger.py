@@ -46,6 +46,33 @@ class InsuranceFund:
         return max(0, self.unpaid - (0 if self.covered else self.withheld))
 
 
+class LedgerChanges:
+    """The accounts and positions that the latest log entry has changed, whatever its commands were.
+
+    This is not part of the state, and no trading rule reads it. From rules level 13, each of these accounts gets a
+    numbered `account_update`, so recording more or fewer accounts needs a new level.
+    """
+
+    __slots__ = ("accounts", "positions", "was_covered")
+
+    def __init__(self) -> None:
+        self.accounts: dict[Account, None] = {}
+        self.positions: dict[Position, Account] = {}  # those whose margin has changed
+        self.was_covered = True  # `InsuranceFund.covered` before the entry
+
+    def begin_entry(self, fund: InsuranceFund) -> None:
+        self.accounts.clear()
+        self.positions.clear()
+        self.was_covered = fund.covered
+
+    def end_entry(self, fund: InsuranceFund, accounts: dict[str, Account]) -> None:
+        """Add the accounts whose profits the entry has blocked from withdrawal, or has released."""
+        if fund.covered != self.was_covered:
+            for account in accounts.values():
+                if account.withheld:
+                    self.accounts[account] = None
+
+
 class AccountSums:
     """Running totals of the money in all accounts, and the number of open accounts.
 
@@ -53,9 +80,12 @@ class AccountSums:
     of the event loop, and money that moved between accounts meanwhile would be counted twice or missed.
     """
 
-    __slots__ = ("close_profit", "commission", "deposit", "frozen", "margin", "open", "pre_balance", "withdraw")
+    __slots__ = (
+        "changes", "close_profit", "commission", "deposit", "frozen", "margin", "open", "pre_balance", "withdraw",
+    )  # fmt: skip
 
     def __init__(self) -> None:
+        self.changes = LedgerChanges()
         self.open = 0
         self.pre_balance = 0
         self.deposit = 0
@@ -232,11 +262,19 @@ class Account:
         """Recompute the margin of one side of a position, and with it the account's margin and reserved margin. Return
         the change in the account's margin.
         """
+        margin_before = side.margin
         moved, product = position.reprice(side), position.product
+        if side.margin != margin_before:  # the smaller side of a hedge changes without moving money
+            self.sums.changes.positions[position] = self
+            self.mark_changed()
         self.charge(moved)
         if product.long_orders or product.short_orders:
             self.reserve(product.reserve(1, 0), 0)
         return moved
+
+    def mark_changed(self) -> None:
+        """Record that the current log entry has changed one of the account's amounts."""
+        self.sums.changes.accounts[self] = None
 
     # Money movements. Amounts are deltas; a negative one releases money.
 
@@ -244,12 +282,16 @@ class Account:
         """Add an amount, which may be negative, to the margin that the account's positions use."""
         self.margin += margin
         self.sums.margin += margin
+        if margin:
+            self.mark_changed()
 
     def reserve(self, margin: int, fee: int) -> None:
         """Add amounts, which may be negative, to the margin and fees reserved for the account's open orders."""
         self.frozen_margin += margin
         self.frozen_fee += fee
         self.sums.frozen += margin + fee
+        if margin or fee:
+            self.mark_changed()
 
     def book(self, fee: int, profit: int) -> None:
         """Record a fill's fee and realised profit in the account."""
@@ -258,15 +300,18 @@ class Account:
         if profit:
             self.close_profit += profit
             self.sums.close_profit += profit
+        self.mark_changed()
 
     def pay_in(self, amount: int) -> None:
         self.fund.unpaid -= min(amount, self.unpaid())
         self.deposit += amount
         self.sums.deposit += amount
+        self.mark_changed()
 
     def pay_out(self, amount: int) -> None:
         self.withdraw += amount
         self.sums.withdraw += amount
+        self.mark_changed()
 
     def correct_settled(self, profit: int) -> None:
         """Add `profit` to the account's balance as of the last settlement, to correct that settlement."""
@@ -274,11 +319,14 @@ class Account:
         self.pre_balance += profit
         self.sums.pre_balance += profit
         self.fund.unpaid += self.unpaid() - unpaid
+        self.mark_changed()
 
     def withhold(self, units: int) -> None:
         """Set how much of the account's settled profit is blocked from withdrawal while debts exceed the insurance
         fund.
         """
+        if units != self.withheld:
+            self.mark_changed()
         self.fund.withheld += units - self.withheld
         self.withheld = units
 
@@ -293,6 +341,7 @@ class Account:
         sums.commission -= self.commission
         self.pre_balance = balance
         self.deposit = self.withdraw = self.close_profit = self.commission = 0
+        self.mark_changed()
 
     @property
     def idle(self) -> bool:

@@ -28,7 +28,7 @@ from node.exchange.execution.orders import Order
 from node.exchange.execution.owner_index import OwnerIndex, UserOrders
 from node.exchange.execution.risk import RiskParameters
 from node.exchange.funds.closed_accounts import ClosedAccounts
-from node.exchange.funds.ledger import Account, AccountSums, InsuranceFund
+from node.exchange.funds.ledger import Account, AccountSums, InsuranceFund, LedgerChanges
 from node.exchange.funds.liquidation import Liquidation, Liquidations, Working
 from node.exchange.funds.margin import Charge
 from node.exchange.funds.open_lots import Lot
@@ -154,7 +154,10 @@ ACCOUNT: Final = Layout(
     derived="orders live ended_conditionals entrant sums work",
 )
 FUND: Final = Layout(InsuranceFund, stored="units covered", linked="debtors", derived="debts unpaid withheld")
-SUMS: Final = Layout(AccountSums, derived="open pre_balance deposit withdraw close_profit commission margin frozen")
+SUMS: Final = Layout(
+    AccountSums, derived="open pre_balance deposit withdraw close_profit commission margin frozen changes"
+)
+CHANGES: Final = Layout(LedgerChanges, derived="accounts positions was_covered")
 WORK: Final = Layout(WorkBudget, derived="looks over stalled total")
 PRODUCT_MARGIN: Final = Layout(
     ProductMargin, stored="rule long short counted nets_orders long_orders short_orders reserved", linked="name"
@@ -292,6 +295,7 @@ LAYOUTS: Final[tuple[Layout[Any], ...]] = (
     ACCOUNT,
     FUND,
     SUMS,
+    CHANGES,
     WORK,
     PRODUCT_MARGIN,
     POSITION,

@@ -57,6 +57,10 @@ def set_schedule(state: State, command: SetSchedule, raw: bytes, events: list[Ev
         schedule = replace(schedule, reached=reached, announced=announced)
     instrument.set_schedule(schedule)
     events.append(ScheduleSet(instrument.instrument_id))
+    if known is not None and known.plan.order_fees != command.order_fees:
+        for account in instrument.holders.values():
+            if account.positions[instrument.instrument_id].messages:  # their fees reduce the withdrawable amount
+                account.mark_changed()
     if at_once and (terms := in_force(schedule, instrument.terms, instrument.pre_settlement_ticks)) != instrument.terms:
         instrument.set_terms(terms)
         instrument.lower_limit_ticks, instrument.upper_limit_ticks = day_limits(instrument)

@@ -12,10 +12,12 @@ from sortedcontainers import SortedList
 
 from node.exchange.execution.book import Level, Side
 from node.exchange.execution.orders import Order
+from node.exchange.funds.ledger import LedgerChanges
 from node.exchange.levels.rules import Rules
 
 PLAIN = int | str | bytes | bool | None
 DIFFERENCES_MAX = 5
+NOT_STATE = (LedgerChanges,)  # describes only the latest log entry
 
 
 def attribute_names(kind: type) -> list[str]:
@@ -67,7 +69,7 @@ def flattened(root: object, *, ignored: tuple[type, ...] = ()) -> dict[str, obje
             found[path] = type(item), item
         elif id(item) in paths:
             found[path] = paths[id(item)]
-        elif not isinstance(item, ignored):
+        elif not isinstance(item, ignored + NOT_STATE):
             if isinstance(item, dict):
                 parts = {f"[{key!r}]": value for key, value in item.items()}
             elif isinstance(item, list | tuple | deque | SortedList):
@@ -94,7 +96,7 @@ def differences(one: object, two: object, *, ignored: tuple[type, ...] = ()) -> 
         path, a, b = pending.popleft()  # breadth first: the shortest path to each difference
         if type(a) is not type(b) or isinstance(a, Enum):
             found.append(f"{path}: {a!r:.60} ({type(a).__name__}) is {b!r:.60} ({type(b).__name__})")
-        elif isinstance(a, ignored):
+        elif isinstance(a, ignored + NOT_STATE):
             continue
         elif isinstance(a, PLAIN):
             if a != b:
