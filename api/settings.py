@@ -42,6 +42,7 @@ class ApiSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     password_cost: Annotated[int, msgspec.Meta(ge=PASSWORD_COST_MIN, le=16)] = 12  # bcrypt cost
     refuse_common_passwords: bool = False  # also at registration; off because older programs use such passwords
     password_for_keys: bool = False  # require the password to create an API key; older programs send none
+    open_registration: bool = True  # anybody may register; otherwise only administrators create users
     body_bytes_max: Annotated[int, msgspec.Meta(ge=1_024, le=16_777_216)] = 1_048_576
     frame_bytes_max: Annotated[int, msgspec.Meta(ge=1_024, le=16_777_216)] = 65_536
     heartbeat_seconds: Annotated[int, msgspec.Meta(ge=1, le=300)] = 5

@@ -200,7 +200,8 @@ class _Attempt:
         if user.status != UserStatus.ACTIVE:
             code, detail = rejects.USER_FROZEN.code, "the password was right, but the user is frozen or deleted"
             await _record(self._services, RecordAccess("login", user.user_id, code, detail), self._origin)
-            raise Refused(rejects.USER_FROZEN, f"user name {user.username!r}", zh=user.username)
+            details = {"deleted": user.status == UserStatus.DELETED}
+            raise Refused(rejects.USER_FROZEN, f"user name {user.username!r}", details, zh=user.username)
 
     async def _check_code(self, user: User, code: str, client: str) -> None:
         """Raise Unauthenticated if the two-factor code is missing or wrong. Only a wrong code counts as a failed

@@ -80,6 +80,7 @@ async def root(call: Call) -> Result:
             "socket_docs": "/docs/socket.md",
             "cluster": "/api/cluster",
             "demo": context.demo,
+            "open_registration": context.settings.open_registration,
             "mail": context.post is not None,
             "public_market_data": context.settings.public_market_data,
         },

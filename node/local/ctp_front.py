@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from functools import partial
+from itertools import count
 from typing import Final
 
 import trio
@@ -12,11 +12,11 @@ from api.ctp.front.server import FILES_NEEDED, Front
 from api.ctp.front.settings import FrontSettings
 from node import open_files
 from node.config.loader import ClusterConfig
-from node.local import ctp_port
+from node.local import ctp_port, own_users
 from node.local.classroom import loopback_alias
 from node.local.demo import demo_secret, password_of
 from node.security import client_tls
-from qaexchange import Conflict, TrioClient
+from qaexchange import ClientError, TrioClient
 
 PORT_OFFSET: Final = 300  # from the lowest API port: 8401 with the shipped cluster.toml
 
@@ -39,7 +39,10 @@ async def run(config: ClusterConfig, host: str, *, port: int | None = None, task
 async def _log_in(config: ClusterConfig, client: TrioClient) -> None:
     """Log in as a user without an account, who only reads market data. The first CTP program causes its creation."""
     secret = demo_secret(config.secrets_dir / "demo.json")
-    name = f"ctp-front-{password_of(secret, 'ctp').encode().hex()[:6]}"  # nobody can register it in advance
-    with suppress(Conflict):
-        await client.register(name, password_of(secret, name))
-    await client.login(name, password_of(secret, name))
+    for seed in (f"ctp{number or ''}" for number in count()):
+        name = f"ctp-front-{password_of(secret, seed).encode().hex()[:6]}"  # nobody can register it in advance
+        try:
+            return await own_users.log_in(client, name, password_of(secret, name), config)
+        except ClientError as error:
+            if not error.details.get("deleted"):  # a deleted user's name is never free again, so take the next
+                raise

@@ -27,13 +27,13 @@ import trio
 
 from node.config.loader import ClusterConfig, DemoConfig
 from node.errors import SecretsError
+from node.local import own_users
 from node.runtime import entropy, json_files
 from node.security import client_tls
 from qaexchange import (
     AccountEvent,
     BookMirror,
     ClientError,
-    Conflict,
     Direction,
     Instrument,
     Level,
@@ -139,6 +139,7 @@ class DemoTraders:
             ssl_context=client_tls.trust(config),
             generated=self._generated,
             preferred=lambda: own_contracts(config, date.today()),
+            config=config,
         )
 
     def lines(self) -> list[str]:
@@ -205,13 +206,14 @@ async def run_demo(
     ssl_context: ssl.SSLContext | None = None,
     generated: bool = False,
     preferred: Callable[[], Collection[str]] = tuple,
+    config: ClusterConfig | None = None,
 ) -> None:
     """Run the demo trading bots until cancelled: `settings.traders` bots that together send
     `settings.orders_per_second`.
 
     Each bot registers unless its user exists, then logs in. After any cluster error, it counts the error and starts
     over. If `generated` is true, it first waits for the simulated market to start. It trades main contracts: those
-    that `preferred` returns, if there are any.
+    that `preferred` returns, if there are any. With `config`, it can register where registration is closed.
     """
     if not settings.traders:
         return
@@ -221,7 +223,9 @@ async def run_demo(
         for number in range(1, settings.traders + 1):
             name = f"demo{number}"
             own = random.Random(rng.getrandbits(64))  # noqa: S311
-            trader = _Trader(urls, name, password_of(secret, name), period_s, figures, own, ssl_context, preferred)
+            trader = _Trader(
+                urls, name, password_of(secret, name), period_s, figures, own, ssl_context, preferred, config
+            )
             nursery.start_soon(trader.run, wait_until)
 
 
@@ -255,7 +259,9 @@ class _Trader:
         rng: random.Random,
         ssl_context: ssl.SSLContext | None,
         preferred: Callable[[], Collection[str]] = tuple,
+        config: ClusterConfig | None = None,
     ) -> None:
+        self._config = config
         self._preferred = preferred
         self._urls = urls
         self._ssl_context = ssl_context
@@ -286,11 +292,7 @@ class _Trader:
 
     async def _log_in(self, client: TrioClient) -> None:
         patient = client.with_options(timeout_s=LOG_IN_S)
-        try:
-            await patient.register(self._name, self._password)
-        except Conflict:
-            pass  # registered in an earlier run
-        await patient.login(self._name, self._password)
+        await own_users.log_in(patient, self._name, self._password, self._config)
 
     async def _find_account(self, client: TrioClient) -> None:
         """Find or open the trader's account, and top it up if funds are low."""

@@ -149,6 +149,8 @@ class Front:
                 if str(error) != self._problem:
                     trace = None if isinstance(error, ClientError) else error
                     log.warning("the CTP front cannot use the exchange: %s", error, exc_info=trace)
+                if isinstance(error, ClientError) and error.details.get("deleted"):
+                    self._client.session.token = None  # so that `log_in` finds another user
                 self._problem = str(error)
                 self._announce(None)
                 await trio.sleep(RETRY_S)

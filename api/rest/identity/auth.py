@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from api.commands import trading as trading_commands
 from api.errors import LOGIN_FAILED, Forbidden, Refused, Unauthenticated
-from api.identity import email_addresses, registration_quota
+from api.identity import email_addresses, node_tokens, registration_quota
 from api.identity.client_address import address_key
 from api.identity.common_passwords import refuse_common
 from api.identity.hash_queue import Priority, Requester, authenticated_requester
@@ -40,9 +40,27 @@ NewUser = TypeVar("NewUser", trading_schemas.Register, admin_schemas.CreateUser)
 async def register(call: Call) -> Result:
     """Register a user with the Trader role. No account is opened.
 
-    Names are case-insensitive and Unicode-normalized. A name that looks like an existing one is rejected.
+    Names are case-insensitive and Unicode-normalized. A name that looks like an existing one is rejected. An exchange
+    with `[api] open_registration = false` responds with 403.
     """
+    if not call.context.settings.open_registration and not _is_from_node(call):
+        raise Forbidden(
+            "registration is closed on this exchange; ask an administrator to create your user",
+            zh="本交易所已关闭注册，请联系管理员创建用户",
+        )
     return await register_user(call, call.body, trading_commands.register)
+
+
+def _is_from_node(call: Call) -> bool:
+    """Return True if the request is signed with a member's key, as those of `qaexchange up` are."""
+    context = call.context
+    members = {member.name for member in context.replica.status().members}
+    now_s = context.clock.wall_ns() / 1e9
+    try:
+        node_tokens.verify(context.keys, call.authorization, cluster=context.cluster, members=members, now_s=now_s)
+    except Unauthenticated:
+        return False
+    return True
 
 
 async def register_user(call: Call, body: NewUser, command: Callable[[NewUser, str], RegisterUser]) -> Result:

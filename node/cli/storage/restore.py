@@ -170,6 +170,11 @@ def _report(made: restore.Restored, source: Source, options: restore.Options) ->
         )
     else:
         typer.echo(f"Administrator: {ADMIN_USERNAME}   password: {made.password}   (shown only once)")
+    typer.echo(
+        f"Users and API keys are as they were at entry {made.index}: those that were frozen, deleted or revoked later "
+        "work again, and so do earlier passwords and roles. Check `qaexchange user list` and `qaexchange user keys "
+        "USER` before you let clients in."
+    )
     typer.echo(f"Keep a copy of {made.config.path}: the next restore needs it to find this cluster's backups.")
     if _needs_bundles(made.config):
         for setting, value in made.made_absolute.items():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import resource
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from unittest import mock
@@ -12,6 +13,8 @@ import pytest
 import trio
 
 from api.ctp.front import server
+from node.exchange.commands import SetUserStatus
+from node.exchange.types import UserStatus
 from node.local import ctp_front, ctp_port
 from tests.api.ctp.desk import Desk
 
@@ -44,3 +47,23 @@ async def test_it_finds_a_port_a_user_and_enough_files(
             nursery.cancel_scope.cancel()
     assert len(desk.node.machine.users) == users + 1
     assert limits[-1][0] > 2 * server.CONNECTIONS_MAX
+
+
+async def test_it_replaces_its_user_if_that_is_deleted(desk: Desk, tmp_path: Path) -> None:
+    node = SimpleNamespace(api_url=desk.node.url)
+    config = SimpleNamespace(
+        nodes=[node], data_dir=tmp_path, secrets_dir=tmp_path, tls=SimpleNamespace(clients="plain")
+    )
+
+    def own_users():
+        return [user for user in desk.node.machine.users.values() if user.username.startswith("ctp-front-")]
+
+    async with trio.open_nursery() as nursery:
+        desk.port = await nursery.start(partial(ctp_front.run, config, "127.0.0.1", port=0))
+        await desk.logged_in("Md")
+        await desk.node.apply(SetUserStatus(own_users()[0].user_id, int(UserStatus.DELETED)))
+        with trio.fail_after(60):
+            while len(own_users()) < 2:  # noqa: ASYNC110 (the program reconnects by itself)
+                await trio.sleep(0.05)
+        await desk.logged_in()
+        nursery.cancel_scope.cancel()

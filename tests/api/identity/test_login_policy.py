@@ -332,3 +332,14 @@ async def test_a_login_from_a_new_address_notifies_the_user_who_can_revoke_it(no
         async with client(node) as thief:
             refused = await thief.get("/api/auth/me", headers={"Authorization": f"Bearer {stolen}"})
         assert refused.json()["error"]["name"] == "TOKEN_REVOKED"
+
+
+async def test_an_administrator_creates_users_where_registration_is_closed(tmp_path: Path) -> None:
+    async with exchange(tmp_path, open_registration=False) as cluster:
+        node = await cluster.leader()
+        admin, _ = await node.add_trader("root", role=Role.ADMIN)
+        body = {"username": "alice", "password": PASSWORD}
+        async with client(node, admin) as http:
+            assert (await http.post("/api/auth/register", json=body)).status_code == 403
+            assert (await http.post("/admin/users", json=body | {"roles": ["Trader"]})).is_success
+        assert (await log_in(node, "alice")).is_success

@@ -127,3 +127,33 @@ def test_creating_an_api_key_asks_for_the_password_if_required(open_page: OpenPa
         keys.get_by_label("Password").fill(password)
         keys.locator("form button").click()
         expect(keys).to_contain_text(messages)
+
+
+def test_an_administrator_revokes_a_users_key_and_session(open_page: OpenPage, market: Market) -> None:
+    _, http, _ = market.trader()
+    key = call(http, "POST", "/api/auth/keys", name="leaked")
+    page = open_page(f"admin/users/{key['user_id']}", market.admin())
+    row = page.get_by_role("row").filter(has_text="leaked")
+    row.get_by_role("button").click()
+    expect(row).to_have_count(0)
+    assert call(http, "GET", "/api/auth/keys")["keys"] == []
+    row = page.get_by_role("row").filter(has_text="httpx")
+    row.get_by_role("button").click()
+    expect(row).to_have_count(0)
+    assert http.get("/api/auth/me").status_code == 401
+
+
+def test_closed_registration_is_not_offered(open_page: OpenPage) -> None:
+    def close(route):
+        if route.request.is_navigation_request():
+            route.continue_()
+            return
+        body = route.fetch().json()
+        body["data"] |= {"open_registration": False, "demo": True, "mail": True}
+        route.fulfill(json=body)
+
+    page = open_page("register", before=lambda page: page.route(re.compile(r":\d+/(\?.*)?$"), close))
+    expect(page.locator("a[href='#/forgot']")).to_be_visible()  # the response has arrived
+    expect(page.get_by_role("button", name="Log in")).to_be_visible()
+    expect(page.get_by_role("button", name="Try it now")).to_have_count(0)
+    expect(page.locator("a[href='#/register']")).to_have_count(0)

@@ -92,7 +92,8 @@ export default function Login({ path, embedded }: { path: string[]; embedded?: b
   const { data: about, error: aboutError } = useQuery<About>('/')
   const [state, set] = useState({ busy: false, message: '' })
   const [needsCode, ask] = useState(false) // a two-factor code is required
-  const fresh = path[0] === 'register'
+  const closed = about?.open_registration === false
+  const fresh = path[0] === 'register' && !closed
   const logIn = async ({ username, password, code }: Values) => {
     try {
       await logInAs(String(username), String(password), String(code ?? ''))
@@ -119,17 +120,21 @@ export default function Login({ path, embedded }: { path: string[]; embedded?: b
       <Title>qaexchange</Title>
       <p class="dim">{t('tagline')}</p>
       {sessionExpired.value && <p role="alert">{t('sessionExpired')}</p>}
-      {about?.demo && (
+      {about?.demo && (known || !closed) && (
         <section class="visit">
           {known && (
             <button type="button" class="main big" disabled={state.busy} onClick={() => resume(known)}>
               {t(state.busy ? 'working' : 'continueAs')} {known.username}
             </button>
           )}
-          <button type="button" class={known ? 'quiet' : 'main big'} disabled={state.busy} onClick={tryOut}>
-            {t(state.busy ? 'working' : 'tryIt')}
-          </button>
-          <p class="dim">{t('aboutDemo')}</p>
+          {!closed && (
+            <>
+              <button type="button" class={known ? 'quiet' : 'main big'} disabled={state.busy} onClick={tryOut}>
+                {t(state.busy ? 'working' : 'tryIt')}
+              </button>
+              <p class="dim">{t('aboutDemo')}</p>
+            </>
+          )}
         </section>
       )}
       <output role={message ? 'alert' : 'status'} class="wrong">
@@ -153,7 +158,9 @@ export default function Login({ path, embedded }: { path: string[]; embedded?: b
         ]}
       />
       <p>
-        {fresh ? <a href="#/login">{t('backToLogin')}</a> : <a href="#/register">{t('goToRegister')}</a>} ·{' '}
+        {!closed && (
+          <>{fresh ? <a href="#/login">{t('backToLogin')}</a> : <a href="#/register">{t('goToRegister')}</a>} · </>
+        )}
         {about?.mail && (
           <>
             <a href="#/forgot">{t('forgotPassword')}</a> ·{' '}

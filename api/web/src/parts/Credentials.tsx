@@ -1,4 +1,4 @@
-/** The user's active sessions and API keys. */
+/** A user's active sessions and API keys. */
 import { useState } from 'preact/hooks'
 import type { Key, NewKey, Session } from '../core/api'
 import { useDebouncedChange, useQuery } from '../core/queries'
@@ -14,10 +14,11 @@ import { runAction } from '../core/results'
 
 const SCOPES = ['read', 'trade', 'withdraw'] as const
 
-export function Sessions() {
-  const { data, refetch } = useQuery<{ sessions: Session[] }>('/api/auth/sessions')
+/** `owner` is the path below which the sessions are: the caller's own, or a user's in the console. */
+export function Sessions({ owner = '/api/auth' }: { owner?: string }) {
+  const { data, refetch } = useQuery<{ sessions: Session[] }>(`${owner}/sessions`)
   const end = async (one: Session) => {
-    await call('DELETE', `/api/auth/sessions/${one.session_id}`)
+    await call('DELETE', `${owner}/sessions/${one.session_id}`)
     refetch()
   }
   return (
@@ -53,6 +54,52 @@ export function Sessions() {
         },
       ]}
     />
+  )
+}
+
+function KeyList({ keys, end }: { keys: Key[] | undefined; end: (key: Key) => Promise<void> }) {
+  return (
+    <List
+      name="keys"
+      small
+      rows={keys}
+      id={(one) => one.key_id}
+      columns={[
+        { title: 'name', of: (o) => o.name },
+        { title: 'permissions', of: (o) => o.scopes.map((one) => t(one as Word)).join(', ') },
+        { title: 'until', of: (o) => (o.expires_at_ns ? formatTime(o.expires_at_ns, 'moment') : '–') },
+        { title: 'address', of: (o) => o.addresses.join(', ') || t('all'), rank: 2 },
+        {
+          title: 'actions',
+          of: () => '',
+          show: (o) => (
+            <button type="button" class="quiet" onClick={() => runAction(() => end(o))}>
+              {t('revoke')}
+            </button>
+          ),
+        },
+      ]}
+    />
+  )
+}
+
+/** An administrator's view of a user's keys and sessions. */
+export function UserCredentials({ userId }: { userId: string }) {
+  const owner = `/admin/users/${userId}`
+  const { data, refetch } = useQuery<{ keys: Key[] }>(`${owner}/keys`)
+  const end = async (one: Key) => {
+    await call('DELETE', `${owner}/keys/${one.key_id}`)
+    refetch()
+  }
+  return (
+    <>
+      <Panel title="apiKeys" wide>
+        <KeyList keys={data?.keys} end={end} />
+      </Panel>
+      <Panel title="activeSessions" wide>
+        <Sessions owner={owner} />
+      </Panel>
+    </>
   )
 }
 
@@ -92,27 +139,7 @@ export function Keys() {
           </span>
         </p>
       )}
-      <List
-        name="keys"
-        small
-        rows={data?.keys}
-        id={(one) => one.key_id}
-        columns={[
-          { title: 'name', of: (o) => o.name },
-          { title: 'permissions', of: (o) => o.scopes.map((one) => t(one as Word)).join(', ') },
-          { title: 'until', of: (o) => (o.expires_at_ns ? formatTime(o.expires_at_ns, 'moment') : '–') },
-          { title: 'address', of: (o) => o.addresses.join(', ') || t('all'), rank: 2 },
-          {
-            title: 'actions',
-            of: () => '',
-            show: (o) => (
-              <button type="button" class="quiet" onClick={() => runAction(() => end(o))}>
-                {t('revoke')}
-              </button>
-            ),
-          },
-        ]}
-      />
+      <KeyList keys={data?.keys} end={end} />
       <Form
         action="create"
         send={make}

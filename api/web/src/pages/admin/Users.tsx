@@ -1,10 +1,12 @@
 /** User administration: roles, freezes and password resets. */
+import { useState } from 'preact/hooks'
 import type { UserRow } from '../../core/api'
 import { useQuery } from '../../core/queries'
 import { formatTime } from '../../core/format'
 import { filter, go, href, route } from '../../core/route'
 import { call, newId } from '../../core/session'
 import { t, type Word } from '../../core/words'
+import { UserCredentials } from '../../parts/Credentials'
 import { Form, type Field, type Values } from '../../parts/Form'
 import { Page, Pairs, Panel, Loading } from '../../parts/Layout'
 import { List } from '../../parts/List'
@@ -96,6 +98,7 @@ function All() {
 
 function One({ id }: { id: string }) {
   const { data: user, error, refetch } = useQuery<UserRow>(`/admin/users/${id}`)
+  const [changes, setChanges] = useState(0) // each may revoke sessions or keys, so their lists load again
   if (!user)
     return (
       <Page title="users">
@@ -106,6 +109,7 @@ function One({ id }: { id: string }) {
     (path: string, body: (values: Values) => object = (values) => values) =>
     async (values: Values) => {
       await call('POST', `/admin/users/${id}/${path}`, body(values))
+      setChanges(changes + 1)
       refetch()
     }
   const frozen = user.status === 'frozen'
@@ -176,6 +180,7 @@ function One({ id }: { id: string }) {
               fields={[]}
               send={async () => {
                 await call('POST', `/admin/users/${id}/end-second-factor`)
+                setChanges(changes + 1)
                 refetch()
               }}
             />
@@ -193,6 +198,7 @@ function One({ id }: { id: string }) {
             }}
           />
         </Panel>
+        {user.status !== 'deleted' && <UserCredentials key={changes} userId={id} />}
       </div>
       <FixSessions userId={id} />
     </Page>

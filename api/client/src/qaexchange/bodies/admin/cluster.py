@@ -21,6 +21,7 @@ class About(msgspec.Struct):
     demo: bool = False  # anyone may open and fund an account
     mail: bool = False  # password reset by email is available
     public_market_data: bool = False  # prices and charts need no login
+    open_registration: bool = True  # anybody may register
 
 
 class Alive(msgspec.Struct):
