@@ -61,7 +61,10 @@ async def create(call: Call) -> Result:
 
 
 async def roles(call: Call) -> Result:
-    """Replace a user's roles and revoke all their tokens."""
+    """Replace a user's roles and revoke all their tokens. Their API keys stay, and follow the new roles.
+
+    From rules level 13, a user who may no longer trade loses their resting opening orders. Stop losses stay.
+    """
     return await call.submit(admin_commands.set_roles(call.principal, _named(call).user_id, call.body))
 
 
@@ -87,7 +90,7 @@ async def _status(call: Call, status: UserStatus) -> Result:
 
 
 async def reset_password(call: Call) -> Result:
-    """Set a new password for a user, and revoke all their tokens and API keys."""
+    """Set a new password for a user, and revoke all their tokens and, unless they are your own, their API keys."""
     body: schemas.ResetPassword = call.body
     named = _named(call)
     caller = call.principal.user

@@ -37,6 +37,7 @@ DENIED = 9006
 CTP_DENIED = 9
 PUBLIC = "Needs no login"
 NODES = "Only for nodes"
+STOP_ID = "ctp:1:1:231016:1:9999:"  # CTP shows only the conditional orders that it has placed
 BANKS = (Bank(id="1", name="bank"),)
 ROLES = {name: role for role, name in ROLE_NAMES.items()}
 KINDS = [  # a role, and the scope of the caller's key if it uses one
@@ -94,7 +95,7 @@ async def add_callers(node):
         user_id, account_id = await node.add_trader(name)
         key = ""
         async with client(node, user_id) as http:
-            stop = await http.post("/api/order/conditional", json=conditional(account_id, client_order_id="stop"))
+            stop = await http.post("/api/order/conditional", json=conditional(account_id, client_order_id=STOP_ID))
             assert stop.status_code == 200, stop.text
             if scope:
                 key = (await http.post("/api/auth/keys", json={"name": "k", "scopes": [scope]})).json()["data"]["key"]
@@ -248,7 +249,7 @@ def diff_fields(aid):
         "pre_insert_order": new_order,
         "cancel_order": {"order_id": "o"},
         "insert_condition_order": diff_conditional(),
-        "cancel_condition_order": {"order_id": "stop"},
+        "cancel_condition_order": {"order_id": STOP_ID},
         "qry_condition_order": {},
         "qry_settlement_info": {"trading_day": 0},
         "req_transfer": {"bank_id": "1", "amount": -1},

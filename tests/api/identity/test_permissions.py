@@ -12,8 +12,9 @@ from api.http.app import check_declared, create_app
 from api.identity.permissions import OF_ROLE, PUBLIC, Allow, Permission, permissions_of, role_names
 from api.server import services_for
 from node.exchange import rejects
+from node.exchange.commands import AdvanceClock, PlaceOrder
 from node.exchange.types import Role
-from tests.api.exchange import Node, client, exchange
+from tests.api.exchange import COPPER, Node, client, conditional, exchange, order
 
 
 def test_admin_has_the_39_reference_permissions_and_manage_cluster() -> None:
@@ -108,6 +109,28 @@ async def test_a_read_only_user_cannot_trade(node: Node) -> None:
         reply = await http.post("/api/order/cancel-all", json={"account_id": account_id})
         assert (reply.status_code, reply.json()["error"]["code"]) == (403, 9006)
         assert "CancelOrder" in reply.json()["error"]["message"]
+
+
+async def test_a_former_traders_stop_loss_works_and_her_entry_stop_fails(node: Node) -> None:
+    await node.raise_rules()
+    ada, hers = await node.add_trader("ada")
+    _, his = await node.add_trader("bob")
+    admin, theirs = await node.add_trader("root", role=Role.ADMIN)
+    await node.apply(PlaceOrder(his, COPPER, -1, 0, 1, 0, 7_000))
+    async with client(node, ada) as http, client(node, admin) as office:
+        partly_filled = order(hers, volume=2, stop_loss=69_000)
+        entry_stop = conditional(hers, trigger_condition="LE", trigger_price=69_000)
+        assert (await http.post("/api/order/bracket", json=partly_filled)).status_code == 200
+        assert (await http.post("/api/order/conditional", json=entry_stop)).status_code == 200
+        assert (await office.post(f"/admin/users/{ada}/roles", json={"roles": ["ReadOnly"]})).status_code == 200
+        account = node.machine.accounts[hers]
+        assert (len(account.live), account.positions[COPPER].long.volume) == (0, 1)
+
+        await node.apply(PlaceOrder(his, COPPER, 1, 0, 5, 0, 6_890), PlaceOrder(theirs, COPPER, -1, 0, 1, 0, 6_890))
+        await node.apply(AdvanceClock())
+        assert (len(account.live), account.positions[COPPER].long.volume) == (0, 0)
+        listed = await office.get("/api/order/conditional/list", params={"account_id": hers})
+        assert "no longer has a role that may trade" in listed.text
 
 
 async def test_a_risk_manager_sees_every_account_and_trades_on_none(node: Node) -> None:

@@ -32,6 +32,11 @@ function detailsOf({ values, details }: Decision): string {
     .join('; ')
 }
 
+/** Name the client's address, and the API key if it used one. */
+function originOf({ ip_address, key_id }: Decision) {
+  return key_id ? `${ip_address} (key ${key_id})` : ip_address
+}
+
 export default function Audit({ path }: { path: string[] }) {
   return path[0] ? <Entry index={path[0]} /> : <All />
 }
@@ -94,7 +99,7 @@ function All() {
             of: (o) => t(o.result === 'FAILED' ? 'rejected' : (o.result as Word)),
             tone: (o) => (o.code ? 'wrong' : ''),
           },
-          { title: 'address', of: (o) => o.ip_address, rank: 2 },
+          { title: 'address', of: originOf, rank: 2 },
           { title: 'details', of: detailsOf, rank: 3 },
         ]}
       />
