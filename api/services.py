@@ -6,11 +6,13 @@ import time
 from collections import Counter
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
+from weakref import WeakValueDictionary
 
 import trio
 
 from api.audit_trail import AuditTrail
 from api.backend.interface import Backend
+from api.commands.repeated_cash import Cashiers
 from api.commands.results import ResultBuilder
 from api.context import ApiContext
 from api.ctp_downloads import CtpDownloads
@@ -78,3 +80,6 @@ class Services:
     listing: trio.Lock = field(default_factory=trio.Lock)  # type: ignore[assignment]
     answered: Counter[int] = field(default_factory=Counter)  # REST responses by status, for /metrics
     ctp: CtpDownloads = field(default_factory=CtpDownloads)
+    # The locks of `api.rest.admin.serial`, for as long as a request uses them.
+    locks: WeakValueDictionary[str, trio.Lock] = field(default_factory=WeakValueDictionary)
+    cashiers: Cashiers = field(default_factory=Cashiers)

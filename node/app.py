@@ -405,6 +405,7 @@ class Node:
             config_warnings=lambda: self._config_edits.warnings(),
             configured_terms=lambda product_id: self._config_edits.configured_terms(product_id),
             settlement_warning=lambda: self._settlement.warning(),
+            is_settlement_automatic=lambda day, time_ns: self._settlement.is_automatic(day, time_ns),
             pause_warning=self._long_pauses.warning,
             margins_cover_a_day=config.market.margins_cover_a_day,
             holidays=config.holidays,

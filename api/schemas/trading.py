@@ -309,6 +309,11 @@ class SetSettlementPrices(Body, frozen=True, kw_only=True):
     trading_day: Day | None = None  # If given, the request is rejected unless this is the open trading day.
 
 
+class RemoveSettlementPrice(Body, frozen=True, kw_only=True):
+    instrument_id: Id
+    trading_day: Day | None = None  # If given, the request is rejected unless this is the open trading day.
+
+
 class ExecuteSettlement(Body, frozen=True, kw_only=True):
     """A request to settle a trading day. Retrying is safe: a day that is already settled returns the same result."""
 

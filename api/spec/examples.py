@@ -80,8 +80,9 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
     "SetRiskParameters": {"high_percent": 75},
     "PreviewRiskParameters": {"high_percent": 75},
     "ForceLiquidate": _ACCOUNT | {"reason": "margin call not met"},
-    "SetSettlementPrice": _PRICE,
-    "SetSettlementPrices": {"prices": [_PRICE]},
+    "SetSettlementPrice": {**_PRICE, **_DAY},
+    "SetSettlementPrices": {"prices": [_PRICE], **_DAY},
+    "RemoveSettlementPrice": {"instrument_id": _PRICE["instrument_id"]},
     "PreviewSettlement": {"limit": 10},
     "ExecuteSettlement": _DAY,
     # Corrections

@@ -135,6 +135,7 @@ _NAMED: Final[dict[tuple[str, str], tuple[Any, ...]]] = {
     ("POST", "/admin/risk/fund/cover"): (outcomes.FundsMoved,),
     ("POST", "/admin/settlement/set-price"): (outcomes.PricesSet,),
     ("POST", "/admin/settlement/batch-set-prices"): (outcomes.PricesSet,),
+    ("POST", "/admin/settlement/remove-price"): (outcomes.PricesSet,),
     # Reports that the client returns undecoded.
     ("GET", "/api/data/statistics/trades"): (statistics.TradeStatistics,),
     ("GET", "/api/data/statistics/pnl"): (statistics.ProfitStatistics,),

@@ -79,6 +79,14 @@ class DailySettlement:
             return -1
         return self._clock.wall_ns() - due_ns(machine.calendars.values(), machine.trading_day, self._settle_at)
 
+    def is_automatic(self, trading_day: int, settled_ns: int) -> bool:
+        """Return True if a day was settled when the leader had to settle it, and not earlier by hand."""
+        if self._machine.playback.recorded_time:
+            return True
+        if self._settle_at is None:
+            return False
+        return settled_ns >= due_ns(self._machine.calendars.values(), trading_day, self._settle_at)
+
     def overdue_s(self) -> int:
         """Return the seconds by which the settlement is overdue, or 0."""
         return max(0, self._late_ns() - (0 if self._settle_at is None else GRACE_NS)) // SECOND_NS

@@ -6,12 +6,16 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final
 
+from api.commands import account_warnings
 from api.commands import admin as admin_commands
 from api.errors import Refused
 from api.identity.permissions import P, any_of
 from api.queries import state as queries_state
 from api.render import admin as admin_views
 from api.render import objects as render
+from api.rest.admin.cash import move_cash
+from api.rest.admin.instruments import warned
+from api.rest.admin.serial import serial
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import admin as schemas
 from node.exchange import rejects
@@ -69,11 +73,19 @@ async def account(call: Call) -> Result:
     return Result(data)
 
 
+@serial("account {account_id}")
 async def freeze(call: Call) -> Result:
-    """Freeze an account for trading, for withdrawals, or both."""
-    return await call.submit(admin_commands.freeze_account(call.principal, _named(call).account_id, call.body))
+    """Freeze an account for trading, for withdrawals, or both.
+
+    This replaces an earlier freeze. `warning` names anything that is no longer blocked.
+    """
+    found = _named(call)
+    warning = account_warnings.about_freeze(found, call.body)
+    command = admin_commands.freeze_account(call.principal, found.account_id, call.body)
+    return warned(await call.submit(command), warning)
 
 
+@serial("account {account_id}")
 async def unfreeze(call: Call) -> Result:
     """Unfreeze an account."""
     body: schemas.Reason = call.body
@@ -85,19 +97,23 @@ async def close(call: Call) -> Result:
     return await call.submit(CloseAccount(_named(call).account_id, call.principal.user_id))
 
 
+@serial("account {account_id}")
 async def limits(call: Call) -> Result:
-    """Set an account's order limits."""
-    return await call.submit(admin_commands.set_account_limits(call.principal, _named(call).account_id, call.body))
+    """Replace all of an account's order limits. `warning` names those that the request removed."""
+    found = _named(call)
+    warning = account_warnings.about_limits(found, call.body)
+    command = admin_commands.set_account_limits(call.principal, found.account_id, call.body)
+    return warned(await call.submit(command), warning)
 
 
 async def deposit(call: Call) -> Result:
     """Deposit money into any account, with an optional remark."""
-    return await call.submit(admin_commands.deposit_for(call.principal, call.body, call.context.machine))
+    return await move_cash(call, admin_commands.deposit_for(call.principal, call.body, call.context.machine))
 
 
 async def withdraw(call: Call) -> Result:
     """Withdraw money from any account, with an optional remark."""
-    return await call.submit(admin_commands.withdraw_for(call.principal, call.body, call.context.machine))
+    return await move_cash(call, admin_commands.withdraw_for(call.principal, call.body, call.context.machine))
 
 
 ROUTES: Final[tuple[Route, ...]] = (

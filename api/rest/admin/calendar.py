@@ -11,6 +11,7 @@ from api.context import ApiContext
 from api.errors import Refused
 from api.identity.permissions import P, any_of
 from api.render import objects as render
+from api.rest.admin.serial import serial
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import admin as schemas
 from node.exchange import rejects
@@ -38,6 +39,7 @@ async def session(call: Call) -> Result:
     ]
     running = machine.settlements.running is not None
     day = {"trading_day": render.day(machine.trading_day), "just_settled": render.day(_just_settled(call.context))}
+    day["settled_automatically"] = render.day(settled_automatically(call.context))
     candles = call.context.hub.market.candles
     candles.catch_up()
     began_ns = candles.opened_ns or None
@@ -54,14 +56,27 @@ def _sessions(timetable: list[tuple[int, int]]) -> list[dict[str, int]]:
 
 def _just_settled(context: ApiContext) -> int:
     """Return the last settled trading day if it was settled today and nothing has traded since. Otherwise return 0."""
+    machine = context.machine
+    traded = any(instrument.has_traded_on(machine.trading_day) for instrument in machine.instruments.values())
+    return 0 if traded else _settled_today(context)
+
+
+def settled_automatically(context: ApiContext) -> int:
+    """Return the last settled trading day if the exchange settled it by itself on today's date. Otherwise return 0."""
+    day = _settled_today(context)
+    if day and context.is_settlement_automatic(day, context.hub.market.candles.opened_ns):
+        return day
+    return 0
+
+
+def _settled_today(context: ApiContext) -> int:
     machine, candles = context.machine, context.hub.market.candles
     candles.catch_up()
     now_ns = machine.time_ns if machine.playback.recorded_time else context.replica.log_time_ns()
     settled_on, today = (local_second(ns) // DAY_SECONDS for ns in (candles.opened_ns, now_ns))
     if settled_on != today or machine.settlements.running is not None:
         return 0
-    traded = any(instrument.has_traded_on(machine.trading_day) for instrument in machine.instruments.values())
-    return 0 if traded else next(reversed(machine.settlements.results), 0)
+    return next(reversed(machine.settlements.results), 0)
 
 
 async def calendars(call: Call) -> Result:
@@ -103,11 +118,13 @@ async def force(call: Call) -> Result:
     return await call.submit(admin_commands.set_session(call.principal, target, call.body))
 
 
+@serial("contracts")
 async def set_calendar(call: Call) -> Result:
     """Define or replace a session calendar, which sets trading hours and holidays."""
     return await call.submit(admin_commands.set_calendar(call.principal, call.body))
 
 
+@serial("contracts")
 async def add_holidays(call: Call) -> Result:
     """Add holidays to every session calendar. The response lists the calendars that changed."""
     changed = admin_commands.add_holidays(call.context.machine, call.principal, call.body)

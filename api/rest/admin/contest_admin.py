@@ -12,6 +12,7 @@ from api.commands.trading import check_rules
 from api.errors import Refused
 from api.identity.permissions import P, any_of
 from api.render import contests as views
+from api.rest.admin.serial import serial
 from api.rest.identity.auth import register_user
 from api.rest.route import Access, Call, Result, Route, write
 from api.rest.tables import TableSource, source_of
@@ -57,6 +58,7 @@ async def create(call: Call) -> Result:
     return await _change(call, command)
 
 
+@serial("contests")
 async def modify(call: Call) -> Result:
     """Change a contest's name, instruments or times."""
     body: schemas.ModifyContest = call.body

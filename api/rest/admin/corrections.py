@@ -12,6 +12,7 @@ from api.identity.permissions import ADMINISTER_FUNDS, P, any_of
 from api.identity.principal import numbered
 from api.queries import state as queries_state
 from api.render import corrections as views
+from api.rest.admin.cash import move_cash
 from api.rest.route import Call, Result, Route, write
 from api.schemas import corrections as schemas
 from node.exchange import commands, rejects
@@ -65,7 +66,7 @@ async def cash(call: Call) -> Result:
     command = commands.AdjustCash(
         body.account_id, int(body.amount), body.reason, body.corrects or 0, body.request_id, call.principal.user_id
     )
-    return await _correct(call, command, corrections.plan_adjustment)
+    return await move_cash(call, command, partial(_correct, plan=corrections.plan_adjustment))
 
 
 async def relist(call: Call) -> Result:

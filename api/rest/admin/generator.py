@@ -10,6 +10,7 @@ from msgspec.structs import astuple
 from api.errors import Malformed
 from api.identity.permissions import P, any_of
 from api.rest.admin.previews import exchange_checks
+from api.rest.admin.serial import serial
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import generator as schemas
 from node.exchange.commands import Command, SetGenerator, SetGeneratorProfile, SetScenario
@@ -82,6 +83,7 @@ async def scenario(call: Call) -> Result:
     return await _submit(call, SetScenario(product, kind, size, seconds, call.principal.user_id))
 
 
+@serial("generator profiles")
 async def set_profile(call: Call) -> Result:
     """Set a product's volatility, spread, depth and volume in the simulated market.
 
@@ -97,6 +99,7 @@ async def set_profile(call: Call) -> Result:
     return await _submit(call, SetGeneratorProfile(product, values, call.principal.user_id))
 
 
+@serial("generator profiles")
 async def reset_profile(call: Call) -> Result:
     """Reset a product's simulated volatility, spread, depth and volume to the defaults for its contract size and
     tick.

@@ -10,6 +10,7 @@ from api.identity.permissions import P, any_of
 from api.queries import state as queries_state
 from api.queries import term_changes
 from api.render import objects as render
+from api.rest.admin.serial import serial
 from api.rest.market import InstrumentsQuery, list_instruments
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import admin as schemas
@@ -56,6 +57,7 @@ def warned(result: Result, *warnings: str) -> Result:
     return result
 
 
+@serial("contracts")
 async def create(call: Call) -> Result:
     """Create an instrument. If no trading hours (`sessions`) are given, it trades immediately and around the clock."""
     machine, rate = call.context.machine, call.body.price_band_rate
@@ -77,6 +79,7 @@ async def create(call: Call) -> Result:
     return warned(results[0], warning, *term_warnings.about_fees(admin_commands.given_terms(call.body), terms))
 
 
+@serial("contracts")
 async def modify(call: Call) -> Result:
     """Change the terms of one month. Later months do not inherit this; `PUT /admin/products/{product}` changes all.
 

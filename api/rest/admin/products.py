@@ -18,6 +18,7 @@ from api.render import admin as admin_views
 from api.render import objects as render
 from api.rest.admin import previews
 from api.rest.admin.instruments import MODIFY, SUSPEND, VIEW, warned
+from api.rest.admin.serial import serial
 from api.rest.route import Access, Call, Result, Route, read, write
 from api.schemas import products as schemas
 from api.schemas.trading import BodyReader, ReadQuery
@@ -125,6 +126,7 @@ def _about_terms(command: ModifyProduct, planned: Sequence[products.MonthChange]
     return warnings
 
 
+@serial("contracts")
 async def modify(call: Call) -> Result:
     """Change a product's margins, fees, limits or trading hours.
 

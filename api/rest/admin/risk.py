@@ -11,6 +11,7 @@ from api.identity import actions
 from api.identity.permissions import ADMINISTER_FUNDS, P, any_of
 from api.queries.state import account_id, paged
 from api.render import admin as admin_views
+from api.rest.admin.serial import serial
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import admin as schemas
 from api.schemas.trading import ListQuery
@@ -132,6 +133,7 @@ async def parameters(call: Call) -> Result:
     return Result(admin_views.risk_parameters(call.context.machine.risk))
 
 
+@serial("risk parameters")
 async def set_parameters(call: Call) -> Result:
     """Change the given risk parameters."""
     return await call.submit(admin_commands.set_risk_parameters(call.context.machine, call.principal, call.body))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import datetime, timedelta, timezone
 from typing import Any, Final
 
@@ -10,11 +11,16 @@ import trio
 from api.commands import trading as trading_commands
 from api.errors import RECORD_NOT_FOUND, NotServed
 from api.identity.permissions import P, any_of
-from api.queries.state import paged
+from api.queries.state import contract, paged
 from api.render import objects as render
+from api.rest.admin.calendar import settled_automatically
+from api.rest.admin.instruments import warned
+from api.rest.admin.previews import exchange_checks
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import trading as trading_schemas
+from node.exchange.commands import RemoveSettlementPrice
 from node.exchange.contracts.instruments import Instrument
+from node.exchange.identity.logins import check_known
 from node.exchange.trading_day.settlement import GONE
 from node.exchange.trading_day.settlement_prices import Price, computed_prices
 from node.exchange.types import PriceSource
@@ -55,17 +61,41 @@ def _choice(instrument: Instrument, computed: Price) -> dict[str, Any]:
 async def set_price(call: Call) -> Result:
     """Set one instrument's settlement price for the current trading day."""
     body: trading_schemas.SetSettlementPrice = call.body
-    return await call.submit(
-        trading_commands.set_settlement_prices(call.context.machine, call.principal, body.trading_day, [body])
-    )
+    return await _set(call, body.trading_day, [body])
 
 
 async def set_prices(call: Call) -> Result:
     """Set several settlement prices atomically."""
     body: trading_schemas.SetSettlementPrices = call.body
-    return await call.submit(
-        trading_commands.set_settlement_prices(call.context.machine, call.principal, body.trading_day, body.prices)
+    return await _set(call, body.trading_day, body.prices)
+
+
+async def _set(call: Call, day: str | int | None, given: Sequence[trading_schemas.SettlementPrice]) -> Result:
+    """Set prices, and warn if they name no day and may have been meant for the one that was just settled."""
+    result = await call.submit(trading_commands.set_settlement_prices(call.context.machine, call.principal, day, given))
+    settled = render.day(settled_automatically(call.context))
+    if day or settled in (None, result.data["trading_day"]):
+        return result
+    return warned(
+        result,
+        f"{settled} was settled automatically today, so this price applies to {result.data['trading_day']}. If you "
+        f"meant {settled}, use POST /admin/settlement/remove-price and POST /admin/corrections/settlement. "
+        "Send trading_day to avoid this warning",
     )
+
+
+async def remove_price(call: Call) -> Result:
+    """Remove a settlement price that was set for the current trading day, so that the computed price applies.
+
+    `count` is 0 if no price was set. Needs rules level 13.
+    """
+    body: trading_schemas.RemoveSettlementPrice = call.body
+    machine = call.context.machine
+    day = trading_schemas.day_number(body.trading_day) if body.trading_day else machine.trading_day
+    command = RemoveSettlementPrice(day, contract(machine, body.instrument_id).instrument_id, call.principal.user_id)
+    with exchange_checks(machine):  # nodes of an earlier release could not decode the command
+        check_known(machine, command, machine.rules.removes_prices)
+    return await call.submit(command)
 
 
 async def execute(call: Call) -> Result:
@@ -119,6 +149,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     read("/admin/settlement/prices", PREPARE, prices),
     write("POST", "/admin/settlement/set-price", PRICE, set_price, trading_schemas.SetSettlementPrice),
     write("POST", "/admin/settlement/batch-set-prices", PRICE, set_prices, trading_schemas.SetSettlementPrices),
+    write("POST", "/admin/settlement/remove-price", PRICE, remove_price, trading_schemas.RemoveSettlementPrice),
     write("POST", "/admin/settlement/execute", EXECUTE, execute, trading_schemas.ExecuteSettlement),
     read("/admin/settlement/history", VIEW, history, query=trading_schemas.PageQuery),
     read("/admin/settlement/result/<date>", VIEW, result),

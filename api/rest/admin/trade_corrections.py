@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from api.commands import account_warnings
 from api.commands.trading import set_settlement_prices
 from api.errors import Malformed
 from api.identity.permissions import ADMINISTER_FUNDS, P, any_of
@@ -11,6 +12,7 @@ from api.identity.principal import numbered
 from api.queries import busts
 from api.queries import state as queries_state
 from api.render import trade_corrections as render
+from api.rest.admin.instruments import warned
 from api.rest.admin.previews import exchange_checks
 from api.rest.route import Call, Result, Route, write
 from api.schemas import trade_corrections as schemas
@@ -41,13 +43,14 @@ async def bust(call: Call) -> Result:
         if body.dry_run:
             _check_not_settling(machine, command)
             planned = trade_bust.plan(machine, command)
-            return Result(render.bust([planned.event, *(one.event for one in planned.reversals)], dry_run=True))
+            preview = render.bust([planned.event, *(one.event for one in planned.reversals)], dry_run=True)
+            return _with_warnings(call, Result(preview))
     call.check_again()
-    return await call.submit(command)
+    return _with_warnings(call, await call.submit(command))
 
 
 async def correct_settlement(call: Call) -> Result:
-    """Correct prices of the last settlement, for instruments that no user has traded since.
+    """Correct prices of the last settlement, for instruments in which no user's trade since then stands.
 
     Balances, margins, statements and price limits are recalculated, and liquidations that a wrong price started are
     stopped.
@@ -64,8 +67,13 @@ async def correct_settlement(call: Call) -> Result:
             _check_not_settling(machine, command)
             planned = settlement_correction.plan(machine, command)
             changes = [event for own in planned.accounts.values() for event in own]
-            return Result(render.settlement([*planned.instruments, *changes], dry_run=True))
-    return await call.submit(command)
+            return _with_warnings(call, Result(render.settlement([*planned.instruments, *changes], dry_run=True)))
+    return _with_warnings(call, await call.submit(command))
+
+
+def _with_warnings(call: Call, result: Result) -> Result:
+    account_ids = [one["account_id"] for one in result.data.get("accounts", ())]
+    return warned(result, *account_warnings.about_fund_payments(call.context, account_ids))
 
 
 def _check_not_settling(machine: Machine, command: Command) -> None:

@@ -14,6 +14,7 @@ from api.queries import state as queries_state
 from api.queries.history_pages import gap_header, gaps
 from api.render import objects as render
 from api.render import qifi, statement_text
+from api.rest.admin.cash import move_cash
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import trading as trading_schemas
 from api.schemas.trading import day_number
@@ -48,17 +49,17 @@ async def open_account(call: Call) -> Result:
 
 async def deposit(call: Call) -> Result:
     """Deposit money into an account."""
-    return await call.submit(trading_commands.deposit(call.context, call.principal, call.body))
+    return await move_cash(call, trading_commands.deposit(call.context, call.principal, call.body))
 
 
 async def withdraw(call: Call) -> Result:
     """Withdraw money from an account. Profit from the current trading day cannot be withdrawn yet."""
-    return await call.submit(trading_commands.withdraw(call.context, call.principal, call.body))
+    return await move_cash(call, trading_commands.withdraw(call.context, call.principal, call.body))
 
 
 async def transfer(call: Call) -> Result:
     """Transfer money between a bank and an account."""
-    return await call.submit(trading_commands.bank_transfer(call.context, call.principal, call.body))
+    return await move_cash(call, trading_commands.bank_transfer(call.context, call.principal, call.body))
 
 
 async def banks(call: Call) -> Result:

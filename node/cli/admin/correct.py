@@ -37,15 +37,22 @@ def confirmed(
     RequestFailed if the user does not confirm.
     """
     if dry_run:
-        return send(dry_run=True)
+        return _warned(send(dry_run=True, request_id=request_id))
     if not yes:
         interactive = sys.stdin.isatty()
-        say(describe(send(dry_run=True)), err=interactive)
+        say(describe(_warned(send(dry_run=True, request_id=request_id))), err=interactive)
         if not interactive:
             raise RequestFailed("nothing was changed; add --yes to make this correction")
         if not typer.confirm("Make this correction?", err=True):
             raise RequestFailed("nothing was changed")
-    return send(request_id=request_id)
+    return _warned(send(request_id=request_id))
+
+
+def _warned(result: Any) -> Any:
+    """Print a result's warning, if it has one, and return the result."""
+    if warning := getattr(result, "warning", None):
+        say(f"warning: {warning}", err=True)
+    return result
 
 
 def outcome(describe: Callable[[Any], str]) -> Callable[[Any], Text]:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import sys
 import time
+from decimal import Decimal
 from typing import Annotated, Any, Final
 
 import msgspec
@@ -13,7 +15,7 @@ from node.cli.cluster import RequestFailed
 from node.cli.numbers import decimal
 from node.cli.subcommands import Limit, pages, subcommand
 from node.console.screen import say
-from qaexchange import SyncClient
+from qaexchange import ClientError, SyncClient
 from qaexchange.bodies.admin.previews import SettlementPreview
 from qaexchange.office import Settlement, SettlementPrice
 
@@ -40,12 +42,20 @@ def settle(
     ] = None,
     dry_run: DryRun = False,
     limit: AccountLimit = 50,
+    remove_price: Annotated[
+        str | None,
+        typer.Option("--remove-price", metavar="INSTRUMENT", help="Remove a price that was set, and settle nothing."),
+    ] = None,
 ) -> Any:
     """Settle a trading day: mark to market, issue statements and open the next day.
 
     If a settlement already ran today and nothing has traded since, this does nothing unless you give a day or a new
-    price.
+    price. After today's automatic settlement, a price without a day needs confirmation on a terminal.
     """
+    if remove_price is not None:
+        if price or dry_run:
+            raise RequestFailed("--remove-price cannot be combined with --price or --dry-run")
+        return client.remove_settlement_price(remove_price, trading_day=day)
     prices = [parse_price(text) for text in price or ()]
     if dry_run:
         return client.preview_settlement(trading_day=day, prices=prices, limit=limit)
@@ -61,10 +71,45 @@ def settle(
             )
             say(text, err=True)
             return msgspec.structs.replace(client.settlement(session.just_settled), repeated=True)
-    if prices:
-        client.set_settlement_prices(prices, trading_day=day)
-    result = client.settle(day)
+        if session.settled_automatically:
+            _warn_of_next_day(session.settled_automatically, day, asks=bool(prices) and sys.stdin.isatty())
+    result = _settle_at(client, day, prices) if prices else client.settle(day)
     return _wait(client, result) if result.status == "running" else result
+
+
+def _warn_of_next_day(settled: str, day: str, *, asks: bool) -> None:
+    """Say that the command would settle the next day. Raises RequestFailed if the user is asked and declines."""
+    say(
+        f"warning: {settled} was settled automatically today, so this settles {day}. To change a price of the last "
+        "settlement, use `qaexchange correct settlement`",
+        err=True,
+    )
+    if asks and not typer.confirm(f"Settle {day} now?", err=True):
+        raise RequestFailed("nothing was changed")
+
+
+def _settle_at(client: SyncClient, day: str, prices: list[SettlementPrice]) -> Settlement:
+    """Set prices and settle. If the settlement is rejected, restore the prices that were set before."""
+    before = {one.instrument_id: one.settlement_price for one in client.settlement_prices().prices}
+    client.set_settlement_prices(prices, trading_day=day)
+    try:
+        return client.settle(day)
+    except ClientError as error:
+        if not error.may_have_run:
+            for price in prices:
+                _restore(client, day, price["instrument_id"], before)
+        raise
+
+
+def _restore(client: SyncClient, day: str, name: str, before: dict[str, Decimal | None]) -> None:
+    try:
+        old = before.get(client.instrument(name).instrument_id)
+        if old is None:
+            client.remove_settlement_price(name, trading_day=day)
+        else:
+            client.set_settlement_price(name, old, trading_day=day)
+    except ClientError as error:
+        say(f"warning: your price for {name} may still be set for {day}: {error.message}", err=True)
 
 
 def _is_unchanged(client: SyncClient, price: SettlementPrice) -> bool:

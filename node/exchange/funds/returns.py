@@ -23,7 +23,7 @@ def growth(start: int, moved: Iterable[FundsMoved], end: int) -> int | None:
     and withdrawals in between. Return None if the account never had any capital.
     """
     total, base = None, start
-    steps = [(flow.balance_units - _signed(flow), flow.balance_units) for flow in moved]
+    steps = [(flow.balance_units - signed_amount(flow), flow.balance_units) for flow in moved]
     for before, after in (*steps, (end, end)):
         if base > 0:
             total = half_even((ONE if total is None else total) * max(0, before), base)
@@ -31,7 +31,8 @@ def growth(start: int, moved: Iterable[FundsMoved], end: int) -> int | None:
     return total
 
 
-def _signed(flow: FundsMoved) -> int:
+def signed_amount(flow: FundsMoved) -> int:
+    """Return the amount of a cash flow, which is negative for a withdrawal."""
     return flow.amount_units if flow.kind in INWARD else -flow.amount_units
 
 

@@ -281,6 +281,7 @@ async def test_the_client_covers_every_route_and_field(market: Node) -> None:
         await of(admin, "reset_generator_profile", "cu")
         await of(admin, "generator")
         await of(admin, "stop_generator")
+        await admin.remove_settlement_price(COPPER)
         await admin.set_settlement_price(COPPER, 70_010)
         await admin.set_settlement_prices([{"instrument_id": "CFFEX.IF2701", "settlement_price": 3_800}])
         today = (await admin.session_state()).trading_day

@@ -79,6 +79,7 @@ DELETE /admin/instrument/{}
 POST /admin/instrument/{}/status
 POST /admin/settlement/set-price
 POST /admin/settlement/batch-set-prices
+POST /admin/settlement/remove-price
 POST /admin/settlement/execute
 GET  /admin/settlement/history
 GET  /admin/settlement/result/{}

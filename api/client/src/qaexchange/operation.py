@@ -12,6 +12,7 @@ omitted. A missing `request_id` or `client_order_id` is generated, so that retri
 from __future__ import annotations
 
 import inspect
+import logging
 import re
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
@@ -239,6 +240,7 @@ class Endpoint:
         if Receipt in (kind, *getattr(kind, "__args__", ())):
             if done.receipt is None:
                 raise errors.ProtocolError("the response to a command has no receipt", asked=asked)
+            _log_warning(decode(done.data, object, asked))
             return done.receipt
         if self.part:
             parts = decode(done.data, dict[str, msgspec.Raw], asked)
@@ -249,6 +251,12 @@ class Endpoint:
         if hasattr(result, "receipt"):
             result.receipt = done.receipt
         return result
+
+
+def _log_warning(data: object) -> None:
+    """Log the warning of a response whose caller gets only the receipt."""
+    if isinstance(data, dict) and data.get("warning"):
+        logging.getLogger(__name__).warning("warning: %s", data["warning"])
 
 
 def _query_text(value: object) -> str:

@@ -29,6 +29,7 @@ class FundsMoved(msgspec.Struct):
     kind: str = ""  # deposit, withdraw, bank_in, bank_out
     balance: Decimal | None = None
     repeated: bool = False
+    warning: str | None = None  # set if another administrator has booked the same movement with the same key
 
 
 class TokensRevoked(msgspec.Struct):
@@ -94,6 +95,7 @@ class AccountFreeze(msgspec.Struct):
     allow_close: bool  # the account may close positions while it is frozen
     reason: str | None
     cancelled_orders: list[str] = []  # the resting orders that the freeze forbids
+    warning: str | None = None  # set if it allows something that the previous freeze blocked
 
 
 class AccountClosed(msgspec.Struct):
@@ -108,6 +110,7 @@ class LimitsSet(msgspec.Struct):
 
     account_id: str
     instrument_id: str | None
+    warning: str | None = None  # set if the request removed a limit
 
 
 class InstrumentStatus(msgspec.Struct):
@@ -123,7 +126,8 @@ class PricesSet(msgspec.Struct):
     """Confirmation that settlement prices were set for a trading day, with the number of prices."""
 
     trading_day: str | None
-    count: int  # the number of prices that were set
+    count: int  # the number of prices that were set or removed
+    warning: str | None = None  # set if the prices may have been meant for the day that was just settled
 
 
 class CalendarSet(msgspec.Struct):

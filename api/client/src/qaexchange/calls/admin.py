@@ -848,6 +848,10 @@ class AdminCalls:
     ) -> m.Receipt:
         """Set several settlement prices atomically."""
 
+    @write("POST", "/admin/settlement/remove-price")
+    def remove_settlement_price(self, instrument_id: str, *, trading_day: str | None = None) -> m.Receipt:
+        """Remove a settlement price that was set, so that the computed price applies."""
+
     @post("/admin/settlement/preview")
     def preview_settlement(
         self, *, trading_day: str | None = None, prices: Sequence[o.SettlementPrice] = (), limit: int = 100

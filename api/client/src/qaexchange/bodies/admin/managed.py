@@ -141,6 +141,8 @@ class TradingDay(msgspec.Struct):
     # the last settled day, if its settlement ran today (in Shanghai) and nothing has traded since
     just_settled: str | None = None
     began_ns: int | None = None  # when the previous day was settled; None if no day has been settled
+    # the last settled day, if the exchange settled it by itself today (in Shanghai)
+    settled_automatically: str | None = None
 
 
 class HolidaysAdded(msgspec.Struct):

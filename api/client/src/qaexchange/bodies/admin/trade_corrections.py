@@ -39,6 +39,7 @@ class TradeBust(msgspec.Struct):
     last_price: Decimal | None = None
     open_interest: int | None = None
     accounts: list[ReversedFill] = []
+    warning: str | None = None  # set if an account keeps a payment of the insurance fund
 
 
 class CorrectedPrice(msgspec.Struct):
@@ -77,3 +78,4 @@ class SettlementCorrection(msgspec.Struct):
     accounts_total: int = 0
     liquidations_called_off: int = 0
     liquidations_started: int = 0
+    warning: str | None = None  # set if an account keeps a payment of the insurance fund
