@@ -30,7 +30,7 @@ from node.messages.render import english
 
 USER_STATUSES: Final = tuple(status.name.lower() for status in UserStatus)
 FREEZES: Final = tuple(kind.name.lower() for kind in FreezeKind)
-LEVELS: Final = tuple(level.name.lower() for level in RiskLevel)
+LEVELS: Final = render.RISK_LEVELS
 LIQUIDATION_STATES: Final = tuple(state.name.lower() for state in LiquidationState)
 ANNOUNCEMENT_KINDS: Final = tuple(kind.name.lower() for kind in AnnouncementKind)
 PRIORITIES: Final = tuple(priority.name.lower() for priority in AnnouncementPriority)
@@ -93,8 +93,6 @@ def account_row(account: Account, names: bool = False) -> dict[str, Any]:
         "freeze_type": FREEZES[account.freeze],
         "allow_close": account.allow_close,
         "freeze_reason": account.freeze_reason or None,
-        "risk_level": LEVELS[account.risk_level],
-        "liquidating": account.liquidating,
         "orders_alive": len(account.live),
         "limits": {
             "orders_alive": account.orders_alive_max or None,

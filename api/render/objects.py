@@ -69,6 +69,7 @@ from node.exchange.types import (
     MarginScope,
     Phase,
     PriceSource,
+    RiskLevel,
     half_even,
 )
 from node.market.tape import Fill
@@ -78,6 +79,8 @@ from qaexchange.bodies import accounts, market, orders, positions, receipts, tra
 
 Level = tuple[int, int, int]  # price in ticks, lots, orders
 Number = Decimal  # the type that clients see; whole numbers are ints here, so JSON has no decimal point
+
+RISK_LEVELS: Final = tuple(level.name.lower() for level in RiskLevel)
 
 # The response types.
 AccountBody = accounts.Account
@@ -214,7 +217,10 @@ def account_figures_body(account: Account, figures: AccountFigures) -> dict[str,
         account.created_ns,
         figures,
     )
-    return msgspec.structs.asdict(AccountBody(*fields))
+    body = AccountBody(*fields)
+    body.risk_level = RISK_LEVELS[account.risk_level]
+    body.liquidating = account.liquidating
+    return msgspec.structs.asdict(body)
 
 
 def position_body(account: Account, position: Position) -> dict[str, Any]:

@@ -109,15 +109,17 @@ class AccountNotices:
 
     def recent(self, user_id: str) -> list[NoticeEvent]:
         """Return a user's latest notices from the current and the previous trading day, oldest first."""
-        return [self.render(one) for one in self._recent.get(user_id, ()) if one.trading_day >= self._previous_day]
+        kept = self._recent.get(user_id, ())
+        return [self.render(one, replayed=True) for one in kept if one.trading_day >= self._previous_day]
 
-    def render(self, occurrence: Occurrence) -> NoticeEvent:
+    def render(self, occurrence: Occurrence, *, replayed: bool = False) -> NoticeEvent:
         event = occurrence.event
         return NoticeEvent(
             notice_id=f"N{occurrence.log_index}-{occurrence.position}",
             account_id=event.account_id,
             time_ns=occurrence.time_ns,
             log_index=occurrence.log_index,
+            replayed=replayed,
             **DESCRIBERS[type(event)](self._machine, event)._asdict(),
         )
 

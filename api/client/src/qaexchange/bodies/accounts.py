@@ -33,6 +33,9 @@ class Account(msgspec.Struct, gc=False):
     withdraw_quota: Decimal
     risk_ratio: Decimal | None  # margin / balance; None (critical) if there is margin but no positive balance
     created_at_ns: int
+    # normal, elevated, high, critical or liquidation, as last assessed; high and above are margin calls
+    risk_level: str | None = None
+    liquidating: bool | None = None  # a forced liquidation is running; nodes before 0.16.0 send neither field
 
 
 class AccountList(msgspec.Struct):

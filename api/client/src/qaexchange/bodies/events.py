@@ -49,10 +49,17 @@ class OrderEvent(Order, kw_only=True, tag_field="type", tag="order_status"):
     log_index: int
 
 
-class AccountEvent(Account, kw_only=True, tag_field="type", tag="account_update"):
-    """The funds of one of your accounts after log entry `log_index`, with the positions that the entry changed."""
+def _no_positions() -> list[Position]:
+    """Return an empty list. With `list` itself as the factory, `omit_defaults` would leave out empty `positions`."""
+    return []
 
-    positions: list[Position] = msgspec.field(default_factory=list)
+
+class AccountEvent(Account, kw_only=True, omit_defaults=True, tag_field="type", tag="account_update"):
+    """The funds of one of your accounts after log entry `log_index`, with the positions that the entry changed. It
+    never has `risk_level` or `liquidating`, which only reads have.
+    """
+
+    positions: list[Position] = msgspec.field(default_factory=_no_positions)
     event_seq: int
     prev_seq: int
     log_index: int
@@ -106,6 +113,7 @@ class NoticeEvent(msgspec.Struct, kw_only=True, tag_field="type", tag="notice"):
     instrument_id: str | None = None
     time_ns: int
     log_index: int
+    replayed: bool = False  # it happened before you subscribed or reconnected
 
 
 class BookSnapshot(msgspec.Struct, gc=False, tag_field="type", tag="orderbook"):

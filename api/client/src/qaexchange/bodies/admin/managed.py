@@ -29,8 +29,8 @@ class AccountRow(Account, kw_only=True):
     freeze_type: str  # none, trading, withdraw or full
     allow_close: bool  # the account may close positions while it is frozen
     freeze_reason: str | None
-    risk_level: str
-    liquidating: bool
+    risk_level: str  # pyrefly: ignore[bad-override]
+    liquidating: bool  # pyrefly: ignore[bad-override]
     orders_alive: int  # the number of its live orders
     limits: AccountLimits
     username: str | None = None  # of the owner; shown only to users who may view all users
