@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 import pytest
 from playwright.sync_api import Route, expect
 
@@ -124,7 +122,7 @@ def test_a_margin_call_and_a_liquidation_have_a_banner_on_every_page(session: Se
     funds = call(session.http, "GET", f"/api/account/{session.account}")
     amount = int(funds["balance"] - funds["margin"] / 0.9)
     call(session.http, "POST", "/api/account/withdraw", account_id=session.account, amount=amount)
-    expect(page.locator("#risk")).to_contain_text(re.compile(r"^As of [-\d]{10} [:\d]{8} \(UTC\+8\) · Margin call"))
+    expect(page.locator("#risk")).to_contain_text("Margin call: deposit funds")
     go(page, "orders")
     call(admin, "POST", "/admin/risk/force-liquidate", account_id=session.account, reason="test")
     expect(page.locator("#risk")).to_contain_text("Forced liquidation started")

@@ -1,16 +1,15 @@
 /** K-line bars for the charts: pages of closed bars over REST, and the open bar over the WebSocket. */
 import type { KLineData } from 'klinecharts'
 import type { Instrument, QueryResult } from './api'
+import { whenVolumeFalls } from './busts'
 import type { Period } from './periods'
 import { call } from './session'
-import { listen, subscribe } from './socket'
+import { connection, listen, subscribe } from './socket'
 import { throttled } from './throttle'
 
 export const PAGE = 500 // bars
 const BARS_MS = 250
 const RETRY_MS = 2_000
-const LATE_MS = [2_000, 10_000] // refetch after these delays: bars that closed just before subscribing reach the history late
-const LATE = 10 // number of bars to refetch; redrawing a known bar has no effect
 
 /** A bar with its start in ms. `turnover` is divided by the contract multiplier, so turnover / volume is the average price. */
 export interface Candle extends KLineData {
@@ -54,34 +53,49 @@ function exchangeFeed({ instrument_id, volume_multiple }: Instrument, period: Ex
     return []
   }
 
-  /** Report each change of the newest bars. `corrected` is called when a bust may have changed older ones. */
-  function watch(changed: (bars: Candle[]) => void, corrected: () => void, late_ms = LATE_MS): void {
+  /**
+   * Keep a copy of the bars current. `replaced` gets the latest page with the open bar: at first, and again whenever the
+   * copy may be wrong, after a reconnect or a bust. `changed` gets the changes in between. Without `replaced`, nothing
+   * is fetched.
+   */
+  function watch(changed: (bars: Candle[]) => void, replaced?: (bars: Candle[]) => void): void {
     const moved = new Map<number, Candle>() // latest state of each bar, by start time
+    let loading: Promise<Candle[]> | undefined // changes wait for it, so that no bar is drawn after a gap
     const draw = throttled(() => {
+      if (loading) return
       changed([...moved.values()])
       moved.clear()
     }, BARS_MS)
+    const reload = async () => {
+      if (!replaced) return
+      moved.clear() // the socket is about to send the open bar again
+      const request = page()
+      loading = request
+      const closed = await request
+      if (!open || loading !== request) return
+      const lastClosed = closed.at(-1)?.timestamp ?? 0
+      const newer = [...moved.values()].filter((bar) => bar.timestamp > lastClosed)
+      loading = undefined
+      replaced([...closed, ...newer])
+      draw.request()
+    }
     const unlisten = listen((m) => {
       if (m.type !== 'kline' || m.instrument_id !== instrument_id || m.period !== period) return
-      if (m.corrected) corrected()
+      if (m.corrected) void reload()
       moved.set(m.start_ns, candle(m as unknown as Candle, m.start_ns))
       draw.request()
     })
-    const end = subscribe({ channels: ['kline'], instruments: [instrument_id], period })
-    const timers = late_ms.map((ms) =>
-      setTimeout(
-        () =>
-          void page().then((bars) => {
-            if (open) changed(bars.slice(-LATE))
-          }),
-        ms,
-      ),
-    )
-    unsubscribe()
+    const join = () => subscribe({ channels: ['kline'], instruments: [instrument_id], period }, reload)
+    let leave = join()
+    const unwatchVolume = whenVolumeFalls(instrument_id, () => {
+      leave()
+      leave = join() // only a new subscription shows whether there is still an open bar
+    })
+    if (connection.peek() !== 'live') void reload()
     unsubscribe = () => {
-      timers.forEach(clearTimeout)
       unlisten()
-      end()
+      unwatchVolume()
+      leave()
       draw.cancel()
       unsubscribe = () => {}
     }
@@ -123,12 +137,18 @@ export function weekly(daily: Feed): Feed {
       )
       .map((week) => ({ ...week, timestamp: mondayOf(week) }))
   }
+  // The oldest week of a full page may begin on the next page.
+  const wholeWeeksOf = (days: Candle[]) => weeksOf(days).slice(days.length >= PAGE ? 1 : 0)
   return {
     ...daily,
-    page: async (before) => {
-      const days = await daily.page(before)
-      return weeksOf(days).slice(days.length === PAGE ? 1 : 0) // the oldest week may begin on the next page
-    },
-    watch: (changed, corrected) => daily.watch((days) => changed(weeksOf(days)), corrected),
+    page: async (before) => wholeWeeksOf(await daily.page(before)),
+    watch: (changed, replaced) =>
+      daily.watch(
+        (days) => changed(weeksOf(days)),
+        (days) => {
+          known.clear()
+          replaced?.(wholeWeeksOf(days))
+        },
+      ),
   }
 }

@@ -11,6 +11,7 @@ const MESSAGE_TYPES: Partial<Record<Subscription['channels'][number], string[]>>
   orders: ['order'],
   risk: ['alert', 'liquidation'],
   logins: ['login'],
+  notices: ['notice'],
 }
 
 export interface QueryState<T> {
@@ -72,7 +73,7 @@ export function useDebouncedChange(change: unknown, callback: () => void): void 
   }, [change])
 }
 
-/** Run a callback when a WebSocket channel reports a change, at most once per interval. */
+/** Run a callback when a WebSocket channel reports a change or may have missed one, at most once per interval. */
 export function useChannel(
   channel: Subscription['channels'][number],
   callback: () => void,
@@ -84,13 +85,18 @@ export function useChannel(
   useEffect(() => {
     const types = MESSAGE_TYPES[channel] ?? []
     let timer: ReturnType<typeof setTimeout> | undefined
-    const unsubscribe = subscribe({ channels: [channel], ...(instrument ? { instruments: [instrument] } : {}) })
+    const changed = () => {
+      timer ??= setTimeout(() => {
+        timer = undefined
+        now.current()
+      }, every_ms)
+    }
+    const unsubscribe = subscribe(
+      { channels: [channel], ...(instrument ? { instruments: [instrument] } : {}) },
+      changed,
+    )
     const unlisten = listen((m) => {
-      if (types.includes(m.type))
-        timer ??= setTimeout(() => {
-          timer = undefined
-          now.current()
-        }, every_ms)
+      if (types.includes(m.type)) changed()
     })
     return () => {
       unlisten()

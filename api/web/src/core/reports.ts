@@ -1,28 +1,21 @@
 /** Turns what the exchange reports into notifications: fills, cancellations, risk notices, settlements and outages. */
-import { computed, effect, signal, untracked } from '@preact/signals'
+import { computed, effect, untracked } from '@preact/signals'
 import type { EquityCurve, Message, Notice, Order } from './api'
 import { money, signed } from './format'
 import { loadNotifications, notifications, notify, type Kind } from './notifications'
 import { href } from './route'
 import { call, token, userId } from './session'
 import { connection, listen } from './socket'
-import { accounts, clockSkewMs, loads, orders, priceIn } from './state'
+import { accounts, clockSkewMs, loads, orders, priceIn, ready } from './state'
 import { describeOrder } from './trading'
 import { inLanguage, orderSide, t } from './words'
 
 const STALE_MS = 2_000 // a shorter outage, such as a failover, is not reported
-const REPLAY_MS = 2_000 // notices that arrive this soon after connecting may be old ones
-const BANNER_DELAY_MS = 250 // replayed notices arrive one by one, and only the last one may have a banner
 const ACCOUNTS_CHECKED = 5 // accounts whose settlement is looked up after a login
 const RISK = /^(margin_call|liquidation)/
 
-/** The last margin call or liquidation notice of each account. */
-export const riskNotices = signal<Record<string, Notice>>({})
-
 const user = computed(() => (token.value ? userId() : undefined))
-let liveSince = 0
-let bannerTimer: ReturnType<typeof setTimeout> | undefined
-let receivedRiskNotices: Record<string, Notice> = {}
+const earlyNotices = new Map<string, Notice>() // by id; they wait for the accounts and the exchange's clock
 const localTime = (time_ns: number) => time_ns / 1e6 + clockSkewMs.peek()
 const ofAccount = (id: string) => (accounts.peek().length > 1 ? `${id} · ` : '')
 
@@ -65,13 +58,17 @@ function reportLiquidated(order: Order, time_ms: number): void {
   notify('fill', describe, { id: all[0]!.order_id, isError: true, time_ms })
 }
 
+/** The end of a margin call or a liquidation replaces the toast of its start. */
+function noticeTopic(notice: Notice): string | undefined {
+  const risk = RISK.exec(notice.kind)
+  if (risk) return `${risk[0]} ${notice.account_id}`
+  if (notice.kind.endsWith('_triggered') && notice.level === 'info') return triggerTopic(notice)
+  return undefined
+}
+
 function reportNotice(notice: Notice): void {
   const { kind, account_id } = notice
-  if (RISK.test(kind)) {
-    receivedRiskNotices = { ...receivedRiskNotices, [account_id]: notice }
-    clearTimeout(bannerTimer)
-    bannerTimer = setTimeout(() => (riskNotices.value = receivedRiskNotices), BANNER_DELAY_MS)
-  }
+  if (!ready.peek()) return void earlyNotices.set(notice.notice_id, notice)
   const group: Kind =
     RISK.test(kind) || kind === 'limit_locked' || kind === 'terms_will_change'
       ? 'risk'
@@ -87,8 +84,8 @@ function reportNotice(notice: Notice): void {
   notify(group, () => ofAccount(account_id) + inLanguage([notice.message_zh, notice.message]), {
     id: notice.notice_id,
     isError: notice.level !== 'info',
-    topic: group === 'fill' && notice.level === 'info' ? triggerTopic(notice) : undefined,
-    time_ms: Date.now() - liveSince < REPLAY_MS ? localTime(notice.time_ns) : Date.now(),
+    topic: noticeTopic(notice),
+    time_ms: notice.replayed === false ? Date.now() : localTime(notice.time_ns), // older nodes do not mark replays
   })
 }
 
@@ -140,9 +137,13 @@ export function startReports(): void {
   listen(report)
   effect(() => {
     loadNotifications(user.value)
-    receivedRiskNotices = {}
-    riskNotices.value = {}
+    earlyNotices.clear()
     liquidated.clear()
+  })
+  effect(() => {
+    if (!ready.value) return
+    untracked(() => earlyNotices.forEach(reportNotice))
+    earlyNotices.clear()
   })
   effect(() => {
     if (loads.value)
@@ -160,7 +161,6 @@ export function startReports(): void {
       }, STALE_MS)
       return
     }
-    liveSince = Date.now()
     clearTimeout(timer)
     timer = undefined
     if (stale && connection.value === 'live')

@@ -181,7 +181,8 @@ async function fetchWorkingOrders(id: string): Promise<Order[]> {
   return found
 }
 
-let loadedBeforeSocket = false
+let mayHaveMissed = false // the socket has not been live all the time since the last load
+let isMarketStale = true // a reconnect leaves the long list of instruments to `refresh`
 
 /**
  * Wait for the WebSocket, because it reports only what happens after it opens: an event between an earlier request and
@@ -190,24 +191,27 @@ let loadedBeforeSocket = false
 async function socketOpened(): Promise<void> {
   for (const end = Date.now() + SOCKET_MS; connection.peek() === 'connecting' && Date.now() < end;)
     await new Promise((done) => setTimeout(done, 10))
-  loadedBeforeSocket = connection.peek() !== 'live'
+  mayHaveMissed = connection.peek() !== 'live'
 }
 
-async function load(): Promise<void> {
-  backlog ??= []
-  const id = userId()
-  const own = (resource: string, query = '') => call<never>('GET', `/api/${resource}/${id}${query}`)
-  const market = Promise.all([
+async function loadMarket(): Promise<void> {
+  const [user, { instruments: found }] = await Promise.all([
     call<User>('GET', '/api/auth/me'),
     call<{ instruments: Instrument[] }>('GET', '/api/market/instruments'),
     loadMainContracts(),
-  ]).then(([user, { instruments: found }]) =>
-    batch(() => {
-      me.value = user
-      instruments.value = new Map(found.map((one) => [one.instrument_id, one]))
-      marketReady.value = true
-    }),
-  )
+  ])
+  batch(() => {
+    me.value = user
+    instruments.value = new Map(found.map((one) => [one.instrument_id, one]))
+    marketReady.value = true
+  })
+}
+
+async function load(withMarket: boolean): Promise<void> {
+  backlog ??= []
+  const id = userId()
+  const own = (resource: string, query = '') => call<never>('GET', `/api/${resource}/${id}${query}`)
+  const market = Promise.all([withMarket && loadMarket(), compareClocks()])
   await Promise.race([market.then(() => new Promise(() => {})), socketOpened()]) // a failed `market` ends the wait too
   const [
     { accounts: found },
@@ -227,11 +231,14 @@ async function load(): Promise<void> {
   ])
   const buffered = backlog
   backlog = undefined
+  if (!token.value || userId() !== id) return // the user has logged out meanwhile
   batch(() => {
     accounts.value = found
     positions.value = new Map(openPositions.map((one) => [key(one), one]))
     orders.value = new Map(
-      [...working, ...recent].sort((a, b) => a.insert_time_ns - b.insert_time_ns).map((one) => [one.order_id, one]),
+      [...working, ...recent]
+        .sort((a, b) => a.update_time_ns - b.update_time_ns || a.insert_time_ns - b.insert_time_ns)
+        .map((one) => [one.order_id, one]),
     )
     trades.value = done
     announcements.value = published
@@ -243,9 +250,11 @@ async function load(): Promise<void> {
 
 /** Load the state, retrying for as long as the exchange is unavailable. */
 async function loadWithRetry(): Promise<void> {
+  const withMarket = isMarketStale
+  isMarketStale = false
   while (token.value) {
     try {
-      await load()
+      await load(withMarket || !marketReady.peek())
       loadError.value = ''
       return
     } catch (error) {
@@ -261,15 +270,31 @@ async function loadWithRetry(): Promise<void> {
 
 const key = (one: { account_id: string; instrument_id: string }) => `${one.account_id} ${one.instrument_id}`
 
+let lastLoad = Promise.resolve()
+let isLoadQueued = false
+
+/** Load the state once the current load has ended. If two overlapped, old rows could replace newer ones. */
+function queueLoad(): Promise<void> {
+  if (isLoadQueued) return lastLoad
+  isLoadQueued = true
+  const begin = () => {
+    isLoadQueued = false
+    return loadWithRetry()
+  }
+  lastLoad = lastLoad.then(begin, begin)
+  return lastLoad
+}
+
 /** Reload after a change that the WebSocket does not report. */
-export async function reload(): Promise<void> {
-  await loadWithRetry()
+export function reload(): Promise<void> {
+  isMarketStale = true
+  return queueLoad()
 }
 
 const newest = new Map<string, Tick>()
 const flushTicks = throttled(() =>
   batch(() => {
-    for (const [name, seen] of newest) tick(name).value = seen
+    for (const [name, seen] of newest) if (watched.has(name)) tick(name).value = seen
     newest.clear()
   }),
 )
@@ -309,7 +334,8 @@ function apply(message: Message): void {
         ...positions.value,
         ...moved.map((one) => [key(one as Position), one as Position] as const),
       ])
-  } else if (message.type === 'reset') void loadWithRetry()
+  } else if (message.type === 'reset') void reload()
+  else if (message.type === 'notice' && message.kind === 'trade_busted' && !message.replayed) void queueLoad()
   else if (message.type === 'announcement') {
     const others = announcements.value.filter((one) => one.announcement_id !== message.announcement_id)
     announcements.value = message.is_active ? [message as Announcement, ...others] : others
@@ -319,6 +345,17 @@ function apply(message: Message): void {
 const STALE_MS = 60_000
 const RETRY_MS = 1_000
 
+/** Follow the prices of the selected account's positions, so that `funds` is current on every page. */
+function watchHeldInstruments(): void {
+  const held = computed(() => JSON.stringify(heldPositions.value.map((one) => one.instrument_id).sort()))
+  let unwatch = () => {}
+  held.subscribe((names) => {
+    const unwatchOld = unwatch
+    unwatch = watchTicks(JSON.parse(names))
+    unwatchOld() // last, so that positions which stay keep their ticks
+  })
+}
+
 /** Connect and load the state on login, and clear it on logout. */
 export function start(): void {
   listen(receive)
@@ -326,8 +363,10 @@ export function start(): void {
     if (token.value && !document.hidden) refresh().catch(() => {})
   }, STALE_MS)
   effect(() => {
-    if (connection.value === 'live' && loadedBeforeSocket) untracked(() => void loadWithRetry())
+    // A new connection resumes the account's events, but not busts or announcements.
+    if (connection.value === 'lost' || connection.value === 'elsewhere') mayHaveMissed = true
   })
+  watchHeldInstruments()
   let unsubscribe = () => {}
   effect(() => {
     const known = token.value
@@ -342,9 +381,10 @@ export function start(): void {
       }
       connect()
       unsubscribe()
-      unsubscribe = subscribe({ channels: ['announcements', 'conditional', 'notices'] })
-      void loadWithRetry()
-      void compareClocks().catch(() => {})
+      unsubscribe = subscribe({ channels: ['announcements', 'conditional', 'notices'] }, () => {
+        if (mayHaveMissed) void queueLoad()
+      })
+      void reload()
     })
   })
 }

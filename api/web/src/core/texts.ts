@@ -343,7 +343,18 @@ export const TEXTS = {
   today: ['今仓', 'Today’s'],
   noPosition: ['本合约无持仓', 'No position'],
   entryPrice: ['开仓均价', 'Avg. entry price'],
-  noticeAt: ['截至 {0}（北京时间）· {1}', 'As of {0} (UTC+8) · {1}'],
+  marginCallBanner: [
+    '追加保证金通知：请及时入金或减仓，以免被强行平仓。',
+    'Margin call: deposit funds or reduce your positions to avoid liquidation.',
+  ],
+  contestMarginCallBanner: [
+    '追加保证金通知：请及时减仓，以免被强行平仓。',
+    'Margin call: reduce your positions to avoid liquidation.',
+  ],
+  liquidationBanner: [
+    '强行平仓开始：交易所正在撤销您的委托并平仓。',
+    'Forced liquidation started: the exchange is cancelling your orders and closing your positions.',
+  ],
   floatProfit: ['浮动盈亏', 'Unrealized P&L'],
   closeProfit: ['平仓盈亏', 'Realized P&L'],
   positionProfit: ['持仓盯市盈亏', 'MTM P&L'],

@@ -1,6 +1,7 @@
 /** Funds page: balances, deposits, withdrawals, bank transfers and transactions. */
+import { useAccountRead } from '../core/accountRead'
 import type { Flow } from '../core/api'
-import { useQuery } from '../core/queries'
+import { useDebouncedChange, useQuery } from '../core/queries'
 import { formatTime, money, percent, trend, signed } from '../core/format'
 import { call, newId } from '../core/session'
 import { account, accounts, funds, me, selectAccount, reload } from '../core/state'
@@ -39,6 +40,8 @@ export default function Account() {
     error,
     refetch,
   } = useQuery<{ records: Flow[]; total: number }>(id && `/api/account/${id}/transactions?page_size=200`)
+  useDebouncedChange(account.value, refetch)
+  const read = useAccountRead()
   const { data: banks } = useQuery<{ banks: Bank[]; may_deposit: boolean }>(id && `/api/account/${id}/banks`)
   const move =
     (path: string) =>
@@ -74,7 +77,7 @@ export default function Account() {
           of={[
             ['balance', money(now.balance)],
             ['available', money(now.available)],
-            ['withdrawable', money(now.withdraw_quota)],
+            ['withdrawable', money((read ?? now).withdraw_quota)],
             ['margin', money(now.margin)],
             ['frozenMargin', money(now.frozen_margin)],
             ['preBalance', money(now.pre_balance)],

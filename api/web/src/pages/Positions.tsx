@@ -1,9 +1,8 @@
 /** Open positions, with controls to close them in full or in part. */
-import { useEffect } from 'preact/hooks'
 import type { Lot } from '../core/api'
 import { money, signed, trend } from '../core/format'
 import { useDebouncedChange, useQuery } from '../core/queries'
-import { account, heldPositions, priceIn, watchTicks } from '../core/state'
+import { account, heldPositions, priceIn } from '../core/state'
 import { t } from '../core/words'
 import { Page, Panel } from '../parts/Layout'
 import { List, type Column } from '../parts/List'
@@ -49,12 +48,10 @@ function Lots({ id }: { id: string }) {
 }
 
 export default function AllPositions() {
-  const names = heldPositions.value.map((one) => one.instrument_id)
-  useEffect(() => watchTicks(names), [names.join()])
   return (
     <Page title="positions" about={account.value?.account_id} tools={<CloseAll />}>
       <Positions rows={heldPositions.value} small={false} />
-      {account.value && names.length > 0 && <Lots id={account.value.account_id} />}
+      {account.value && heldPositions.value.length > 0 && <Lots id={account.value.account_id} />}
     </Page>
   )
 }

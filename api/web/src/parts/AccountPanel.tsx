@@ -5,17 +5,7 @@ import type { Instrument } from '../core/api'
 import { pendingConditionals } from '../core/conditionals'
 import { money, percent, signed, trend } from '../core/format'
 import { demoUser } from '../core/session'
-import {
-  account,
-  funds,
-  hasPermission,
-  heldPositions,
-  orders,
-  ready,
-  trades,
-  watchTicks,
-  workingOrders,
-} from '../core/state'
+import { account, funds, hasPermission, heldPositions, orders, ready, trades, workingOrders } from '../core/state'
 import { picked } from '../core/ticket'
 import { t, type Word } from '../core/words'
 import { CancelAll, CloseAll, Orders, Positions, RECENT_TRADES, sides } from './AccountTables'
@@ -29,8 +19,6 @@ const tab = signal<(typeof TABS)[number]>('positions')
 const enlarged = signal(localStorage.getItem('enlarged') === 'yes')
 
 export function AccountPanel({ instrument }: { instrument: Instrument }) {
-  const held = heldPositions.value.map((one) => one.instrument_id)
-  useEffect(() => watchTicks(held), [held.join()])
   const rows = useRevealedPosition(instrument.instrument_id)
   const mine = (one: { account_id: string }) => one.account_id === account.value?.account_id
   const counts: Partial<Record<Word, number>> = {

@@ -4,7 +4,7 @@ import type { ComponentChildren, RefObject } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { Instrument, Trade } from '../core/api'
 import { priceLabels } from '../core/axis'
-import { barFeed, PAGE } from '../core/bars'
+import { barFeed, PAGE, type Candle } from '../core/bars'
 import { drawings, type Drawings } from '../core/drawings'
 import { decimals, integer, price } from '../core/format'
 import type { Indicator, Length, Period } from '../core/periods'
@@ -159,22 +159,29 @@ export function Chart(props: Props) {
         })),
     })
     chart.setPeriod({ type: length[0], span: length[1] })
+    let latest: Candle[] = []
+    let drawBar = (_bar: Candle) => {}
     chart.setDataLoader({
       getBars: async ({ type, timestamp, callback }) => {
-        const bars =
-          type === 'init' ? await feed.page() : type === 'forward' && timestamp ? await feed.page(timestamp) : []
-        if (!feed.isOpen()) return
-        callback(bars, { forward: period === '1w' ? bars.length > 0 : bars.length === PAGE, backward: false })
-        if (type === 'init') setState(bars.length ? 'drawn' : 'noBars')
+        const shown = latest
+        let bars: Candle[] = []
+        if (type === 'init') bars = latest
+        else if (type === 'forward' && timestamp) bars = await feed.page(timestamp)
+        if (!feed.isOpen() || shown !== latest) return
+        callback(bars, { forward: period === '1w' ? bars.length > 0 : bars.length >= PAGE, backward: false })
       },
-      subscribeBar: ({ callback }) =>
-        feed.watch(
-          (bars) => {
-            bars.forEach((bar) => callback(bar))
-            if (bars.length) setState('drawn')
-          },
-          () => chart.resetData(),
-        ),
+      subscribeBar: ({ callback }) => (drawBar = callback),
+    })
+    const update = (bars: Candle[]) => {
+      bars.forEach((bar) => drawBar(bar))
+      if (bars.length) setState('drawn')
+    }
+    feed.watch(update, (bars) => {
+      const firstHidden = chart.getDataList()[chart.getVisibleRange().to] // if the user has scrolled back
+      latest = bars
+      chart.resetData()
+      if (firstHidden) chart.scrollToTimestamp(firstHidden.timestamp)
+      setState(bars.length ? 'drawn' : 'noBars')
     })
     pen.current = drawings(chart, instrument, drawn)
     chart.createOverlay({

@@ -63,7 +63,10 @@ export function ChartPanel({ instrument, day }: { instrument: Instrument; day: T
       )
   }, [])
   const done = useMemo(
-    () => trades.value.filter((one) => one.instrument_id === id && one.account_id === account.value?.account_id),
+    () =>
+      trades.value.filter(
+        (one) => !one.busted && one.instrument_id === id && one.account_id === account.value?.account_id,
+      ),
     [trades.value, id, account.value?.account_id],
   )
   const choose = (name: Tool | undefined) => {

@@ -33,18 +33,21 @@ function useDayBars(instrument: Instrument, day: TradingDay): Candle[] {
   useEffect(() => {
     const feed = barFeed(instrument, '1m')
     const today = Number(day.trading_day?.replaceAll('-', ''))
-    const known = new Map<number, Candle>()
+    let known = new Map<number, Candle>()
     const add = (more: Candle[]) => {
       for (const bar of more) if ((bar.trading_day ?? today) === today) known.set(bar.timestamp, bar)
       if (feed.isOpen()) show([...known.values()].sort((a, b) => a.timestamp - b.timestamp))
     }
-    const load = (before?: number) =>
-      void feed.page(before).then((page) => {
+    const replace = async (page: Candle[]) => {
+      const fresh = new Map<number, Candle>()
+      known = fresh
+      while (known === fresh) {
         add(page)
-        if (page.length === PAGE && page[0]!.trading_day === today) load(page[0]!.timestamp)
-      })
-    load()
-    feed.watch(add, load)
+        if (page.length < PAGE || page[0]!.trading_day !== today) return
+        page = await feed.page(page[0]!.timestamp)
+      }
+    }
+    feed.watch(add, replace)
     return feed.close
   }, [instrument.instrument_id, day.trading_day])
   return bars

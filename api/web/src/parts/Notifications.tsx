@@ -1,5 +1,6 @@
 /** Toasts, the notification list behind the bell, and the banner of a margin call or liquidation. */
 import { useLayoutEffect, useState } from 'preact/hooks'
+import { useAccountRead } from '../core/accountRead'
 import { formatTime } from '../core/format'
 import {
   dismiss,
@@ -11,11 +12,11 @@ import {
   type Kind,
   type Notification,
 } from '../core/notifications'
-import { riskNotices } from '../core/reports'
-import { account } from '../core/state'
 import { inLanguage, t } from '../core/words'
+import { ownContests } from './ContestBar'
 
 const FILTERS = ['all', 'fill', 'rejection', 'risk'] as const
+const MARGIN_CALL_LEVELS = ['high', 'critical', 'liquidation']
 
 const Text = ({ one }: { one: Notification }) =>
   one.link ? <a href={one.link}>{inLanguage(one.text)}</a> : <span>{inLanguage(one.text)}</span>
@@ -104,13 +105,16 @@ export function Bell() {
   )
 }
 
-/** Stays while the selected account has a margin call or is being liquidated. Its figures are those of its time. */
+/** Stays while the selected account has a margin call or is being liquidated. */
 export function RiskBanner() {
-  const notice = riskNotices.value[account.value?.account_id ?? '']
-  if (!notice || (notice.kind !== 'margin_call' && notice.kind !== 'liquidation_started')) return null
+  const account = useAccountRead()
+  if (!account) return null
+  if (!account.liquidating && !MARGIN_CALL_LEVELS.includes(account.risk_level ?? '')) return null
+  const isInContest = ownContests.value?.some((one) => one.account_id === account.account_id) // it takes no deposits
+  const marginCall = isInContest ? 'contestMarginCallBanner' : 'marginCallBanner'
   return (
     <p class="news high" id="risk" role="alert">
-      {t('noticeAt', formatTime(notice.time_ns, 'moment'), inLanguage([notice.message_zh, notice.message]))}
+      {t(account.liquidating ? 'liquidationBanner' : marginCall)}
     </p>
   )
 }

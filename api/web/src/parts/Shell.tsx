@@ -223,7 +223,7 @@ export function Shell({ children }: { children: ComponentChildren }) {
         </p>
       )}
       <PlaybackBar />
-      <RiskBanner />
+      {account.value && <RiskBanner />}
       <Toasts />
       <BracketDialog />
       {banner && (

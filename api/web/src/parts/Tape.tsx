@@ -1,9 +1,10 @@
 /** The latest trades, one row for each tick (分笔), with their effect on the open interest (增仓 and 开平). */
 import { useEffect, useState } from 'preact/hooks'
 import type { PublicTrade, Tick } from '../core/api'
+import { whenVolumeFalls } from '../core/busts'
 import { formatTime, price, signed } from '../core/format'
-import { call } from '../core/session'
-import { listen, subscribe } from '../core/socket'
+import { call, patiently } from '../core/session'
+import { connection, listen, subscribe } from '../core/socket'
 import { throttled } from '../core/throttle'
 import { language, t } from '../core/words'
 
@@ -26,6 +27,12 @@ function combine(prints: Print[], key: (one: Print) => number): Print[] {
 
 const byEntry = (prints: Print[]) => combine(prints, (one) => one.log_index)
 
+/** Return the newest prints of two lists. A log entry can arrive through both REST and the socket. */
+function joined(some: Print[], others: Print[]): Print[] {
+  const unique = new Map([...some, ...others].map((one) => [one.log_index, one]))
+  return [...unique.values()].sort((a, b) => b.log_index - a.log_index).slice(0, PRINTS)
+}
+
 /** Return one row for each tick, as only ticks have the open interest. Both lists are newest first. */
 export function withInterest(prints: Print[], marks: Mark[]): Row[] {
   const before = (one: Print) => marks.findIndex((mark) => mark.log_index < one.log_index)
@@ -44,33 +51,47 @@ export function nature({ interest, volume, direction }: Row): string {
   return interest > 0 ? `${taker}开` : interest < 0 ? `${other}平` : `${taker}换`
 }
 
-/** The terminal subscribes to the instrument's ticks. */
+/** The terminal subscribes to the instrument's ticks and bars. */
 export function Tape({ instrument, tick }: { instrument: string; tick: number }) {
   const [rows, show] = useState<Row[]>([])
   useEffect(() => {
     let [prints, marks]: [Print[], Mark[]] = [[], []]
     const draw = throttled(() => show(withInterest(prints, marks)))
-    call<{ trades: PublicTrade[] }>('GET', `/api/market/trades/${instrument}?limit=${LOADED}`).then(
-      ({ trades }) => {
-        const cut = trades.length === LOADED && trades.at(-1)!.log_index // its other trades are missing
-        const oldest = prints.at(-1)?.log_index ?? Infinity
-        const older = trades.filter((one) => !one.busted && one.log_index < oldest && one.log_index !== cut)
-        prints = [...prints, ...byEntry(older)].slice(0, PRINTS)
-        draw.request()
-      },
-      () => {},
-    )
-    const unsubscribe = subscribe({ channels: ['trades'], instruments: [instrument] })
+    let loading = new AbortController()
+    let pushed: Print[] = [] // since the last load began
+    const read = () => call<{ trades: PublicTrade[] }>('GET', `/api/market/trades/${instrument}?limit=${LOADED}`)
+    const load = async () => {
+      loading.abort()
+      loading = new AbortController()
+      const { signal } = loading
+      pushed = []
+      const { trades } = await patiently(read, signal, () => {})
+      if (signal.aborted) return
+      const cut = trades.length === LOADED && trades.at(-1)!.log_index // its other trades are missing
+      prints = joined(pushed, byEntry(trades.filter((one) => !one.busted && one.log_index !== cut)))
+      draw.request()
+    }
+    const reload = () => void load().catch(() => {})
+    const unsubscribe = subscribe({ channels: ['trades'], instruments: [instrument] }, reload)
+    const unwatchVolume = whenVolumeFalls(instrument, reload)
+    const unwatchConnection = connection.subscribe(() => (marks = [])) // or all missed trades would share one row
+    if (connection.peek() !== 'live') reload()
     const unlisten = listen((m) => {
-      if (m.type === 'trades' && m.instrument_id === instrument)
-        prints = [...byEntry(m.trades.toReversed()), ...prints].slice(0, PRINTS)
+      if (m.type === 'trades' && m.instrument_id === instrument) {
+        const added = byEntry(m.trades.toReversed())
+        pushed = joined(added, pushed)
+        prints = joined(added, prints)
+      } else if (m.type === 'kline' && m.instrument_id === instrument && m.corrected) reload()
       else if (m.type === 'tick' && m.instrument_id === instrument && m.volume !== marks[0]?.volume)
         marks = [m, ...marks].slice(0, PRINTS + 1)
       else return
       draw.request()
     })
     return () => {
+      loading.abort()
       unlisten()
+      unwatchVolume()
+      unwatchConnection()
       unsubscribe()
       draw.cancel()
     }

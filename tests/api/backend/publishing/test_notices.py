@@ -138,6 +138,22 @@ async def test_a_client_that_was_offline_gets_each_notice_once(node: Node) -> No
         assert isinstance(second, NoticeEvent) and second.kind == "liquidation_started"
 
 
+async def test_only_notices_from_before_the_subscription_are_marked_as_replayed(node: Node) -> None:
+    alice, hers = await node.add_trader("alice")
+    _, his = await node.add_trader("bob")
+    await node.apply(PlaceConditional(hers, COPPER, -1, 1, 9, 0, 7_000, 2, 0, 7_000))  # fails, with a notice
+    await open_three_lots(node, hers, his)
+    async with socket(node, alice) as opened:
+        feed = await opened.subscribe("notices")
+        before = await opened.query_account(hers)
+        await node.apply(ForceLiquidate(hers, "a test"))
+        after = await opened.query_account(hers)
+        for replayed in (True, False):
+            notice = await anext(feed)
+            assert isinstance(notice, NoticeEvent) and notice.replayed is replayed
+    assert (before.risk_level, before.liquidating, after.liquidating) == ("normal", False, True)
+
+
 async def test_only_the_latest_notices_of_two_trading_days_are_kept(node: Node) -> None:
     alice, hers = await node.add_trader("alice")
     kept = node.hub.changes.notices

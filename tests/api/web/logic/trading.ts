@@ -3,11 +3,11 @@ import assert from 'node:assert/strict'
 import { beforeEach, test } from 'node:test'
 import { pendingConditionals, protectPosition } from '../../../../api/web/src/core/conditionals'
 import { actionOf, isTyping, oneKeyOrders, rebind } from '../../../../api/web/src/core/keys'
-import { notifications } from '../../../../api/web/src/core/notifications'
-import { riskNotices, startReports } from '../../../../api/web/src/core/reports'
+import { notifications, toasts } from '../../../../api/web/src/core/notifications'
+import { startReports } from '../../../../api/web/src/core/reports'
 import { token } from '../../../../api/web/src/core/session'
 import { connect } from '../../../../api/web/src/core/socket'
-import { accounts, instruments, orders, positions, start, trades } from '../../../../api/web/src/core/state'
+import { accounts, clockSkewMs, instruments, orders, positions, ready, start, trades } from '../../../../api/web/src/core/state'
 import { fixedPrice, parts, plan, volume } from '../../../../api/web/src/core/ticket'
 import { closeAll } from '../../../../api/web/src/core/trading'
 
@@ -142,17 +142,28 @@ test('the steps of a liquidation make one notification', () => {
   )
 })
 
-test('replayed notices do not flash the banner of a liquidation that has ended', (context) => {
-  context.mock.timers.enable({ apis: ['setTimeout'] })
-  const shown: (string | undefined)[] = []
-  context.after(riskNotices.subscribe((notices) => shown.push(notices.A?.kind)))
-  for (const kind of ['margin_call', 'liquidation_started', 'liquidation_ended']) {
-    const notice = { ...OWN, kind, notice_id: kind, time_ns: 0, message: kind, message_zh: kind }
-    Socket.newest.onmessage({ data: JSON.stringify({ type: 'notice', ...notice }) })
-    context.mock.timers.tick(200)
-  }
-  context.mock.timers.tick(1_000)
-  assert.deepEqual(shown, [undefined, 'liquidation_ended'])
+function receiveNotice(kind: string, time_ms: number, replayed: boolean) {
+  const notice = { ...OWN, kind, notice_id: kind + time_ms, time_ns: time_ms * 1e6, message: kind, message_zh: kind, replayed }
+  Socket.newest.onmessage({ data: JSON.stringify({ type: 'notice', ...notice }) })
+}
+const toasted = () => toasts.value.map((one) => one.text[1])
+
+test('on a slow load, an old notice keeps its time and only a new one has a toast', (context) => {
+  context.mock.timers.enable({ apis: ['setTimeout', 'Date'], now: 9_000_000 })
+  notifications.value = toasts.value = []
+  receiveNotice('liquidation_started', 1_000, true)
+  receiveNotice('cash_adjusted', 2_000, false)
+  clockSkewMs.value = 500
+  ready.value = true
+  assert.deepEqual(notifications.value.map((one) => one.time_ms), [9_000_000, 1_500])
+  assert.deepEqual(toasted(), ['cash_adjusted'])
+})
+
+test('a page that has just missed a liquidation shows only its end', () => {
+  toasts.value = []
+  ready.value = true
+  for (const kind of ['liquidation_started', 'liquidation_ended']) receiveNotice(kind, Date.now(), true)
+  assert.deepEqual(toasted(), ['liquidation_ended'])
 })
 
 test('a trade that arrives through both REST and the socket is listed once', () => {

@@ -87,7 +87,7 @@ export function reportLoader(until: string | null, waiting: (message: string) =>
       const byTime = new Map([...bars.peek(), ...added].map((bar) => [bar.timestamp, bar]))
       bars.value = [...byTime.values()].sort((a, b) => a.timestamp - b.timestamp)
     }
-    feed.watch(merge, () => {}, []) // subscribing first leaves no gap, so nothing needs fetching again
+    feed.watch(merge) // subscribing first leaves no gap, so nothing needs fetching again
     merge(await feed.page(Math.ceil(end_ms), waiting))
     series.set(key, bars)
     return bars
