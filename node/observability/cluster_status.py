@@ -300,16 +300,15 @@ class StatusPoller:
     def __init__(self, config: ClusterConfig, *, timeout_s: float = 1.0) -> None:
         import httpx
 
+        from qaexchange.http_pool import ConnectionPool
+
         self._config = config
         self._timeout_s = timeout_s
         self._detector = DivergenceDetector()
         # Connect to each node directly, ignoring proxy settings.
-        self._client = httpx.AsyncClient(
-            timeout=timeout_s,
-            trust_env=False,
-            verify=client_tls.trust(config),
-            limits=httpx.Limits(max_connections=2 * len(config.nodes), max_keepalive_connections=len(config.nodes)),
-        )
+        limits = httpx.Limits(max_keepalive_connections=2 * len(config.nodes))
+        pool = ConnectionPool(client_tls.trust(config), limits=limits)
+        self._client = httpx.AsyncClient(timeout=timeout_s, trust_env=False, transport=pool)
 
     async def __aenter__(self) -> StatusPoller:
         return self

@@ -36,10 +36,11 @@ from qaexchange.calls import Calls
 from qaexchange.failover import blocking
 from qaexchange.failover.tasks import Inquiries
 from qaexchange.forks import PerProcess
+from qaexchange.http_pool import ConnectionPool
 from qaexchange.operation import Caller
 from qaexchange.paging import Iterators
 from qaexchange.random_pool import random_id
-from qaexchange.retry import Flow, Outcome, Pause, Send
+from qaexchange.retry import Flow, Lost, Outcome, Pause, Send
 from qaexchange.route import Route
 from qaexchange.session import Session
 from qaexchange.websocket.reconnect import ReconnectingSocket
@@ -52,6 +53,7 @@ Level = Literal["leader", "stale"]
 
 AUTHORITY = "QAEXCHANGE_CA"  # environment variable: a file of additional CA certificates
 CONNECTIONS_MAX = 64
+_QUEUED = Lost(sent=False, reason=f"the call waited for one of the client's {CONNECTIONS_MAX} connections", queued=True)
 
 
 def _tls(urls: Sequence[str]) -> ssl.SSLContext:
@@ -100,7 +102,8 @@ class _Client(Calls, Iterators, Generic[Http]):
         self._new_http: Callable[[], Any] = partial(self._create_http, self.ssl_context, local_address)
         self._pool: PerProcess[Http] = PerProcess(self._new_http)
         self._socket_closers: set[Callable[[], Awaitable[None]]] = set()  # used only by `AsyncClient`
-        self._inquiries = Inquiries(self.route, self._new_http)  # used only under trio
+        self._inquiries = Inquiries(self.route, self._new_http)  # used only under trio, like the next
+        self._slots = trio.Semaphore(CONNECTIONS_MAX)
         self._timeout_s: float | None = None
         self._level: Level = "leader"
 
@@ -152,12 +155,17 @@ class _Client(Calls, Iterators, Generic[Http]):
         """The URL of the presumed leader, which the next call tries first."""
         return self.route.current
 
+    @property
+    def exchange_identity(self) -> str:
+        """The identity of the exchange that answered last, or "" if no node has sent one."""
+        return self.route.exchange_identity
+
 
 class AwaitedClient(_Client[httpx.AsyncClient]):
     """The trio code behind `TrioClient` and `AsyncClient`."""
 
     _http_class = httpx.AsyncClient
-    _transport_class = httpx.AsyncHTTPTransport
+    _transport_class = ConnectionPool
 
     async def __aenter__(self) -> Self:
         return self
@@ -181,19 +189,45 @@ class AwaitedClient(_Client[httpx.AsyncClient]):
             raise failure
 
     async def _carry_out(self, flow: Flow[T]) -> T:
+        """Run a call's steps. It holds one of the client's slots while it sends, and none while it pauses."""
         self._pool.claim()
         outcome: Outcome = None
-        while True:
-            try:
-                step = flow.send(outcome)
-            except StopIteration as done:
-                result: T = done.value
-                return result
-            if isinstance(step, Pause):
-                outcome = None
-                await trio.sleep(step.seconds)
-            else:
+        has_slot = False
+        try:
+            while True:
+                try:
+                    step = flow.send(outcome)
+                except StopIteration as done:
+                    result: T = done.value
+                    return result
+                if isinstance(step, Pause):
+                    if has_slot:
+                        self._slots.release()
+                        has_slot = False
+                    outcome = None
+                    await trio.sleep(step.seconds)
+                    continue
+                if not has_slot:
+                    must_wait = self._slots.value == 0
+                    has_slot = await self._take_slot(step)
+                    # After a wait, a call with retries chooses its node and its timeout afresh.
+                    if not has_slot or (must_wait and step.deadline is not None):
+                        outcome = _QUEUED
+                        continue
                 outcome = await self._attempt(step)
+        finally:
+            if has_slot:
+                self._slots.release()
+
+    async def _take_slot(self, step: Send) -> bool:
+        """Wait for a free slot. Return False if the call's time is up first."""
+        deadline = step.deadline
+        if deadline is None:
+            deadline = trio.current_time() + step.timeout_s
+        with trio.move_on_at(deadline):
+            await self._slots.acquire()
+            return True
+        return False
 
     async def _attempt(self, step: Send) -> Outcome:
         scope = trio.CancelScope()

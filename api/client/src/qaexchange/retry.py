@@ -57,6 +57,7 @@ class Target(msgspec.Struct, frozen=True):
     url: str
     term: int
     is_term_current: bool  # False if a newer term alone does not prove that this node has been replaced
+    exchange_identity: str = ""  # of the exchange that the term belongs to, if known
 
 
 class Send(msgspec.Struct, frozen=True):
@@ -68,6 +69,7 @@ class Send(msgspec.Struct, frozen=True):
     body: bytes | None
     timeout_s: float
     target: Target | None = None  # give up early if another node says that this one has been replaced
+    deadline: float | None = None  # of the whole call, if it retries
 
 
 class Pause(msgspec.Struct, frozen=True):
@@ -87,6 +89,7 @@ class Lost(msgspec.Struct, frozen=True):
 
     sent: bool
     reason: str
+    queued: bool = False  # it only waited in this client, which says nothing about the node
 
 
 Step = Send | Pause

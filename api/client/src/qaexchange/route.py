@@ -7,11 +7,14 @@ does no I/O and reads no clock.
 from __future__ import annotations
 
 import copy
+import logging
 import random
 import re
 from collections.abc import Sequence
 from typing import Final
 from urllib.parse import urlsplit
+
+log = logging.getLogger("qaexchange.client.failover")
 
 LEARNED_MAX: Final = 16  # URLs learned from nodes, in addition to the configured ones
 BACKOFF_MAX_S: Final = 0.2
@@ -52,6 +55,11 @@ def normalise_url(url: str) -> str:
     return f"{parts.scheme}://{host}" + (f":{port}" if port is not None else "") + path
 
 
+def is_another_exchange(known: str, reported: str) -> bool:
+    """Return True if two identities differ. An empty one is unknown, and fits every exchange."""
+    return bool(known and reported) and known != reported
+
+
 class Route:
     """Chooses the cluster node to which a client sends its next request.
 
@@ -70,6 +78,7 @@ class Route:
         self.current = self._configured[0]
         self.switches = 0  # number of times that `current` has changed
         self.term = 0  # of the last leader that a node reported; 0 if none has
+        self.exchange_identity = ""  # the last one that a node reported; nodes before 0.16.0 report none
         self.forwards = False  # the nodes forward to the leader, so one URL may stand for all of them
         self.round_trip_s = 0.0  # the fastest response so far; 0 before the first
 
@@ -91,6 +100,19 @@ class Route:
 
     def responded(self, after_s: float) -> None:
         self.round_trip_s = min(after_s, self.round_trip_s or ROUND_TRIP_MAX_S)
+
+    def note_identity(self, url: str, identity: str) -> None:
+        """Remember which exchange has answered, and warn if it is another one than before."""
+        if is_another_exchange(self.exchange_identity, identity):
+            log.warning(
+                "the exchange at %s has the identity %s, not %s as before; it has been restored, or is another "
+                "exchange, so check your orders and positions",
+                url,
+                identity,
+                self.exchange_identity,
+            )
+        if identity:
+            self.exchange_identity = identity
 
     def has_witness(self) -> bool:
         return self.forwards or len(self.urls) > 1

@@ -214,8 +214,11 @@ class Session:
             if target and request.share and request.method == "GET":
                 timeout_s = left  # a retry would wait behind this query; a replaced leader ends the attempt anyway
             sent_at = self.clock()
-            outcome = yield Send(request.method, url + request.path, headers, request.body, timeout_s, target)
+            outcome = yield Send(request.method, url + request.path, headers, request.body, timeout_s, target, deadline)
             assert outcome is not None
+            if isinstance(outcome, Lost) and outcome.queued:
+                reasons.setdefault(url, outcome.reason)
+                continue
             lost = lost + 1 if isinstance(outcome, Lost) else 0
             if isinstance(outcome, Lost):
                 unknown |= outcome.sent and request.mutating
@@ -223,7 +226,7 @@ class Session:
                 self.route.next(url)
                 yield Pause(min(self.route.pause_s(), left))
                 continue
-            self._learn_from(outcome, self.clock() - sent_at)
+            self._learn_from(url, outcome, self.clock() - sent_at)
             verdict = classify_reply(outcome, request)
             if isinstance(verdict, Done):
                 self.route.good()
@@ -276,9 +279,10 @@ class Session:
             return None
         # Behind a proxy, an election since the last call would look like a failover, and cause a needless retry.
         is_repeatable = not request.mutating or bool(request.sent_id)
-        return Target(url, self.route.term, is_term_current=is_repeatable and self.route.term > 0)
+        is_term_current = is_repeatable and self.route.term > 0
+        return Target(url, self.route.term, is_term_current, self.route.exchange_identity)
 
-    def _learn_from(self, reply: Reply, after_s: float) -> None:
+    def _learn_from(self, url: str, reply: Reply, after_s: float) -> None:
         self.route.responded(after_s)
         self.access.note_date(reply.headers.get("date", ""))
         if "x-leader" in reply.headers:
@@ -286,6 +290,7 @@ class Session:
             self._is_old_release = not term.isdecimal()
             self.route.term = 0 if self._is_old_release else int(term)
             self.route.forwards = "x-forwards" in reply.headers
+            self.route.note_identity(url, reply.headers.get("x-exchange-identity", ""))
 
     def _before_next(self, url: str, verdict: Again, deadline: float) -> Flow[None]:
         """Choose the node for the next attempt and wait for the backoff."""

@@ -65,6 +65,11 @@ class AsyncEvents(_Reader[Event]):
         return self._events.seq
 
     @property
+    def exchange_identity(self) -> str:
+        """The identity of the exchange that `seq` belongs to."""
+        return self._events.exchange_identity
+
+    @property
     def resets(self) -> int:
         """The number of times that a `Reset` has replaced lost events."""
         return self._events.resets

@@ -20,6 +20,7 @@ class Leader(msgspec.Struct):
     url: str | None  # the leader's address
     follower_urls: list[str]  # the addresses of the other members
     age_ms: int  # the time since this node learned the result of the last election
+    exchange_identity: str = ""  # the exchange that the term belongs to; a restore gives it a new identity
 
 
 class CatalogueEntry(msgspec.Struct):

@@ -1,4 +1,7 @@
-"""The rule for a silent node: ask another node who leads, and move if it names a leader of a newer term."""
+"""The rule for a silent node: ask another node who leads, and move if it names a leader of a newer term.
+
+A node of another exchange is ignored, because its terms count other elections.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ import msgspec
 
 from qaexchange.bodies.nodes import Leader
 from qaexchange.retry import Flow, Outcome, Pause, Reply, Send, Target
-from qaexchange.route import Route
+from qaexchange.route import Route, is_another_exchange
 
 PATH: Final = "/api/cluster/leader"
 INTERVAL_MIN_S: Final = 0.25  # between two questions; it grows with the silence
@@ -37,6 +40,7 @@ class Inquiry:
         self._clock = clock
         self._silent_url = target.url
         self._term = target.term
+        self._identity = target.exchange_identity
         self._is_term_current = target.is_term_current
         self._witnesses = deque(route.witnesses(target.url))
 
@@ -55,6 +59,9 @@ class Inquiry:
                 witnesses.popleft()
                 continue
             answer = _read(outcome)
+            if answer is not None and is_another_exchange(self._identity, answer.exchange_identity):
+                witnesses.popleft()
+                continue
             if answer is None:
                 witnesses.rotate(-1)
                 patience_s = min(2 * patience_s, PATIENCE_MAX_S)

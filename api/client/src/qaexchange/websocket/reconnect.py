@@ -73,6 +73,7 @@ class ReconnectingSocket:
         self._form = PACKED if settings.packed else JSON
         self.events = PrivateEvents(settings.events_max)
         self.events.seq = settings.resume_from
+        self.events.exchange_identity = settings.resume_identity
         self.pending = PendingRequests(
             client.session,
             in_flight_max=settings.in_flight_max,
@@ -219,7 +220,9 @@ class ReconnectingSocket:
         # After a failover, the new leader is slow because everybody connects. Questions would add to the rush.
         if self._is_redirected or not self._route.has_witness():
             return None
-        return Target(url, self._route.term, is_term_current=self._route.term > 0)
+        return Target(
+            url, self._route.term, is_term_current=self._route.term > 0, exchange_identity=self._route.exchange_identity
+        )
 
     async def _until_lost(self, task: Callable[..., object], *arguments: object) -> None:
         """Run a connection's read or write loop. If it raises LinkLost, cancel all tasks of that connection."""
@@ -266,7 +269,7 @@ class ReconnectingSocket:
                 self._form,
                 token=self._client.session.token,
                 session=self._name,
-                resume_from=self.events.seq if self.settings.events else None,
+                resume_from=self.events.resume_from if self.settings.events else None,
                 cancel_on_disconnect_ms=self.settings.cancel_on_disconnect_ms,
             )
         )
@@ -281,8 +284,10 @@ class ReconnectingSocket:
                             raise LinkLost(body.message, CLOSE_UNAUTHENTICATED)
                         raise error  # logging in again would not help
                     link.traces, link.request_ids, link.packed = message.traces, message.request_ids, message.packed
-                    self.events.start(message.event_seq)
                     self._note_leader(url, message)
+                    if self.settings.events and not self.events.accept_identity(message.exchange_identity):
+                        raise LinkLost("the exchange has a new identity", move_on=False)
+                    self.events.start(message.event_seq)
                     return messages[position + 1 :]
                 if isinstance(message, wire.LeaderChange):
                     raise self._follow(message)
@@ -290,10 +295,13 @@ class ReconnectingSocket:
                     raise LinkLost(message.error.message)  # for example, a leader without a quorum
 
     def _note_leader(self, url: str, response: wire.AuthResponse) -> None:
+        self._route.note_identity(url, response.exchange_identity)
         self._route.term = response.term
         self._route.forwards = response.term > 0 and response.leader is None
         if response.term and self._route.has_witness():
-            self._target = Target(url, response.term, is_term_current=True)
+            self._target = Target(
+                url, response.term, is_term_current=True, exchange_identity=self._route.exchange_identity
+            )
             self._liveness.idle_ping_s = response.idle_ping_ms / 1000
         else:
             self._target = None

@@ -22,6 +22,8 @@ class SocketSettings:
     * `cancel_on_disconnect_ms`: the exchange cancels the user's day orders once this client has been disconnected for
       this long, including after `close`. 0 turns it off, and None keeps the session's setting.
     * `resume_from`: replay private events after this `event_seq`. By default, only new events are delivered.
+    * `resume_identity`: the `events.exchange_identity` that `resume_from` belongs to. If the exchange now has another
+      one, as after a restore, the events start with a `Reset`.
     * `frame_bytes_max`: the size limit for an outgoing frame. The node's own limit is `[api] frame_bytes_max`.
     * `in_flight_max`: the number of unanswered requests at which `begin` waits. A node allows 4096 per socket.
     * `events_max`: the number of unread private events at which they are replaced by a `Reset`.
@@ -53,3 +55,4 @@ class SocketSettings:
     auth_timeout_s: float = 2.0
     shared_memory: str | None = None
     keep_order: bool = False
+    resume_identity: str = ""

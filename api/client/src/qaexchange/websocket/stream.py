@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from qaexchange.route import is_another_exchange
 from qaexchange.websocket.inbox import Inbox
 from qaexchange.websocket.wire import Event, Reset
 
 BUFFER_MAX: Final = 10_000
+NO_SUCH_EVENT: Final = 2**53  # every node answers this `resume_from` with a reset
 
 
 class Gap(Exception):
@@ -21,6 +23,8 @@ class PrivateEvents(Inbox[Event]):
     A user's events have consecutive `event_seq` numbers derived from the log, so any leader can resume the stream. A
     `Reset` reports that events are no longer available, and the stream continues after `Reset.event_seq`. A reader that
     falls `buffer_max` (the setting `events_max`) events behind receives a `Reset` in place of the buffered events.
+
+    The numbers belong to the exchange with the identity `exchange_identity`. A new identity also gives a `Reset`.
     """
 
     def __init__(self, buffer_max: int) -> None:
@@ -32,6 +36,26 @@ class PrivateEvents(Inbox[Event]):
         self.seq: int | None = None  # sequence number of the last event received
         self.duplicates = 0
         self.resets = 0
+        self.exchange_identity = ""
+        self._new_identity = ""  # set until the reset for that exchange has arrived
+
+    @property
+    def resume_from(self) -> int | None:
+        """The sequence number to send in the next `auth`."""
+        if self._new_identity:
+            return NO_SUCH_EVENT
+        return self.seq
+
+    def accept_identity(self, identity: str) -> bool:
+        """Return False if the node is resuming from another exchange's number, so that the socket must reconnect."""
+        if self._new_identity:
+            self._new_identity = identity or self._new_identity
+        elif self.seq is not None and is_another_exchange(self.exchange_identity, identity):
+            self._new_identity = identity
+            return False
+        elif identity:
+            self.exchange_identity = identity
+        return True
 
     def start(self, event_seq: int) -> None:
         """Start the event stream at the sequence number that the node reported at login, unless it has already
@@ -46,6 +70,10 @@ class PrivateEvents(Inbox[Event]):
         Raises Gap if earlier events are missing. If the same gap occurs again, a `Reset` is delivered instead.
         """
         if isinstance(event, Reset):
+            if self._new_identity:
+                event.reason = f"the exchange's identity changed from {self.exchange_identity} to {self._new_identity}"
+                self.exchange_identity = self._new_identity
+                self._new_identity = ""
             self.seq = event.event_seq
             self.resets += 1
             self._push(event)
