@@ -41,6 +41,7 @@ from api.schemas.encoding import encode
 from api.schemas.trading import LeaderQuery, Query, ReadQuery, WriteQuery, read_query
 from api.services import Services
 from consensus.errors import ConsensusError, NotLeader
+from node.market.exchange_identity import identity_of
 
 log = logging.getLogger(__name__)
 
@@ -428,6 +429,7 @@ def _headers(
     if leader is not None:
         headers["X-Leader"] = leader
         headers["X-Term"] = str(services.leadership.term)
+        headers["X-Exchange-Identity"] = identity_of(services.context.machine)
     if services.forwarder is not None:
         headers["X-Forwards"] = "true"
     return headers if request.origin is None else headers | cors_headers(services, request.origin, request.host)

@@ -19,7 +19,8 @@ _IMPLIED_PORTS: Final = {"http": 80, "https": 443}
 _LOOPBACK: Final = ("127.0.0.1", "localhost")
 _READABLE: Final = (
     "Allow, Content-Disposition, Location, Retry-After, Traceparent, X-Applied-Index, X-Leader, X-Read-Level, "
-    "X-Request-Id, X-Staleness-Ms, X-Notes, X-Pruned, X-Withheld, X-Term, X-Forwards, X-Gaps, X-Row-Count, X-Truncated"
+    "X-Request-Id, X-Staleness-Ms, X-Notes, X-Pruned, X-Withheld, X-Term, X-Forwards, X-Gaps, X-Row-Count, "
+    "X-Truncated, X-Exchange-Identity"
 )
 
 

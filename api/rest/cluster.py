@@ -39,6 +39,7 @@ from consensus.ports import AddMember, Member, MemberChange, RemoveMember, Repla
 from node.exchange.codec import encode_command
 from node.exchange.commands import RecordAccess
 from node.exchange.markets.live_prices import has_real_prices
+from node.market.exchange_identity import identity_of
 from qaexchange.bodies.nodes import Leader
 
 log = logging.getLogger(__name__)
@@ -243,11 +244,12 @@ async def current_leader(call: Call) -> Result:
     if call.query.wait_ms:
         await leadership.wait_for_leader(call.query.after_term, call.query.wait_ms / 1000)
         await pace()  # a new leader's first heartbeats must not wait for all these answers
+    identity = identity_of(call.context.machine)
     hint = leadership.body()
     if hint is None:
-        return Result(Leader(leadership.term, leadership.leader, None, [], leadership.age_ms))
+        return Result(Leader(leadership.term, leadership.leader, None, [], leadership.age_ms, identity))
     followers = [url for url in leadership.urls() if url != hint["url"]]
-    return Result(Leader(leadership.term, leadership.leader, hint["url"], followers, leadership.age_ms))
+    return Result(Leader(leadership.term, leadership.leader, hint["url"], followers, leadership.age_ms, identity))
 
 
 async def elections(call: Call) -> Result:

@@ -12,7 +12,6 @@ import io
 import tarfile
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from hashlib import sha256
 from typing import IO, Any, Final, NamedTuple
 
 from consensus.log.log_records import LogEntryRecord, decode_entry
@@ -23,12 +22,12 @@ from node.config.loader import ClusterConfig
 from node.exchange.levels.rules import LaterRelease
 from node.exchange.machine import Machine
 from node.exchange.snapshots import snapshot_frames
+from node.market.exchange_identity import ID_DIGITS as ID_DIGITS
+from node.market.exchange_identity import identity_from
 from node.runtime import entropy
 from node.snapshots import views
 from storage import record, snapshot_store
 from storage.errors import StorageError
-
-ID_DIGITS: Final = 12
 
 
 class Exchange(NamedTuple):
@@ -90,7 +89,7 @@ def read_exchange(backup: Iterator[bytes]) -> Exchange | None:
 
 
 def _identity(created_ns: int, request_id: str) -> Exchange:
-    return Exchange(sha256(f"{created_ns}/{request_id}".encode()).hexdigest()[:ID_DIGITS], created_ns)
+    return Exchange(identity_from(created_ns, request_id), created_ns)
 
 
 def exchange_in_snapshot(body: Iterable[bytes]) -> Exchange | None:

@@ -13,12 +13,18 @@ export type Target = {
   url: string
   term: number
   isTermCurrent: boolean // false if a newer term alone does not prove that this node has been replaced
+  identity: string // of the exchange that the term belongs to; empty if unknown
 }
 type Move = (url: string, term: number) => void
 
 const inquiries = new Map<string, Set<Move>>() // everything that waits for the same node shares the questions
 
 export const pause = (ms: number) => new Promise((done) => setTimeout(done, ms))
+
+/** Return true if two identities differ. A missing one is unknown, and fits every exchange. */
+export function isAnotherExchange(known: string, reported: string | null | undefined): boolean {
+  return Boolean(known && reported) && known !== reported
+}
 
 /** Ask the witnesses about a silent node, and call `move` if it has been replaced. Return a function that stops. */
 export function inquire(target: Target, witnesses: string[], move: Move): () => void {
@@ -32,7 +38,7 @@ export function inquire(target: Target, witnesses: string[], move: Move): () => 
   return () => waiters.delete(move)
 }
 
-async function askInTurn({ url, term, isTermCurrent }: Target, witnesses: string[], waiters: Set<Move>) {
+async function askInTurn({ url, term, isTermCurrent, identity }: Target, witnesses: string[], waiters: Set<Move>) {
   const began = Date.now()
   let turn = Math.floor(Math.random() * witnesses.length)
   let patience = PATIENCE_MIN_MS
@@ -42,6 +48,10 @@ async function askInTurn({ url, term, isTermCurrent }: Target, witnesses: string
     const interval = Math.min(Math.max(INTERVAL_MIN_MS, Math.round((askedAt - began) / 2)), INTERVAL_MAX_MS)
     const witness = witnesses[turn % witnesses.length]!
     const answer = await ask(witness, term, wait, patience)
+    if (isAnotherExchange(identity, answer?.exchange_identity)) {
+      witnesses = witnesses.filter((other) => other !== witness) // its terms count other elections
+      continue
+    }
     if (answer?.leader && answer.term >= term) {
       // Behind a proxy, an election that an idle page missed long ago says nothing about this silence.
       const isLongAgo = answer.url === null && answer.age_ms > HEALTH_CHECK_MS

@@ -1,7 +1,7 @@
 /** Login state, node discovery and REST requests. The token is kept in the storage of the open tabs, and never put in a URL. */
 import { computed, signal } from '@preact/signals'
 import type { About, Cluster, ErrorBody, Session } from './api'
-import { SHORT_SILENCE_MS, type Target, inquire, pause } from './failover'
+import { SHORT_SILENCE_MS, type Target, inquire, isAnotherExchange, pause } from './failover'
 import { language, t } from './words'
 
 const TOKEN = 'token'
@@ -24,6 +24,7 @@ export const nodes = signal<string[]>([BASE]) // URLs to try for requests
 export const members = signal<string[]>([BASE]) // URLs of the cluster members
 export const leader = signal(BASE) // URL that requests are sent to
 export const term = { value: 0 } // of the last leader that a node reported; no signal, because nothing shows it
+export const identity = { value: '' } // of the exchange that answered last
 export const sessionExpired = signal(false) // the token expired or was revoked, as opposed to a logout
 
 /** An error response of the API. `body` has the message in both languages. */
@@ -74,7 +75,7 @@ export async function call<T>(method: string, path: string, body?: object, beare
     const isLastAttempt = Date.now() > end // even one that used up all the time gets another
     // A load balancer may pick the silent node again. With the old term, such a retry is given up as quickly.
     const known = proxied && repeatable && tries <= 1 + BALANCED_RETRIES ? firstTerm : term.value
-    const target = { url: leader.value, term: known, isTermCurrent: repeatable && known > 0 }
+    const target = { url: leader.value, term: known, isTermCurrent: repeatable && known > 0, identity: identity.value }
     const timeout = isOrder && repeatable && !unknown ? FIRST_ORDER_ATTEMPT_MS : TIMEOUT_MS
     const response = await attempt(target, timeout, method, path, body, bearer)
     if (response?.success) return response.data as T
@@ -166,6 +167,7 @@ async function attempt(
       signal: request.signal,
     })
     term.value = Number(response.headers.get('X-Term') ?? term.value)
+    noteIdentity(response.headers.get('X-Exchange-Identity'))
     return (await response.json()) as Answer
   } catch {
     return undefined
@@ -194,6 +196,13 @@ export function save(content: Blob, name: string): void {
   link.download = name
   link.click()
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000)
+}
+
+/** Remember which exchange has answered, and warn if it is another one than before. */
+export function noteIdentity(reported: string | null | undefined): void {
+  if (isAnotherExchange(identity.value, reported))
+    console.warn(`The exchange's identity has changed from ${identity.value} to ${reported}.`)
+  if (reported) identity.value = reported
 }
 
 /** Send further requests to the next node in the list, unless they have already moved on from the one that failed. */

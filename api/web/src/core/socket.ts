@@ -1,8 +1,8 @@
 /** WebSocket connection to the leader: authentication, subscriptions, resumption and failover. */
 import { signal } from '@preact/signals'
 import type { Message, Reply, Subscription } from './api'
-import { SHORT_SILENCE_MS, type Target } from './failover'
-import { clearToken, leader, nextNode, term, token, visiting, whenReplaced } from './session'
+import { SHORT_SILENCE_MS, isAnotherExchange, type Target } from './failover'
+import { clearToken, identity, leader, nextNode, noteIdentity, term, token, visiting, whenReplaced } from './session'
 
 export const connection = signal<'connecting' | 'live' | 'lost' | 'elsewhere'>('connecting')
 
@@ -11,7 +11,9 @@ const subscriptions = new Map<Subscription, { id: number; answered?: () => void 
 let lastSubscriptionId = 0
 let socket: WebSocket | undefined
 let lastEventSeq: number | undefined // last event_seq received
+let eventsIdentity = '' // of the exchange that lastEventSeq belongs to
 let tries = 0
+const NO_SUCH_EVENT = 2 ** 53 // every node answers this resume_from with a reset
 const SILENCE_MS = 10_000 // a connection is dead after this long: the wait before a ping, plus the wait for its pong
 const IDLE_PING_MAX_MS = SILENCE_MS / 4
 const CHECK_MS = 100
@@ -63,10 +65,11 @@ function endSilence(): void {
   awaitedSince = undefined
 }
 
-function noteLeader(message: { term?: number; idle_ping_ms?: number }): void {
+function noteLeader(message: { term?: number; idle_ping_ms?: number; exchange_identity?: string }): void {
   if (!message.term) return
+  noteIdentity(message.exchange_identity)
   term.value = message.term
-  target = { ...target, term: message.term, isTermCurrent: true }
+  target = { ...target, term: message.term, isTermCurrent: true, identity: identity.value }
   idlePingMs = Math.min(message.idle_ping_ms!, IDLE_PING_MAX_MS)
 }
 
@@ -76,7 +79,7 @@ export function connect(): void {
   const current = (socket = new WebSocket(`${leader.value.replace('http', 'ws')}/ws${isPublic ? '/public' : ''}`))
   previous?.close()
   if (connection.peek() === 'live') connection.value = 'connecting'
-  target = { url: leader.value, term: term.value, isTermCurrent: term.value > 0 }
+  target = { url: leader.value, term: term.value, isTermCurrent: term.value > 0, identity: identity.value }
   idlePingMs = IDLE_PING_MAX_MS
   handshakeMs = shortHandshakesMs.pop() ?? Infinity
   endSilence()
@@ -188,6 +191,12 @@ function goLive(): void {
 function dispatch(message: Message | Reply): void {
   if (message.type === 'auth_response') {
     if (!message.success) return
+    const isNumberForeign = lastEventSeq !== undefined && isAnotherExchange(eventsIdentity, message.exchange_identity)
+    eventsIdentity = message.exchange_identity || eventsIdentity
+    if (isNumberForeign) {
+      lastEventSeq = NO_SUCH_EVENT
+      return connect()
+    }
     lastEventSeq ??= message.event_seq ?? undefined
     noteLeader(message)
     goLive()

@@ -1,7 +1,7 @@
 import './browser'
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { ApiError, BASE, NoResponse, call, leader, nextNode, nodes, term, token, updateMembers } from '../../../../api/web/src/core/session'
+import { ApiError, BASE, NoResponse, call, identity, leader, nextNode, nodes, term, token, updateMembers } from '../../../../api/web/src/core/session'
 import { connect, disconnect, startHeartbeat } from '../../../../api/web/src/core/socket'
 
 const [A, B, C] = ['http://a', 'http://b', 'http://c'] as const
@@ -44,6 +44,45 @@ test('a busy leader keeps its request', async () => {
   const tried = cluster(confirm, (signal) => Promise.race([silence(signal), new Promise<Response>((done) => (respond = done))]))
   assert.equal(await call('GET', '/api/time'), 'read')
   assert.deepEqual(tried, [A])
+})
+
+test('a newer term of another exchange does not move the page', async () => {
+  let respond = (_response: Response) => {}
+  let questions = 0
+  const foreign = () => {
+    if (++questions === 2) respond(success('placed'))
+    return { term: term.value + 1, url: C, exchange_identity: 'copy' }
+  }
+  identity.value = 'real'
+  const tried = cluster(foreign, (signal) => Promise.race([silence(signal), new Promise<Response>((done) => (respond = done))]))
+  assert.equal(await order(), 'placed')
+  assert.deepEqual(tried, [A])
+})
+
+test('a socket asks an exchange with a new identity for a reset', () => {
+  let newest: Recording
+  let resumeFrom: number | undefined
+  class Recording {
+    onopen = () => {}
+    onmessage = (_event: object) => {}
+    constructor() {
+      newest = this
+    }
+    send(text: string) {
+      resumeFrom = JSON.parse(text).resume_from
+    }
+    close() {}
+  }
+  globalThis.WebSocket = Recording as unknown as typeof WebSocket
+  token.value = 'token'
+  const asked = ['real', undefined, 'restored', 'restored'].map((exchange_identity) => {
+    connect()
+    newest.onopen()
+    newest.onmessage({ data: JSON.stringify({ type: 'auth_response', success: true, event_seq: 5, exchange_identity }) })
+    return resumeFrom
+  })
+  disconnect()
+  assert.deepEqual(asked, [undefined, 5, 5, 2 ** 53])
 })
 
 test('behind a proxy, an election of long ago causes no retry', async () => {
