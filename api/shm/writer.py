@@ -16,11 +16,13 @@ from typing import Final
 
 from qaexchange.market_file import (
     BEAT_AT,
+    BYTE_LOCK,
     END_AT,
     FILE_BYTES,
     HEAD_BYTES,
     MAGIC,
     NUMBER,
+    PASSIVE_LOCK_AT,
     RECORD,
     RECORD_BYTES_MAX,
     RING_BYTES,
@@ -56,6 +58,12 @@ class MarketFile:
 
         Each reader holds a lock, which the kernel releases when the reader exits.
         """
+        wanted = BYTE_LOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, PASSIVE_LOCK_AT, 1, 0)
+        obstacle, *_ = BYTE_LOCK.unpack(fcntl.fcntl(self._fd, fcntl.F_GETLK, wanted))
+        return obstacle != fcntl.F_UNLCK or self.has_active_reader()
+
+    def has_active_reader(self) -> bool:
+        """Return True if a reader wants every contract quoted, because it subscribes to none on a socket."""
         try:
             fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
@@ -117,7 +125,7 @@ def _create_file(path: Path) -> tuple[int, mmap.mmap]:
     fd = os.open(new, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC)
     try:
         os.fchmod(fd, FILE_MODE)
-        fcntl.lockf(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.lockf(fd, fcntl.LOCK_EX | fcntl.LOCK_NB, PASSIVE_LOCK_AT)
         os.posix_fallocate(fd, 0, FILE_BYTES)
         records = mmap.mmap(fd, FILE_BYTES)
         records[: len(MAGIC)] = MAGIC
@@ -133,7 +141,7 @@ def _require_no_writer(path: Path) -> None:
     """Raise BlockingIOError if another running node is writing the shared-memory file."""
     try:
         with path.open("r+b") as left:
-            fcntl.lockf(left, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.lockf(left, fcntl.LOCK_EX | fcntl.LOCK_NB, PASSIVE_LOCK_AT)
     except FileNotFoundError:
         pass
     except BlockingIOError as error:

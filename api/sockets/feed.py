@@ -50,6 +50,7 @@ class Feed:
     sent_last = False  # its message follows the instrument's other messages of the same log entry
     conflates = False  # under load, `touched` gets only the newest update
     skips_slow = True  # a slow subscriber misses messages, and gets the state instead
+    passive = False  # its subscribers do not make the simulated market quote the instrument
     fanout: Fanout | None = None  # without one, each message is sent at once
     picture: MarketSnapshot | None = None  # the market as last published, if the feed conflates
 

@@ -78,6 +78,7 @@ class Books:
         self.contracts = Contracts(machine)
         self._versions: dict[str, int] = {}  # instrument -> number of log entries that touched its book
         self._listeners: dict[str, dict[BookListener, Levels]] = {}  # by instrument
+        self._passive: set[tuple[BookListener, str]] = set()  # listeners, each with an instrument
         self._phases: dict[str, int] = {}  # the session phase of each instrument with listeners
         self.readers: dict[AnnouncementListener, None] = {}  # announcement listeners
 
@@ -129,17 +130,31 @@ class Books:
         )
 
     def subscribed(self) -> Collection[str]:
-        """Return the ids of the instruments that have listeners."""
-        return self._listeners.keys()
+        """Return the ids of the instruments that have a listener which is not passive."""
+        if not self._passive:
+            return self._listeners.keys()
+        return {
+            instrument_id
+            for instrument_id, listeners in self._listeners.items()
+            for listener in listeners
+            if (listener, instrument_id) not in self._passive
+        }
 
-    def add_listener(self, listener: BookListener, instrument_id: str, levels: Levels) -> None:
+    def add_listener(
+        self, listener: BookListener, instrument_id: str, levels: Levels, *, passive: bool = False
+    ) -> None:
         """Subscribe a listener to every update of an instrument's order book."""
         self._listeners.setdefault(instrument_id, {})[listener] = levels
+        if passive:
+            self._passive.add((listener, instrument_id))
+        else:
+            self._passive.discard((listener, instrument_id))
         self._phases.setdefault(instrument_id, self._machine.instruments[instrument_id].phase)
 
     def remove_listener(self, listener: BookListener, instrument_id: str) -> None:
         listeners = self._listeners.get(instrument_id, {})
         listeners.pop(listener, None)
+        self._passive.discard((listener, instrument_id))
         if not listeners:
             self._listeners.pop(instrument_id, None)
             self._phases.pop(instrument_id, None)

@@ -69,7 +69,7 @@ async def test_shared_memory_matches_the_socket_before_and_after_a_kill(tmp_path
 
             async def same() -> None:
                 """Check that both subscribers receive the same messages from now on."""
-                bars = [feed for feed in (*shared.feeds, *plain.feeds) if feed.key[0] == "kline"]
+                bars = [socket._connection.feeds["kline", CU, "1m"] for socket in (first, second)]
                 await until(lambda: all(feed._held is None for feed in bars))  # they may still fetch a missed bar
                 await trio.sleep(0.6)  # two bar updates
                 shared.told(), plain.told()

@@ -6,6 +6,10 @@ A header is followed by a ring buffer of records. Each has a topic (`tick SHFE.c
 format. A record's position is the total number of bytes written before it, and its offset is that position modulo
 `RING_BYTES`. A record that crosses the end of the ring continues into spare space after it. New records overwrite the
 oldest, whether or not they have been read.
+
+The node publishes only while the file has a reader. A reader holds a shared `flock`, which on the leader also makes the
+simulated market quote every contract. A passive reader, which does not, holds a read lock (`fcntl`) on the byte
+`PASSIVE_LOCK_AT` instead.
 """
 
 from __future__ import annotations
@@ -35,7 +39,10 @@ END_AT: Final = 8  # header offset of the next record's position
 BEAT_AT: Final = 16  # header offset of the node's heartbeat (CLOCK_MONOTONIC, ns)
 RECORD: Final = struct.Struct("=QIII")  # position, CRC-32 of the content, topic length, message length
 
-STALE_S: Final = 1.0  # without a heartbeat for this long, the node is down, stalled or partitioned
+PASSIVE_LOCK_AT: Final = 1  # the writer locks the byte before it; until release 0.16.0 it locked the whole file
+BYTE_LOCK: Final = struct.Struct("hhqqi4x")  # Linux's `struct flock`: type, whence, start, length, process id
+
+STALE_S: Final = 1.0  # without a heartbeat for this long, the node is down, stalled, behind or partitioned
 POLL_S: Final = 0.002  # polling interval if inotify is unavailable
 
 
@@ -49,7 +56,7 @@ class MarketFile:
     Raises OSError if the file cannot be read, and ValueError if its format is wrong.
     """
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, passive: bool = False) -> None:
         import fcntl  # not available on Windows, where the client uses only the socket
 
         self.path = path
@@ -57,8 +64,8 @@ class MarketFile:
         self._map: mmap.mmap | None = None
         self._notices: int | None = None
         try:
-            # the node publishes only while a reader holds this lock
-            fcntl.flock(self._fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            if not (passive and _lock_passively(self._fd)):
+                fcntl.flock(self._fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
             if os.fstat(self._fd).st_size != FILE_BYTES:
                 raise ValueError(f"{path} is not a market data file that this release can read")
             self._map = mmap.mmap(self._fd, FILE_BYTES, prot=mmap.PROT_READ)
@@ -128,20 +135,32 @@ def padded(length: int) -> int:
     return (RECORD.size + length + ALIGNMENT - 1) // ALIGNMENT * ALIGNMENT
 
 
-def newest(path: Path) -> MarketFile | None:
+def newest(path: Path, *, passive: bool = False) -> MarketFile | None:
     """Open the market data file of a running node, or return None if there is none.
 
     `path` is the file, or a directory of such files. Raises OSError or ValueError like `MarketFile`.
     """
     for candidate in sorted(path.glob(f"*{SUFFIX}")) if path.is_dir() else [path]:
         try:
-            found = MarketFile(candidate)
+            found = MarketFile(candidate, passive=passive)
         except (FileNotFoundError, BlockingIOError):  # missing, or the node is checking for readers right now
             continue
         if found.alive:
             return found
         found.close()
     return None
+
+
+def _lock_passively(fd: int) -> bool:
+    """Announce a passive reader. Return False if the node or the system is too old for that."""
+    import fcntl
+
+    lock = BYTE_LOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, PASSIVE_LOCK_AT, 1, 0)
+    try:
+        fcntl.fcntl(fd, fcntl.F_OFD_SETLK, lock)  # unlike `lockf`, it outlasts the process's other readers
+    except (AttributeError, OSError):
+        return False
+    return True
 
 
 _IN_MODIFY: Final = 2

@@ -1,9 +1,10 @@
 """Reads market data from a local node's shared-memory file instead of the socket (`SocketSettings.shared_memory`).
 
-A subscription starts on the socket, which sends the current state. Messages from the file are buffered in
-`_Source.held` until the two streams overlap, and the subscription then switches to the file. Both streams have the same
-sequence numbers, so the switch loses and duplicates nothing. If records are missed or the node's heartbeat stops, the
-subscription falls back to the socket and switches again later.
+A subscription starts on the socket, which sends the current state. It switches to the file once the file has the very
+message that the socket delivered last, so the switch loses and duplicates nothing. If records are missed or the node's
+heartbeat stops, the subscription falls back to the socket and switches again later.
+
+Only one of the two streams is read at a time. Positions cannot merge them, because a bust or a restore lowers those.
 """
 
 from __future__ import annotations
@@ -19,8 +20,10 @@ import trio
 
 from qaexchange.market_file import MarketFile, Missed, newest
 from qaexchange.websocket import wire
+from qaexchange.websocket.bar_feed import BarFeed
 from qaexchange.websocket.book import BookMirror
 from qaexchange.websocket.feed import Feed, FeedKey, keys_of
+from qaexchange.websocket.trade_feed import TradeFeed
 
 BOOK_DEPTH: Final = 10  # depth of the books in the file
 KLINE_PERIOD: Final = "1m"  # period of the bars in the file; other depths and periods stay on the socket
@@ -32,11 +35,11 @@ MARKET: Final = frozenset(("orderbook", "tick", "last_price", "trades", "kline")
 log = logging.getLogger("qaexchange.client.nearby")
 
 ChannelMessage = wire.BookSnapshot | wire.BookDelta | wire.FeedMessage
-Mark = tuple[int, ...]  # a message's position in its channel
+Mark = tuple[int, ...]  # identifies a state of a book
 
 
 class Socket(Protocol):
-    """The part of `ReconnectingSocket` that the shared-memory reader uses."""
+    """The part of `Subscriptions` that the shared-memory reader uses."""
 
     books: dict[str, BookMirror]
     feeds: dict[FeedKey, Feed]
@@ -48,7 +51,7 @@ class Socket(Protocol):
         ...
 
     def end(self, key: FeedKey) -> None:
-        """Unsubscribe on the WebSocket from the market data channel identified by `key`."""
+        """Mute on the WebSocket the market data channel identified by `key`."""
         ...
 
 
@@ -58,8 +61,9 @@ class _Source:
 
     listener: BookMirror | Feed
     from_file: bool = False  # True if served from the file, False if from the socket
-    newest: Mark = ()  # position of the last message delivered
-    held: deque[tuple[Mark, ChannelMessage]] = field(default_factory=lambda: deque(maxlen=HELD_MAX))
+    last: Mark | ChannelMessage | None = None  # the mark of the last message from the socket
+    file_index: int = 0  # the log index of the last message from the file
+    held: deque[tuple[Mark | ChannelMessage, ChannelMessage]] = field(default_factory=lambda: deque(maxlen=HELD_MAX))
 
 
 class SharedMemoryReader:
@@ -86,10 +90,21 @@ class SharedMemoryReader:
         if source is None:
             self._socket.deliver(message)
             return
-        if isinstance(message, wire.BookSnapshot) and not source.from_file:  # a snapshot restarts the book's sequence
-            source.newest = ()
-        self._deliver(source, _mark_of(message), message)
+        if source.from_file:
+            return
+        if isinstance(message, wire.TickEvent | wire.LastPriceEvent) and message.log_index < source.file_index:
+            return  # it was on its way before the socket was muted
+        self._socket.deliver(message)
+        source.last = _mark_of(message)
         self._switch_to_file(key, source)
+
+    def reconnected(self, *, is_same_exchange: bool) -> None:
+        """Prepare for a new connection. The file that was read so far does not belong to another exchange."""
+        if not is_same_exchange:
+            self._fall_back_to_socket()
+        for source in self._sources.values():
+            source.last = None
+            source.file_index = 0
 
     def back(self, key: FeedKey) -> None:
         """Record that a subscription is read from the WebSocket again, instead of from shared memory."""
@@ -114,7 +129,7 @@ class SharedMemoryReader:
 
     def _open(self) -> MarketFile | None:
         try:
-            file = newest(self._path)
+            file = newest(self._path, passive=True)
             problem = "" if file is not None else f"no node is publishing market data in {self._path}"
         except (OSError, ValueError) as error:
             file, problem = None, str(error)
@@ -161,41 +176,44 @@ class SharedMemoryReader:
             return
         for message in messages:
             assert isinstance(message, ChannelMessage)
-            mark = _mark_of(message)
             if source.from_file:
-                self._deliver(source, mark, message)
-            else:
-                source.held.append((mark, message))
+                self._deliver(source, message)
+                continue
+            mark = _mark_of(message)
+            source.held.append((mark, message))
+            if mark == source.last:
                 self._switch_to_file(key, source)
 
     def _switch_to_file(self, key: FeedKey, source: _Source) -> None:
-        """Switch a subscription from the WebSocket to the shared-memory file, if no message would be lost.
-
-        That is the case once the WebSocket has caught up with the first message buffered from the file.
-        """
-        if source.from_file or not source.held or source.held[0][0] > source.newest:
-            return
-        if isinstance(source.listener, BookMirror) and not source.listener.ready:
+        """Switch a subscription to the shared-memory file, if that has had the WebSocket's last message."""
+        listener = source.listener
+        if isinstance(listener, BookMirror) and not listener.ready:
             return  # the book is waiting for a snapshot, so earlier deltas are useless
-        source.from_file = True
-        held = list(source.held)
+        if isinstance(listener, BarFeed | TradeFeed) and listener._held is not None:
+            return  # it is still fetching what it has missed
+        marks = [mark for mark, _ in source.held]
+        if source.last is None or source.last not in marks:
+            return
+        later = list(source.held)[marks.index(source.last) + 1 :]
         source.held.clear()
+        source.last = None
+        source.from_file = True
         self._socket.end(key)
-        for mark, message in held:
-            self._deliver(source, mark, message)
+        for _, message in later:
+            self._deliver(source, message)
 
-    def _deliver(self, source: _Source, mark: Mark, message: ChannelMessage) -> None:
-        if mark > source.newest:
-            source.newest = mark
-            self._socket.deliver(message)
+    def _deliver(self, source: _Source, message: ChannelMessage) -> None:
+        source.file_index = getattr(message, "log_index", 0)
+        self._socket.deliver(message)
 
     def _fall_back_to_socket(self) -> None:
         for key, source in list(self._sources.items()):
-            source.held.clear()
-            if source.from_file:
-                source.from_file = False
-                if self._source(key) is source:
-                    self._socket.begin(key)
+            was_served = self.serves(key)
+            self.back(key)
+            if was_served:
+                if isinstance(source.listener, TradeFeed):
+                    source.listener.interrupt()
+                self._socket.begin(key)
 
     def _source(self, key: FeedKey) -> _Source | None:
         """Return the state of a subscription that the shared-memory file can serve.
@@ -225,10 +243,8 @@ def _key_of(message: ChannelMessage) -> FeedKey:
     return keys_of(message)[0]
 
 
-def _mark_of(message: ChannelMessage) -> Mark:
+def _mark_of(message: ChannelMessage) -> Mark | ChannelMessage:
+    """Return what is equal if the socket and the file have the same message. A conflated delta has other levels."""
     if isinstance(message, wire.BookSnapshot | wire.BookDelta):
-        return (message.seq,)
-    if isinstance(message, wire.KlineEvent):
-        return message.start_ns, message.trades, message.closed
-    assert isinstance(message, wire.TickEvent | wire.LastPriceEvent | wire.TradesEvent)
-    return (message.log_index,)
+        return message.seq, message.checksum
+    return message

@@ -20,7 +20,7 @@ from qaexchange.websocket.wire import Event, FeedMessage
 T = TypeVar("T")
 
 MOVED_MAX: Final = 256  # messages that cross between the threads together
-_BOOK_FIELDS: Final = ("ready", "seq", "log_index", "last_price", "snapshots", "deltas", "breaks")
+_BOOK_FIELDS: Final = ("ready", "seq", "log_index", "last_price", "snapshots", "deltas", "breaks", "closed", "_error")
 
 
 class _Reader(Generic[T]):
@@ -111,7 +111,7 @@ class BookCopy(BookMirror):
         forks.refuse_inherited(self._generation)
         if asyncio.get_running_loop() is not self._loop:
             raise RuntimeError("this order book belongs to another event loop; open a new socket in this one")
-        await self._updated.wait()
+        await self._wait_for(self._updated.wait)
 
     def _state(self) -> dict[str, Any]:
         state = {name: getattr(self.source, name) for name in _BOOK_FIELDS}
@@ -127,6 +127,6 @@ class BookCopy(BookMirror):
     def _update(self) -> None:
         self._is_update_due = False  # before reading, so that a later state is published again
         vars(self).update(self._newest)
-        if self.ready:
+        if self.ready or self.closed:
             self._updated.set()
             self._updated = asyncio.Event()

@@ -12,7 +12,7 @@ from qaexchange.aio import bridge
 from qaexchange.aio.streams import AsyncEvents, AsyncFeed, BookCopy
 from qaexchange.models import OrderRequest
 from qaexchange.websocket.book import BookMirror
-from qaexchange.websocket.feed import Channel, Feed, FeedKey
+from qaexchange.websocket.feed import Channel, Feed
 from qaexchange.websocket.ticket import Ticket
 from qaexchange.websocket.trading import TradingSocket
 
@@ -66,8 +66,8 @@ class AsyncTradingSocket:
         self._close = close
         self._generation = forks.generation
         self._events = AsyncEvents(socket.events)
-        self._feeds: dict[FeedKey, AsyncFeed] = {}  # these two are used only in the trio thread
-        self._books: dict[str, BookCopy] = {}
+        self._feeds: dict[Feed, AsyncFeed] = {}  # these two are used only in the trio thread
+        self._books: dict[tuple[str, int], BookCopy] = {}  # by instrument and depth
 
     submit = _bridged(TradingSocket.submit)
     submit_many = _bridged(TradingSocket.submit_many)
@@ -101,18 +101,20 @@ class AsyncTradingSocket:
         """Send one frame of requests without waiting for the results, like `TradingSocket.begin`."""
         return AsyncTicket(await self._call(partial(self._socket.begin, list(requests), timeout_s=timeout_s)), self)
 
-    async def subscribe(self, channel: Channel, instrument_id: str = "", *, period: str = "1m") -> AsyncFeed:
+    async def subscribe(
+        self, channel: Channel, instrument_id: str = "", *, period: str = "1m", shared: bool = True
+    ) -> AsyncFeed:
         """Subscribe to a channel and return its feed, like `TradingSocket.subscribe`."""
-        (feed,) = await self.subscribe_many(channel, [instrument_id], period=period)
+        (feed,) = await self.subscribe_many(channel, [instrument_id], period=period, shared=shared)
         return feed
 
     async def subscribe_many(
-        self, channel: Channel, instrument_ids: str | Iterable[str], *, period: str = "1m"
+        self, channel: Channel, instrument_ids: str | Iterable[str], *, period: str = "1m", shared: bool = True
     ) -> list[AsyncFeed]:
         """Do the same as `subscribe` in one request, for a list of names, or names separated by commas."""
 
         async def subscribe() -> list[AsyncFeed]:
-            feeds = await self._socket.subscribe_many(channel, instrument_ids, period=period)
+            feeds = await self._socket.subscribe_many(channel, instrument_ids, period=period, shared=shared)
             return [self._reader_of(feed) for feed in feeds]
 
         return await self._call(subscribe)
@@ -121,8 +123,7 @@ class AsyncTradingSocket:
         """Unsubscribe from a feed. Iteration stops after the buffered messages."""
 
         async def unsubscribe() -> None:
-            if self._feeds.get(feed.key) is feed:
-                del self._feeds[feed.key]
+            self._feeds.pop(feed._feed, None)
             await self._socket.unsubscribe(feed._feed)
 
         await self._call(unsubscribe)
@@ -155,13 +156,12 @@ class AsyncTradingSocket:
         return bridge.call(function)
 
     def _reader_of(self, feed: Feed) -> AsyncFeed:
-        reader = self._feeds.get(feed.key)
-        if reader is None or reader._feed is not feed:
-            reader = self._feeds[feed.key] = AsyncFeed(feed)
-        return reader
+        if feed not in self._feeds:
+            self._feeds[feed] = AsyncFeed(feed)
+        return self._feeds[feed]
 
     def _copy_of(self, book: BookMirror, loop: asyncio.AbstractEventLoop) -> BookMirror:
-        copy = self._books.get(book.instrument_id)
+        copy = self._books.get((book.instrument_id, book.depth))
         if copy is None or copy.source is not book:
-            copy = self._books[book.instrument_id] = BookCopy(book, loop)
+            copy = self._books[book.instrument_id, book.depth] = BookCopy(book, loop)
         return copy

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -121,9 +122,10 @@ class Quotes:
             pass  # retried on the next tick
 
     async def _watch(self, book: BookMirror) -> None:
-        while True:
-            await book.changed()
-            self._wake(book.instrument_id)
+        with suppress(ClientError):  # the feed raises it too
+            while not book.closed:
+                await book.changed()
+                self._wake(book.instrument_id)
 
     def _wake(self, instrument_id: str) -> None:
         self._changed[instrument_id] = None

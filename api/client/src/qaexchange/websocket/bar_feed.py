@@ -131,7 +131,7 @@ class BarFeed(Feed):
         if self._is_gap_reported:
             return
         self._is_gap_reported = True
-        self.dropped += 1
+        self._count_gap()
         log.warning("the %s bars of %s may have a gap: %s", self.key[2], self.key[1], why)
 
 

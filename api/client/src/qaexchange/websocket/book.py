@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import logging
 import zlib
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from decimal import Decimal
 from typing import Final
 
@@ -12,6 +13,8 @@ import trio
 from qaexchange import forks
 from qaexchange.models import Level, Orderbook
 from qaexchange.websocket.wire import BookDelta, BookSnapshot
+
+log = logging.getLogger("qaexchange.client.books")
 
 CHECKSUM_LEVELS: Final = 10
 
@@ -25,12 +28,16 @@ class BookMirror:
 
     `bids` and `asks` are sorted best first. `await changed()` waits for the next update. Both sides are empty while
     `ready` is False: before the first snapshot, and from a gap or disconnect until the next one.
+
+    `closed` is True once the book has been unsubscribed or its socket has ended. It then keeps its last levels, but is
+    not `ready`.
     """
 
     def __init__(self, instrument_id: str, depth: int) -> None:
         self.instrument_id = instrument_id
         self.depth = depth
         self.ready = False
+        self.closed = False
         self.seq = 0
         self.log_index = 0
         self.last_price: Decimal | None = None
@@ -42,6 +49,8 @@ class BookMirror:
         self._changed = trio.Event()
         self._on_change: Callable[[], None] | None = None
         self._generation = forks.generation
+        self._error: Exception | None = None  # that ended the socket
+        self._shallower: dict[int, BookMirror] = {}  # by depth; a node sends one depth, so they copy from this book
 
     @property
     def bids(self) -> list[Level]:
@@ -71,9 +80,20 @@ class BookMirror:
         )
 
     async def changed(self) -> None:
-        """Wait until the local order book receives its next snapshot or update."""
+        """Wait until the book changes or is closed. If its socket has failed, raise that error.
+
+        Loop with `while not book.closed`, because a closed book never changes again.
+        """
+        await self._wait_for(self._changed.wait)
+
+    async def _wait_for(self, change: Callable[[], Awaitable[object]]) -> None:
         forks.refuse_inherited(self._generation)
-        await self._changed.wait()
+        if self._error is None:
+            if self.closed:  # an exception would break programs that close first, and cancel their wait afterwards
+                log.warning("the order book of %s is closed, so this wait for a change never ends", self.instrument_id)
+            await change()
+        if self._error is not None:
+            raise self._error
 
     def snapshot(self, message: BookSnapshot) -> None:
         """Replace the book with a snapshot. Raises BookBroken on a checksum mismatch."""
@@ -110,6 +130,8 @@ class BookMirror:
         self.ready = False
         self._bids.clear()
         self._asks.clear()
+        for book in self._shallower.values():
+            book.disconnected()
         if self._on_change is not None:
             self._on_change()
 
@@ -128,6 +150,50 @@ class BookMirror:
                 f"{self.instrument_id}: checksum {computed} at seq {message.seq} differs from the node's "
                 f"{message.checksum}"
             )
+        for book in self._shallower.values():
+            book._copy(self, is_snapshot=isinstance(message, BookSnapshot))
+        self._notify()
+
+    def _at_depth(self, depth: int) -> BookMirror:
+        """Return this instrument's book of a depth. A deeper one takes over, and must get the node's messages."""
+        books = {self.depth: self, **self._shallower}
+        if depth in books:
+            return books[depth]
+        book = BookMirror(self.instrument_id, depth)
+        if depth > self.depth:
+            book._shallower = books
+            self._shallower = {}
+        else:
+            self._shallower[depth] = book
+            if self.ready:
+                book._copy(self, is_snapshot=True)
+        return book
+
+    def _copy(self, deeper: BookMirror, *, is_snapshot: bool) -> None:
+        bids = {level.price: level for level in deeper.bids[: self.depth]}
+        asks = {level.price: level for level in deeper.asks[: self.depth]}
+        if is_snapshot:
+            self.snapshots += 1
+        elif (bids, asks) == (self._bids, self._asks):
+            return
+        else:
+            self.deltas += 1
+        self._bids = bids
+        self._asks = asks
+        self.ready = True
+        self.seq = deeper.seq
+        self.log_index = deeper.log_index
+        self.last_price = deeper.last_price
+        self._notify()
+
+    def _close(self, error: Exception | None) -> None:
+        for book in (self, *self._shallower.values()):
+            book.ready = False
+            book.closed = True
+            book._error = error
+            book._notify()
+
+    def _notify(self) -> None:
         done, self._changed = self._changed, trio.Event()
         done.set()
         if self._on_change is not None:

@@ -28,6 +28,8 @@ Channel = Literal[
 FeedKey = tuple[str, str, str]  # channel, instrument (empty if none, or all for `orders`), K-line period
 BUFFER_MAX: Final = 10_000
 NOTICES_REMEMBERED: Final = 100  # more than a node resends
+# How many messages make up the state with which a node starts each channel.
+_STATE_LENGTHS: Final = {"tick": 1, "last_price": 1, "kline": 1, "notices": NOTICES_REMEMBERED}
 
 _CHANNELS: Final[dict[type, str]] = {
     TickEvent: "tick",
@@ -63,6 +65,10 @@ class Feed(Inbox[FeedMessage]):
         self.dropped = 0
         self.on_arrival: Callable[[FeedMessage], None] | None = None  # called before the next message is handled
         self._notices_seen: deque[tuple[str, int]] = deque(maxlen=NOTICES_REMEMBERED)
+        # A socket has one source per channel. It buffers nothing, and passes its messages to the program's feeds.
+        self._readers: list[Feed] = []
+        self._shared: Feed | None = None  # the reader that `subscribe` returns by default
+        self._state: deque[FeedMessage] = deque(maxlen=_STATE_LENGTHS.get(key[0], 0))
 
     def take(self, message: FeedMessage) -> None:
         """Buffer a message from the connection, evicting the oldest if the buffer is full."""
@@ -70,12 +76,41 @@ class Feed(Inbox[FeedMessage]):
             if (message.notice_id, message.time_ns) in self._notices_seen:
                 return
             self._notices_seen.append((message.notice_id, message.time_ns))
+        if self._readers:
+            self._state.append(message)
+            for reader in self._readers:
+                reader.take(message)
+            return
         if len(self._buffer) >= BUFFER_MAX:
             self._buffer.popleft()
             self.dropped += 1
         self._put(message)
         if self.on_arrival is not None:
             self.on_arrival(message)
+
+    def close(self, reason: BaseException) -> None:
+        """Close the feed. Readers receive the buffered messages, and then `reason` is raised."""
+        super().close(reason)
+        while self._readers:
+            self._readers.pop().close(reason)
+
+    def _add_reader(self, *, shared: bool) -> Feed:
+        """Return a feed of this source's messages. A new one starts with the channel's current state."""
+        if shared and self._shared in self._readers:
+            assert self._shared is not None
+            return self._shared
+        reader = Feed(self.key)
+        for message in self._state:
+            if not (isinstance(message, KlineEvent) and message.closed):
+                reader.take(message)
+        self._readers.append(reader)
+        if shared:
+            self._shared = reader
+        return reader
+
+    def _count_gap(self) -> None:
+        for feed in (self, *self._readers):
+            feed.dropped += 1
 
 
 def keys_of(message: FeedMessage) -> tuple[FeedKey, ...]:

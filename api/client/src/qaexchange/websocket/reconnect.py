@@ -1,8 +1,8 @@
 """Keeps a trading socket connected to the leader's `/ws` endpoint.
 
 A loop connects, authenticates, serves the connection until it is lost, and starts again. State that outlives a
-connection is kept elsewhere: requests in `PendingRequests`, the event position in `PrivateEvents`, and books in
-`BookMirror`.
+connection is kept elsewhere: requests in `PendingRequests`, the event position in `PrivateEvents`, and feeds
+and books in `Subscriptions`.
 """
 
 from __future__ import annotations
@@ -10,7 +10,6 @@ from __future__ import annotations
 import math
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
-from functools import partial
 from typing import Any, Final, Protocol
 
 import msgspec
@@ -23,33 +22,31 @@ from qaexchange.failover.inquiry import ROUND_TRIPS
 from qaexchange.failover.tasks import Inquiries
 from qaexchange.models import NodeTime
 from qaexchange.retry import Flow, Target
-from qaexchange.session import Session
-from qaexchange.shm import ChannelMessage, SharedMemoryReader
+from qaexchange.route import is_another_exchange
+from qaexchange.shm import ChannelMessage
 from qaexchange.websocket import deadline_timer, packing, wire
-from qaexchange.websocket.bar_feed import BarFeed, Klines
-from qaexchange.websocket.book import BookBroken, BookMirror
-from qaexchange.websocket.feed import Feed, FeedKey, keys_of
+from qaexchange.websocket.feed import FeedKey
 from qaexchange.websocket.link import Link, LinkLost, open_link
 from qaexchange.websocket.liveness import LivenessMonitor
 from qaexchange.websocket.pending import CLOSE_NOT_LEADER, PendingRequests
 from qaexchange.websocket.socket_settings import PONG_TIMEOUT_S, SocketSettings
 from qaexchange.websocket.stream import Gap, PrivateEvents
+from qaexchange.websocket.subscriptions import Client, Connection, Subscriptions
+from qaexchange.websocket.subscriptions import subscription as subscription
 
 CLOSE_UNAUTHENTICATED: Final = 4401
 CLOSE_REVOKED: Final = 4403
 CLOSE_TOO_BIG: Final = 1009
 CLOSE_TAKEN_OVER: Final = 4409
-BAR_QUERIES_MAX: Final = 2  # at a time, for the bars that closed during a reconnect
 SHORT_HANDSHAKES: Final = 2  # after leaving a silent node behind a load balancer, which may choose that node again
 
 _NUMBERED_EVENTS: Final = frozenset((wire.TradeEvent, wire.OrderEvent, wire.AccountEvent, wire.PackedEvents))
 _LATE_S: Final = 0.1  # if the timer is this late, this process stalled; read pending data before blaming the node
 
 
-class _Client(Protocol):
+class _Client(Client, Protocol):
     """The part of `TrioClient` that a socket uses."""
 
-    session: Session
     local_address: str | None
     _inquiries: Inquiries
 
@@ -60,9 +57,6 @@ class _Client(Protocol):
 
     @property
     def time(self) -> Callable[[], Awaitable[NodeTime]]: ...
-
-    @property
-    def klines(self) -> Klines: ...
 
 
 class ReconnectingSocket:
@@ -82,11 +76,10 @@ class ReconnectingSocket:
             leave=self._leave,
             keep_order=settings.keep_order,
         )
-        self.books: dict[str, BookMirror] = {}
-        self.feeds: dict[FeedKey, Feed] = {}
-        self.shm_reader = (
-            SharedMemoryReader(settings.shared_memory, self) if settings.shared_memory is not None else None
-        )
+        self.subscriptions = Subscriptions(client, settings.shared_memory)
+        self.books = self.subscriptions.books
+        self.feeds = self.subscriptions.feeds
+        self.shm_reader = self.subscriptions.shm_reader
         self.decoder = wire.MessageDecoder(events=settings.events, form=self._form)
         self.url = ""  # the current or most recent node
         self.reconnects = 0
@@ -112,9 +105,7 @@ class ReconnectingSocket:
         self._offered: Claims | None = None  # of the token that was last sent to replace it
         self._next_offer_at = 0.0
         self._failures = 0  # consecutive failed connections
-        self._asked: dict[int, Callable[[], None]] = {}  # callbacks that retry a subscription, by message id
-        self._interrupted: dict[int, BarFeed] = {}  # by the message id of their new subscription
-        self._bar_queries = trio.CapacityLimiter(BAR_QUERIES_MAX)
+        self._identity = ""  # of the exchange of the last connection
         self._lost: LinkLost | None = None  # the reason for abandoning the current connection
         self._nursery: trio.Nursery  # belongs to the current connection
         self._scope: trio.CancelScope | None = None  # cancels the current connection
@@ -206,6 +197,7 @@ class ReconnectingSocket:
             return lost
         finally:
             self.link = self._scope = None
+            self.subscriptions.disconnected()
             if self._target is not None:
                 self._inquiries.withdraw(self._target, self._replaced)
             if link is not None:
@@ -233,10 +225,10 @@ class ReconnectingSocket:
 
     async def _read(self, link: Link, url: str, connected: Callable[[], None]) -> None:
         with trio.move_on_after(self.settings.auth_timeout_s) as scope:
-            rest = await self._authenticate(link, url)
+            response, rest = await self._authenticate(link, url)
         if scope.cancelled_caught:
             raise LinkLost(f"the node did not answer the auth message within {self.settings.auth_timeout_s} s")
-        self._connected(link, url)
+        self._connected(link, url, response)
         connected()
         self._dispatch(rest)
         await link.read_loop(self._on_frame)
@@ -257,8 +249,8 @@ class ReconnectingSocket:
         except msgspec.DecodeError as error:
             raise LinkLost(f"the node sent an invalid message: {error}") from None
 
-    async def _authenticate(self, link: Link, url: str) -> list[wire.Incoming]:
-        """Authenticate, and return any messages that arrived together with the response. Raises LinkLost."""
+    async def _authenticate(self, link: Link, url: str) -> tuple[wire.AuthResponse, list[wire.Incoming]]:
+        """Authenticate, and return the response and any messages that arrived with it. Raises LinkLost."""
         if self._client.session.token is None:
             raise LinkLost("not logged in", CLOSE_UNAUTHENTICATED)
         self._accepted = self._client.session.access.claims
@@ -288,7 +280,7 @@ class ReconnectingSocket:
                     if self.settings.events and not self.events.accept_identity(message.exchange_identity):
                         raise LinkLost("the exchange has a new identity", move_on=False)
                     self.events.start(message.event_seq)
-                    return messages[position + 1 :]
+                    return message, messages[position + 1 :]
                 if isinstance(message, wire.LeaderChange):
                     raise self._follow(message)
                 if isinstance(message, wire.Failure) and message.error is not None:
@@ -307,22 +299,22 @@ class ReconnectingSocket:
             self._target = None
             self._liveness.idle_ping_s = math.inf
 
-    def _connected(self, link: Link, url: str) -> None:
+    def _connected(self, link: Link, url: str, response: wire.AuthResponse) -> None:
         """Start using an authenticated connection: resubscribe, then resend unanswered requests."""
         if self.url:
             self.reconnects += 1
         self.url = url
         self.link = link
-        self._asked.clear()
-        self._interrupted.clear()
         self._liveness.begin(url)
         self._route.good()
         self._failures = 0
         self._short_handshakes = 0
         if not self.settings.events:
             self._send_once("unsubscribe", channels=["account"])
-        for key in self._socket_subscriptions():
-            self.begin(key)
+        is_same_exchange = not is_another_exchange(self._identity, response.exchange_identity)
+        self._identity = response.exchange_identity or self._identity
+        connection = Connection(self._send_once, self._nursery, response.mutes)
+        self.subscriptions.connected(connection, is_same_exchange=is_same_exchange)
         self.pending.connect(link)
         self.lost = trio.Event()
         self.ready.set()
@@ -335,9 +327,6 @@ class ReconnectingSocket:
             self.pending.refuse_largest()
         self.pending.disconnect()
         self.pending.trouble[url] = str(lost)
-        for channel, instrument_id, _ in self._socket_subscriptions():
-            if channel == "orderbook":
-                self.books[instrument_id].disconnected()
 
     async def _log_in_again(self, lost: LinkLost) -> None:
         if not self._client.session.can_log_in:
@@ -376,27 +365,15 @@ class ReconnectingSocket:
             elif isinstance(message, wire.Reset):
                 self.events.take(message)
             elif isinstance(message, ChannelMessage):
-                if self.shm_reader is None:
-                    self.deliver(message)
-                else:
-                    self.shm_reader.from_socket(message)
+                self.subscriptions.from_socket(message)
             elif isinstance(message, wire.SubscribeResponse):
-                self._subscribed(message)
+                self.subscriptions.answered(message)
             elif isinstance(message, wire.AuthResponse) and message.success:
                 self._accepted = self._offered
             elif isinstance(message, wire.LeaderChange):
                 self._leave(self._follow(message))
             elif isinstance(message, wire.Failure):
                 self.pending.failed_frame(message)
-
-    def deliver(self, message: ChannelMessage) -> None:
-        """Deliver a received message to the local order book or the subscriptions that it belongs to."""
-        if isinstance(message, wire.BookDelta | wire.BookSnapshot):
-            self._book(message)
-            return
-        for key in keys_of(message):
-            if key in self.feeds:  # otherwise it has been unsubscribed
-                self.feeds[key].take(message)
 
     def _private(self, messages: Sequence[Any]) -> None:
         """Deliver private events, and those of `packed_events` messages, in as few runs as possible."""
@@ -416,54 +393,16 @@ class ReconnectingSocket:
         except Gap as gap:
             raise LinkLost(str(gap), move_on=False) from None
 
-    def _book(self, message: wire.BookSnapshot | wire.BookDelta) -> None:
-        mirror = self.books.get(message.instrument_id)
-        if mirror is None:
-            return  # already unsubscribed
-        try:
-            if isinstance(message, wire.BookSnapshot):
-                mirror.snapshot(message)
-            else:
-                mirror.delta(message)
-        except BookBroken:
-            self._subscribe(mirror)
+    # `deliver`, `begin` and `end` are released names. The client calls those of `Subscriptions`.
 
-    def _socket_subscriptions(self) -> list[FeedKey]:
-        """Return the subscriptions whose messages arrive over the WebSocket rather than through shared memory."""
-        keys = [*(("orderbook", instrument_id, "") for instrument_id in self.books), *self.feeds]
-        return keys if self.shm_reader is None else [key for key in keys if not self.shm_reader.serves(key)]
+    def deliver(self, message: ChannelMessage) -> None:
+        self.subscriptions.deliver(message)
 
     def begin(self, key: FeedKey) -> None:
-        """Subscribe to a channel on the current connection or, if disconnected, on the next one."""
-        if self.link is not None:
-            if key[0] == "orderbook":
-                self._subscribe(self.books[key[1]])
-            else:
-                self._renew(key)
+        self.subscriptions.begin(key)
 
     def end(self, key: FeedKey) -> None:
-        """Unsubscribe from a channel on the WebSocket, because its messages are now read from shared memory."""
-        # A node unsubscribes from all K-line periods at once.
-        if self.link is not None and not any(other[:2] == key[:2] and other != key for other in self.feeds):
-            self._send_once("unsubscribe", channels=[key[0]], instruments=[key[1]])
-
-    def _subscribe(self, mirror: BookMirror) -> None:
-        """Subscribe to a book, which makes the node send a fresh snapshot."""
-        if self.shm_reader is not None:
-            self.shm_reader.back(("orderbook", mirror.instrument_id, ""))
-        if self.link is not None and self.books.get(mirror.instrument_id) is mirror:
-            fields = {"channels": ["orderbook"], "instruments": [mirror.instrument_id], "depth": mirror.depth}
-            self._asked[self._send_once("subscribe", **fields)] = partial(self._subscribe, mirror)
-
-    def _renew(self, feed: FeedKey) -> None:
-        """Resubscribe to a feed on a new connection."""
-        if feed in self.feeds:
-            number = self._send_once("subscribe", **subscription(feed))
-            self._asked[number] = partial(self._renew, feed)
-            bars = self.feeds[feed]
-            if isinstance(bars, BarFeed):
-                bars.interrupt()
-                self._interrupted[number] = bars
+        self.subscriptions.end(key)
 
     async def exchange_time_ns(self) -> int | None:
         """Return the time of the newest log entry, or None if REST does not answer."""
@@ -471,20 +410,6 @@ class ReconnectingSocket:
             return (await self._client.time()).state_time_ns
         except errors.ClientError:
             return None
-
-    def _subscribed(self, reply: wire.SubscribeResponse) -> None:
-        """Retry a subscription after a transient error, which is likely when many clients reconnect at once."""
-        again = self._asked.pop(reply.id, None) if reply.id is not None else None
-        bars = self._interrupted.pop(reply.id, None) if reply.id is not None else None
-        if again is not None and reply.error is not None and reply.error.transient:
-            pause_s = self._route.pause_s(reply.error.detail("retry_after_ms"), failures=1)
-            self._nursery.start_soon(self._later, pause_s, again)
-        elif bars is not None:
-            self._nursery.start_soon(bars.catch_up, self._client.klines, self._bar_queries)
-
-    async def _later(self, pause_s: float, ask: Callable[[], None]) -> None:
-        await trio.sleep(pause_s)
-        ask()
 
     def _send_once(self, kind: str, **fields: object) -> int:
         """Send a message that is not resent after a reconnect, and return its id."""
@@ -543,11 +468,10 @@ class ReconnectingSocket:
     def _end(self, error: errors.ClientError) -> None:
         """Shut down, failing pending requests and closing all streams."""
         if self.pending.ended is None:
+            failure = None if isinstance(error, errors.SocketClosed) else error
+            self.subscriptions.close(failure)
             self.pending.end(error)
-            end = StopAsyncIteration() if isinstance(error, errors.SocketClosed) else error
-            self.events.close(end)
-            for feed in self.feeds.values():
-                feed.close(end)
+            self.events.close(failure or StopAsyncIteration())
             self.ready.set()
             self.lost.set()
 
@@ -556,13 +480,3 @@ def _first(group: BaseExceptionGroup[errors.ClientError]) -> errors.ClientError:
     """Return the first exception in a possibly nested group."""
     first = group.exceptions[0]
     return _first(first) if isinstance(first, BaseExceptionGroup) else first
-
-
-def subscription(key: FeedKey) -> dict[str, object]:
-    """Return the fields of the `subscribe` message for a (channel, instrument, bar interval) key.
-
-    Without a bar interval, they are also valid for `unsubscribe`.
-    """
-    channel, instrument_id, period = key
-    fields: dict[str, object] = {"channels": [channel], "instruments": [instrument_id] if instrument_id else []}
-    return fields | ({"period": period} if period else {})

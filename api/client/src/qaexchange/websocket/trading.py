@@ -7,7 +7,7 @@ or time out. The ids are idempotency keys, so a resent order is executed at most
 from __future__ import annotations
 
 import warnings
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -30,11 +30,11 @@ from qaexchange.models import (
     Position,
     TradePage,
 )
-from qaexchange.websocket.bar_feed import BarFeed
 from qaexchange.websocket.book import BookMirror
 from qaexchange.websocket.feed import Channel, Feed, FeedKey
-from qaexchange.websocket.reconnect import ReconnectingSocket, subscription
+from qaexchange.websocket.reconnect import ReconnectingSocket
 from qaexchange.websocket.stream import PrivateEvents
+from qaexchange.websocket.subscriptions import book_key, subscription
 from qaexchange.websocket.ticket import Query, Ticket
 
 T = TypeVar("T")
@@ -73,6 +73,7 @@ class TradingSocket:
     def __init__(self, connection: ReconnectingSocket) -> None:
         self._connection = connection
         self._pending = connection.pending
+        self._subscriptions = connection.subscriptions
         self._book_ids: dict[str, str] = {}  # full instrument id for each subscribed short name or product code
 
     # Orders
@@ -182,7 +183,7 @@ class TradingSocket:
     ) -> BookMirror:
         """Return a live copy of an order book, maintained across reconnects until `unsubscribe_orderbook`.
 
-        A socket keeps one copy per instrument. `depth` is 1, 5, 10, 20 or 50. Raises NotFound or BadRequest.
+        A socket keeps one copy per instrument and depth. `depth` is 1, 5, 10, 20 or 50. Raises NotFound or BadRequest.
         """
         (mirror,) = await self.subscribe_orderbooks([instrument_id], depth=depth, timeout_s=timeout_s)
         return mirror
@@ -192,40 +193,41 @@ class TradingSocket:
     ) -> list[BookMirror]:
         """Do the same as `subscribe_orderbook` in one request, for a list of names, or names separated by commas."""
         depth = checked(depth, "depth")
-        books, names = self._connection.books, _names(instrument_ids)
-        before = {name: books[name] for name in names if name in books}
-        for name in names:
-            if name not in books or books[name].depth != depth:
-                books[name] = BookMirror(name, depth)
-        mirrors, wanted = [books[name] for name in names], {"channels": ["orderbook"], "instruments": names}
-        try:
-            answer = await self._ask("subscribe", _Subscribed, timeout_s, **wanted, depth=depth)
-        except errors.ClientError:
-            for name in names:
-                books.pop(name, None)
-            books.update(before)
-            raise
-        if answer.instruments == names:
-            return mirrors
-        for name, full in zip(names, answer.instruments, strict=True):
-            if full != name:  # messages use the full instrument id
-                books.pop(name, None)
-                self._book_ids[name.casefold()] = full
-        return await self.subscribe_orderbooks(answer.instruments, depth=depth, timeout_s=timeout_s)
+        names = _names(instrument_ids)
+        subscriptions = self._subscriptions
+        books: list[BookMirror] = []
+
+        def answered(answer: _Subscribed | errors.ClientError) -> None:
+            if isinstance(answer, _Subscribed):
+                for name, full in zip(names, answer.instruments, strict=True):
+                    self._book_ids[name.casefold()] = full
+                    books.append(subscriptions.add_book(full, depth))
+            elif isinstance(answer, errors.Unavailable | errors.OutcomeUnknown):  # the node may still lower a depth
+                subscriptions.renew(book_key(name) for name, book in subscriptions.books.items() if book.depth > depth)
+
+        wanted = {"channels": ["orderbook"], "instruments": names, "depth": depth}
+        await self._change("subscribe", wanted, answered, timeout_s)
+        return books
 
     async def unsubscribe_orderbook(self, instrument_id: str, *, timeout_s: float | None = None) -> None:
-        """Stop updating an instrument's order book."""
+        """Close an instrument's order books, of every depth."""
         instrument_id = self._book_ids.pop(instrument_id.casefold(), instrument_id)
         if instrument_id not in self._connection.books:
             short = f".{instrument_id}".casefold()
             alike = [full for full in self._connection.books if f".{full}".casefold().endswith(short)]
             instrument_id = alike[0] if len(alike) == 1 else instrument_id
-        if self._connection.books.pop(instrument_id, None) is not None:
-            wanted = {"channels": ["orderbook"], "instruments": [instrument_id]}
-            await self._ask("unsubscribe", _IgnoredData, timeout_s, **wanted)
+        if instrument_id in self._connection.books:
+            key = book_key(instrument_id)
+            self._subscriptions.remove(key)
+            await self._change("unsubscribe", subscription(key), lambda _: self._subscriptions.renew([key]), timeout_s)
 
-    async def subscribe(self, channel: Channel, instrument_id: str = "", *, period: str = "1m") -> Feed:
-        """Subscribe to a channel and return its `Feed`. There is one feed per channel and instrument.
+    async def subscribe(
+        self, channel: Channel, instrument_id: str = "", *, period: str = "1m", shared: bool = True
+    ) -> Feed:
+        """Subscribe to a channel and return its `Feed`.
+
+        By default, all callers get the same feed of a channel and instrument, and each message goes to one of its
+        readers. With `shared=False`, the caller gets a feed of its own, which has every message.
 
         `tick`, `last_price`, `trades` and `kline` need an instrument; `period` is 3s, 1m, 5m, 15m, 30m, 60m or 1d.
         `announcements`, `conditional` (changes to your conditional orders) and `notices` (margin calls, liquidations
@@ -234,17 +236,17 @@ class TradingSocket:
 
         Raises NotFound, BadRequest or Forbidden.
         """
-        (feed,) = await self.subscribe_many(channel, [instrument_id], period=period)
+        (feed,) = await self.subscribe_many(channel, [instrument_id], period=period, shared=shared)
         return feed
 
     async def subscribe_many(
-        self, channel: Channel, instrument_ids: str | Iterable[str], *, period: str = "1m"
+        self, channel: Channel, instrument_ids: str | Iterable[str], *, period: str = "1m", shared: bool = True
     ) -> list[Feed]:
         """Do the same as `subscribe` in one request, for a list of names, or names separated by commas."""
         names = _names(instrument_ids)
         if all(names) or not any(names):
-            return await self._subscribe_all(channel, names, period)
-        named = iter(await self._subscribe_all(channel, [name for name in names if name], period))
+            return await self._subscribe_all(channel, names, period, shared)
+        named = iter(await self._subscribe_all(channel, [name for name in names if name], period, shared))
         if channel in _NEED_INSTRUMENT:
             warnings.warn(
                 f"a name is empty, so its {channel} feed ends without a message", RuntimeWarning, stacklevel=2
@@ -252,45 +254,75 @@ class TradingSocket:
             unnamed = Feed((channel, "", ""))
             unnamed.close(StopAsyncIteration())
         else:
-            unnamed = await self.subscribe(channel)
+            unnamed = await self.subscribe(channel, shared=shared)
         return [next(named) if name else unnamed for name in names]
 
-    async def _subscribe_all(self, channel: Channel, instrument_ids: Sequence[str], period: str) -> list[Feed]:
-        keys: list[FeedKey] = [(channel, name, period if channel == "kline" else "") for name in instrument_ids]
-        feeds = self._connection.feeds
-        has_new_bars = channel == "kline" and any(key not in feeds for key in keys)
-        now_ns = await self._connection.exchange_time_ns() if has_new_bars else None
-        new = {key: BarFeed(key, now_ns) if channel == "kline" else Feed(key) for key in keys if key not in feeds}
-        feeds.update(new)
-        found, names = [feeds[key] for key in keys], [key[1] for key in new if key[1]]
+    async def _subscribe_all(self, channel: Channel, names: Sequence[str], period: str, shared: bool) -> list[Feed]:
+        subscriptions = self._subscriptions
+        sources = subscriptions.feeds
+        if channel != "kline":
+            period = ""
+        new = [name for name in dict.fromkeys(names) if (channel, name, period) not in sources]
         if not new:
-            return found
+            return [sources[channel, name, period]._add_reader(shared=shared) for name in names]
+        now_ns = await self._connection.exchange_time_ns() if channel == "kline" else None
+        feeds: list[Feed] = []
+        is_awaited = True
+
+        def answered(answer: _Subscribed | errors.ClientError) -> None:
+            if not is_awaited or isinstance(answer, errors.ClientError):
+                return
+            full_ids = dict(zip(new, answer.instruments or [""], strict=True))  # messages use the full instrument id
+            for name in names:
+                key = channel, full_ids.get(name, name), period
+                if name in full_ids:
+                    subscriptions.add_feed(key, now_ns)
+                elif key not in sources:  # another task has unsubscribed meanwhile
+                    subscriptions.add_feed(key, now_ns)
+                    subscriptions.begin(key)
+                feeds.append(sources[key]._add_reader(shared=shared))
+
+        wanted = subscription((channel, "", period)) | {"instruments": [name for name in new if name]}
         try:
-            wanted = subscription(next(iter(new))) | {"instruments": names}
-            answer = await self._ask("subscribe", _Subscribed, None, **wanted)
-        except errors.ClientError:
-            for key in new:
-                feeds.pop(key, None)
-            raise
-        if not names or answer.instruments == names:
-            return found
-        full = dict(zip(names, answer.instruments, strict=True))  # messages use the full instrument id
-        for key in new:
-            if full.get(key[1], key[1]) != key[1]:
-                feeds.pop(key, None)
-        return await self._subscribe_all(channel, [full.get(name, name) for name in instrument_ids], period)
+            await self._change("subscribe", wanted, answered)
+        finally:
+            is_awaited = False
+        return feeds
 
     async def unsubscribe(self, feed: Feed) -> None:
-        """Unsubscribe from a feed. Iteration stops after the buffered messages."""
-        feeds = self._connection.feeds
-        if feeds.get(feed.key) is feed:
-            del feeds[feed.key]
-            feed.close(StopAsyncIteration())
-            if not any(key[:2] == feed.key[:2] for key in feeds):  # otherwise another K-line period is still in use
-                await self._ask("unsubscribe", _IgnoredData, None, **subscription((*feed.key[:2], "")))
-                if not feed.key[1]:  # the node also dropped this channel's per-instrument subscriptions
-                    for key in [key for key in feeds if key[0] == feed.key[0]]:
-                        await self._ask("subscribe", _IgnoredData, None, **subscription(key))
+        """Close a feed. Iteration stops after the buffered messages. Other feeds of its channel continue."""
+        sources = self._subscriptions.feeds
+        source = sources.get(feed.key)
+        if source is None or feed not in source._readers:
+            return
+        source._readers.remove(feed)
+        feed.close(StopAsyncIteration())
+        if source._readers:
+            return
+        self._subscriptions.remove(feed.key)
+        channel, instrument_id, _ = feed.key
+
+        def affected() -> list[FeedKey]:
+            """Return what the node also drops: every K-line period, and without an instrument the whole channel."""
+            return [key for key in sources if key[0] == channel and instrument_id in ("", key[1])]
+
+        if instrument_id and affected():
+            return
+        wanted = subscription((channel, instrument_id, ""))
+        await self._change("unsubscribe", wanted, lambda _: self._subscriptions.renew(affected()))
+        if not instrument_id:
+            for key in affected():  # return only once they are back
+                await self._ask("subscribe", _IgnoredData, None, **subscription(key))
+
+    async def _change(
+        self, kind: str, fields: dict[str, Any], answered: Callable[[Any], None], timeout_s: float | None = None
+    ) -> None:
+        """Send `subscribe` or `unsubscribe`. `answered` gets the reply or the error before the next message is handled,
+        even if the caller has been cancelled.
+        """
+        ticket = await self._pending.begin([Query(kind, checked(fields, kind), _Subscribed)], timeout_s, is_array=False)
+        ticket.on_results = lambda results: answered(results[0])
+        await ticket.one()
 
     # Connection state
 

@@ -28,7 +28,7 @@ class LiveSnapshot(msgspec.Struct, omit_defaults=True):
     instrument_id: Annotated[str, Meta(max_length=64)]  # the contract, such as SHFE.cu2701
     bids: Levels  # (price, lots), best first
     asks: Levels  # (price, lots), best first
-    # (price, lots, 1 if the taker bought, -1 if it sold, or 0), since the previous snapshot
+    # (price, lots, 1 if the taker bought or -1 if it sold), since the previous snapshot
     trades: Annotated[list[tuple[Count, Count, Annotated[int, Meta(ge=-1, le=1)]]], Meta(max_length=16)]
     open_interest: Count = 0
     depth: Count = 1  # the levels that the source can show
