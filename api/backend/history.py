@@ -20,6 +20,13 @@ CHART_TIMEOUT_S: Final = 300.0  # after a reconnect, TqSdk waits for ever for a 
 RETRY_S: Final = 0.2
 
 
+async def prepare_chart(context: ApiContext, instrument_id: str) -> None:
+    """Wait up to `TIMEOUT_S` for the market generator to make an instrument's history."""
+    end = trio.current_time() + TIMEOUT_S
+    while not await context.prepare_chart(instrument_id) and trio.current_time() < end:  # noqa: ASYNC110
+        await trio.sleep(RETRY_S)
+
+
 async def rows(
     context: ApiContext, sql: str, whose: str, charted: str = "", series: dict[str, Any] | None = None
 ) -> QueryOutput:
@@ -28,8 +35,8 @@ async def rows(
     """
     end = trio.current_time() + TIMEOUT_S
     last_try = end if series is None else trio.current_time() + CHART_TIMEOUT_S
-    while charted and not await context.prepare_chart(charted) and trio.current_time() < end:  # noqa: ASYNC110
-        await trio.sleep(RETRY_S)
+    if charted:
+        await prepare_chart(context, charted)
     while True:
         late = trio.current_time() >= (last_try if context.history_fetching() else end)
         if not context.history_gaps() or late:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from itertools import takewhile
 from typing import Final
 
@@ -10,22 +10,25 @@ from api.backend import queries as backend_queries
 from api.backend.contracts import Contracts
 from api.backend.publishing.private import UserStream
 from api.backend.publishing.saved_orders import SavedOrders
-from api.backend.values import Contract, Holding, OrderLookup, OwnFill, OwnOrder, Portfolio, Statement
+from api.backend.values import Contract, Ended, Holding, OrderLookup, OwnFill, OwnOrder, Portfolio, Statement
 from api.context import ApiContext
 from api.identity.principal import order_number
 from api.limits import request_cost
 from api.render import objects as render
 from node.exchange.admin.trade_bust import trade_key
+from node.exchange.contracts.listing import ENDED
+from node.exchange.execution.orders import Order
 from node.exchange.funds.cash_flows import newest_first
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.positions import SUM, Position
 from node.exchange.machine import Machine
-from node.exchange.queries import account_figures, lots, retained_expiries, statements
+from node.exchange.queries import Lots, account_figures, lots, retained_expiries, statements
 from node.market.tape import Fill
 from node.messages.render import chinese
 from qaexchange.bodies.conditionals import ConditionalRow
 
 FINISHED_MAX: Final = 1_000  # finished orders in the first snapshot, in addition to the live ones
+NO_LOTS: Final = Lots(1, 0, 0, 0, 0, 0, 0, 0, 0), Lots(-1, 0, 0, 0, 0, 0, 0, 0, 0)  # long and short
 ContractOf = Callable[[str], Contract]
 
 
@@ -76,9 +79,35 @@ def _busted(context: ApiContext, query: backend_queries.PortfolioOf) -> list[Fil
     ]
 
 
+def ended(context: ApiContext, query: backend_queries.EndedSince) -> Ended:
+    machine = context.machine
+    account = machine.accounts[query.account_id]
+    fills = context.tape.fills(query.account_id)
+    # An order creates a position even if it never trades.
+    ordered = {order.instrument.instrument_id for order in _finished_after(account, query.positions_ns)}
+    traded = {fill.trade.instrument_id for fill in fills if fill.time_ns > query.positions_ns}
+    # The client may still show lots of these, so it needs their empty position even if the contract has expired.
+    changed = {fill.trade.instrument_id for fill in fills if fill.time_ns > query.orders_ns}
+    holdings = []
+    for name in sorted((ordered | traded) - account.positions.keys()):
+        instrument = machine.instruments[name]
+        if instrument.status not in ENDED or name in changed:
+            holdings.append(Holding(context.hub.market.contracts.of(name), instrument.last_ticks, *NO_LOTS, 0, 0))
+    finished = [*_finished_after(account, query.orders_ns)]
+    return Ended({order.order_id: OwnOrder(render.view(order), 0) for order in reversed(finished)}, holdings)
+
+
+def _finished_after(account: Account, time_ns: int) -> Iterator[Order]:
+    """Yield the orders in memory that finished after a given time, newest first."""
+    return takewhile(lambda order: order.update_ns > time_ns, reversed(account.finished))
+
+
 def size(context: ApiContext, query: backend_queries.SizeOf) -> int:
     account = context.machine.accounts[query.account_id]
-    orders = len(account.live) + min(len(account.finished), FINISHED_MAX)
+    finished = min(len(account.finished), FINISHED_MAX)
+    if query.ended_after_ns is not None:
+        finished = max(finished, sum(1 for _ in _finished_after(account, query.ended_after_ns)))
+    orders = len(account.live) + finished
     return orders + len(context.tape.fills(query.account_id)) + request_cost.POSITION * len(account.positions)
 
 
@@ -99,7 +128,7 @@ def _changed(stream: UserStream, account: Account, after: int) -> list[int] | No
 
 def _updated(account: Account, after_ns: int) -> list[int]:
     """Return the ids of the orders changed after a given time. Scans all live orders."""
-    finished = takewhile(lambda order: order.update_ns > after_ns, reversed(account.finished))
+    finished = _finished_after(account, after_ns)
     return [order.order_id for order in finished][::-1] + [
         order.order_id for order in account.live.values() if order.update_ns > after_ns
     ]

@@ -23,6 +23,7 @@ from api.backend.values import (
     Catalogue,
     Contract,
     Details,
+    Ended,
     Holdings,
     LoginResult,
     MarketSnapshot,
@@ -249,12 +250,23 @@ class PortfolioOf(Query[Portfolio], frozen=True):
     after_bust: tuple[int, int] = (0, 0)  # `Portfolio.busts` of the previous snapshot
 
 
-class SizeOf(Query[int], frozen=True):
-    """Query for the number of records in a full snapshot of an account, which counts towards the user's rate limit
-    (`api.limits.request_cost`).
+class EndedSince(Query[Ended], frozen=True):
+    """Query for an account's orders that have ended after `orders_ns`, and the positions that it may have had at any
+    time after `positions_ns` and no longer has. Only orders and trades in memory count.
     """
 
     account_id: str
+    orders_ns: int
+    positions_ns: int
+
+
+class SizeOf(Query[int], frozen=True):
+    """Query for the number of records in a full snapshot of an account, which counts towards the user's rate limit
+    (`api.limits.request_cost`). It includes all orders that have ended after `ended_after_ns`.
+    """
+
+    account_id: str
+    ended_after_ns: int | None = None
 
 
 class LotsHeld(Query[tuple[int, int]], frozen=True):
@@ -325,6 +337,12 @@ class Prefetch(Operation[None], frozen=True):
 
 class ReadNow(Operation[None], frozen=True):
     """Waits until this node has applied everything committed before the call."""
+
+
+class PrepareChart(Operation[None], frozen=True):
+    """Waits until the market generator has made an instrument's history, if it makes one on demand."""
+
+    instrument_id: str
 
 
 class PrepareQuotes(Operation[None], frozen=True):

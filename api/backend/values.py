@@ -279,6 +279,13 @@ class Portfolio(msgspec.Struct, frozen=True):
     busts: tuple[int, int] = (0, 0)  # the last trading day with a bust on the exchange, and its number of busts
 
 
+class Ended(msgspec.Struct, frozen=True):
+    """An account's finished orders, oldest first, and its former positions, which are empty."""
+
+    orders: dict[int, OwnOrder]
+    holdings: list[Holding]
+
+
 class OrderLookup(msgspec.Struct, frozen=True, gc=False):
     """The result of looking up an order id."""
 

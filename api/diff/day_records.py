@@ -3,6 +3,9 @@
 An order is included if it is live or finished during the day. All its trades are included with it, because TqSdk waits
 until they add up to the order's filled volume. A client that stays connected keeps earlier days, because deleting a
 trade from its data crashes TqSdk.
+
+A returning program also gets the orders that have ended since it started, or they would stay live in its copy. It gets
+its former positions too, empty: TqSdk deletes a position that a login omits, but strategies go on reading that object.
 """
 
 from __future__ import annotations
@@ -11,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from api.backend.values import OwnFill, OwnOrder, Portfolio
+from api.backend.values import Ended, OwnFill, OwnOrder, Portfolio
 from api.render import objects as render
 from api.render.objects import ALIVE_MAX, OrderView
 
@@ -21,6 +24,27 @@ OMITTED_MAX: Final = 100  # orders of earlier days that a client can still ask a
 def order_key(order: OrderView) -> str:
     """Return the order's DIFF id: the client order id if it has one, otherwise the exchange's id."""
     return order.client_order_id or render.order_id(order.order_id)
+
+
+def add_ended(today: Portfolio, ended: Ended, fills: list[OwnFill], started_ns: int) -> Portfolio:
+    """Extend a login's account data for a program that started at `started_ns`. `fills` are all those in memory."""
+    orders: dict[int, OwnOrder | None] = {**ended.orders, **today.orders}
+    included = {own.fill.number for own in today.fills}
+
+    def is_wanted(own: OwnFill) -> bool:
+        trade = own.fill.trade
+        if own.fill.number in included:
+            return True
+        if trade.trade_id < 0:  # an expiry, which has no order
+            return own.fill.time_ns > started_ns
+        return trade.buy_order_id in ended.orders or trade.sell_order_id in ended.orders
+
+    return msgspec.structs.replace(
+        today,
+        orders=dict(sorted(orders.items())),  # if a client order id was reused, the newest order takes it
+        fills=[*filter(is_wanted, fills)],
+        holdings=today.holdings + ended.holdings,
+    )
 
 
 class DayRecords:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from api.backend.queries import IdentifyTicket
 from api.backend.values import Caller
@@ -11,6 +11,7 @@ from api.diff.codec import ENCODINGS
 from api.diff.session import Session
 from api.diff.shared_state import SharedState, create_shared_state
 from api.errors import Forbidden, Unauthenticated
+from api.identity.tickets import ProgramStart, program_start
 from api.services import Services
 from api.sockets.connection import BaseConnection
 from api.sockets.encoding import Encoding
@@ -20,28 +21,42 @@ from api.sockets.protocol import SocketProtocol
 OUTBOX_BYTES_MAX: Final = 16 * 1_048_576
 
 
+class _Handshake(NamedTuple):
+    """The contents of a WebSocket handshake's token."""
+
+    caller: Caller | None = None  # None if the token is not accepted
+    start: ProgramStart | None = None
+
+    @property
+    def user_id(self) -> str:
+        return "" if self.caller is None else self.caller.user_id
+
+
 async def _serve_session(
     shared: SharedState,
     market: bool,
     trading: bool,
     _services: Services,
     connection: BaseConnection[Encoding],
-    caller: Caller | None,
+    handshake: _Handshake | None,
     _misdirected: bool,
 ) -> None:
-    await Session(shared, connection, caller, market=market, trading=trading).serve()
+    caller, start = handshake or _Handshake()
+    await Session(shared, connection, caller, market=market, trading=trading, start=start).serve()
 
 
-def _authenticate(shared: SharedState, authorization: str, address: str) -> Caller | None:
-    """Return the caller that a WebSocket handshake's token identifies, or None if the token is not accepted.
+def _authenticate(shared: SharedState, authorization: str, address: str) -> _Handshake:
+    """Read a WebSocket handshake's token.
 
     A bad token does not fail the handshake, because the TqSdk client library would retry it forever. The client gets an
     error notification instead.
     """
+    token = authorization.partition(" ")[2].strip()
     try:
-        return shared.services.backend.ask(IdentifyTicket(authorization.partition(" ")[2].strip(), address))
+        caller = shared.services.backend.ask(IdentifyTicket(token, address))
     except (Unauthenticated, Forbidden):
-        return None
+        caller = None
+    return _Handshake(caller, program_start(token))
 
 
 def protocols(services: Services) -> dict[str, SocketProtocol[Encoding]]:

@@ -15,13 +15,14 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from api.backend.interface import Backend
-from api.backend.queries import DayBegan, LastPrices, PortfolioOf, SizeOf
+from api.backend.queries import DayBegan, EndedSince, LastPrices, PortfolioOf, SizeOf
 from api.backend.values import AccountChange, Holding, LoginResult, OrderChange, OwnFill, OwnOrder, PrivateEvent
 from api.backend.values import Portfolio as Now
-from api.diff.day_records import DayRecords
+from api.diff.day_records import DayRecords, add_ended
 from api.diff.day_records import order_key as order_key
 from api.diff.market_data.quotes import NONE
 from api.diff.merge_patch import difference
+from api.identity.tickets import ProgramStart
 from api.limits.chunking import chunks, pause_after
 from api.render import objects as render
 from api.render import qifi
@@ -49,7 +50,7 @@ class SentOrder(NamedTuple):
 class Portfolio:
     """Tracks the account state that one TqSdk client has received. `key` is the user name that it logged in with."""
 
-    def __init__(self, key: str, backend: Backend, trader: LoginResult) -> None:
+    def __init__(self, key: str, backend: Backend, trader: LoginResult, start: ProgramStart | None = None) -> None:
         self.key = key
         self._backend = backend
         self._account_id = trader.account_id
@@ -63,6 +64,10 @@ class Portfolio:
         self._trading_day = -1
         self._flows = -1  # log index of the last transfer sent
         self._records = DayRecords()
+        self._start = start
+        # Orders that are sent only because the program has returned. It probably has those of their trades that have
+        # left memory, so a summary trade would count them twice.
+        self._repeated: set[int] = set()
         self._begun = False
         self._changed = True
 
@@ -76,7 +81,10 @@ class Portfolio:
 
         Only the first, full snapshot has a cost. Later updates cost 0, because orders have their own rate limit.
         """
-        return 0 if self._begun else self._backend.ask(SizeOf(self._account_id))
+        if self._begun:
+            return 0
+        started_ns = None if self._start is None else self._start.time_ns
+        return self._backend.ask(SizeOf(self._account_id, started_ns))
 
     # Change tracking
 
@@ -126,8 +134,16 @@ class Portfolio:
             self._first_fill = self._first_fill or now.fills[0].fill.number
             self._fill = now.fills[-1].fill.number
         if not self._begun:
-            return self._records.omit_earlier_days(now, self._backend.ask(DayBegan()))
+            return self._at_login(now)
         return self._records.add_recalled(now)
+
+    def _at_login(self, now: Now) -> Now:
+        today = self._records.omit_earlier_days(now, self._backend.ask(DayBegan()))
+        if self._start is None:
+            return today
+        ended = self._backend.ask(EndedSince(self._account_id, self._start.time_ns, self._start.day_began_ns))
+        self._repeated = ended.orders.keys() - today.orders.keys()
+        return add_ended(today, ended, now.fills, self._start.time_ns)
 
     def patch(self, now: Now) -> dict[str, Any]:
         """Build the merge patch that applies the account changes in `now` to the DIFF client's copy of the account."""
@@ -207,7 +223,7 @@ class Portfolio:
             if rendered is not None:
                 lots, cost = lots + rendered.lots, cost + rendered.cost
             missing = order.volume - order.left - lots
-            if missing:
+            if missing and number not in self._repeated:
                 trades[f"{key}|{EARLIER}"] = self._earlier(order, missing, order.filled_cost - cost)
             if order.state <= ALIVE_MAX:
                 self._alive[number] = SentOrder(key, order.volume - order.left, order.filled_cost)
@@ -300,9 +316,11 @@ class Portfolio:
                 found[instrument_id] = changed
         for instrument_id in [gone for gone in self._positions if gone not in held]:
             _, body = self._positions.pop(instrument_id)
-            found[instrument_id] = {
+            cleared = {
                 key: 0 for key, value in body.items() if value and not isinstance(value, str) and key != "last_price"
             }
+            if cleared:
+                found[instrument_id] = cleared
         return found
 
     def _position(self, held: Holding) -> dict[str, Any]:

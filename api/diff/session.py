@@ -44,6 +44,7 @@ from api.errors import (
 )
 from api.http.tls import ClientStream, receive_in_turn
 from api.identity import actions
+from api.identity.tickets import ProgramStart, program_start
 from api.limits import request_cost
 from api.limits.pacing import pace
 from api.sockets import closing
@@ -74,6 +75,7 @@ class Session:
         *,
         market: bool,
         trading: bool,
+        start: ProgramStart | None = None,
     ) -> None:
         """Create the session of one TqSdk client. `caller` is the user identified by the handshake's token, if any.
 
@@ -84,6 +86,7 @@ class Session:
         self._backend = shared.services.backend
         self._connection = connection
         self._handshake_caller = caller
+        self._start = start
         self._trading = trading
         self._trader: LoginResult | None = None
         self._name = shared.context.random_bytes(8).hex()
@@ -339,7 +342,7 @@ class Session:
             return
         self._trader = trader
         key = pack.user_name
-        self._portfolio = Portfolio(key, self._backend, trader)
+        self._portfolio = Portfolio(key, self._backend, trader, self._start or program_start(pack.password))
         self._orders = Orders(services, trader, key, self._report_order, self.notify_error, self.broken)
         self._account_requests = AccountRequests(self._backend, trader, key, self, self._connection.address)
         if trader.caller.key_id:

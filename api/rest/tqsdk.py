@@ -84,7 +84,7 @@ async def token(call: Call) -> Result:
         principal.require_factor()
     else:
         raise Malformed(f"grant_type {body.grant_type!r} is neither password nor refresh_token")
-    issued = tickets.issue(principal.user, principal.claims.grant)
+    issued = tickets.issue(principal.user, principal.claims.grant, body.refresh_token)
     return _plain(
         {
             "access_token": issued,

@@ -67,7 +67,7 @@ def admit(services: Services, protocol: AnySocketProtocol, peer: str, headers: H
             refusal = error
     if refusal is None and origin is not None and not is_allowed_origin(services, origin, headers.get("Host", "")):
         refusal = Forbidden(f"origin {origin!r} may not open a WebSocket", ORIGIN_REFUSED)
-    if caller is not None:
+    if caller is not None and caller.user_id:
         mark_known(caller.user_id)
     return Admission(address, caller, misdirected, refusal)
 

@@ -3,6 +3,10 @@
 Intraday bars are aligned to the Unix epoch and never span two trading days. Longer bars consist of whole trading days,
 and weeks start on Monday. An interval without trades has no bar. A bar's `id` counts from the instrument's first bar,
 so it is the same on every node.
+
+No two bars start at the same time. A settlement splits an interval once, and the second bar starts when the new day
+opens. The history knows that time from the day's first hourly bar, so if the first trade comes in a later hour, the
+second bar starts with that hour.
 """
 
 from __future__ import annotations
@@ -21,6 +25,7 @@ from node.market.candles import DAY, PERIODS, SECOND_NS, Bar
 
 HELD_MAX: Final = 10_000  # maximum number of bars in one chart
 TRADES: Final = 0  # base period of bars that are built from trades, such as 5 s bars
+HOUR: Final = 3_600
 SHANGHAI_NS: Final = SHANGHAI_SECONDS * SECOND_NS
 # Time from Monday 00:00 in Shanghai to the Unix epoch, which is a Thursday.
 MONDAY_NS: Final = SHANGHAI_NS + 3 * DAY * SECOND_NS
@@ -56,8 +61,22 @@ class BarWindows:
         a trading day opened within its interval: it starts at `moment_ns`.
         """
         begun = moment_ns - (moment_ns + self.offset_ns) % self.length_ns
-        cut = self.base not in (TRADES, DAY) and moment_ns % (self.base * SECOND_NS)
-        return moment_ns if cut else begun
+        return moment_ns if self.is_cut(moment_ns) else begun
+
+    def is_cut(self, moment_ns: int) -> bool:
+        """Return True if a stored bar that starts at `moment_ns` was cut short by the opening of its trading day."""
+        return self.base not in (TRADES, DAY) and moment_ns % (self.base * SECOND_NS) != 0
+
+    def start_after(self, previous_ns: int | None, moment_ns: int, opened_ns: int) -> int:
+        """Return the start time of the chart bar whose data begins at `moment_ns`, on a day that opened at `opened_ns`.
+
+        `previous_ns` is when the previous bar's data begins, or None for the first bar.
+        """
+        start_ns = self.start(moment_ns)
+        if previous_ns is None or previous_ns < start_ns:
+            return start_ns
+        split_ns = max(opened_ns, moment_ns - moment_ns % (HOUR * SECOND_NS))
+        return split_ns if previous_ns < split_ns <= moment_ns else moment_ns  # imported days have no known opening
 
     def end(self, moment_ns: int) -> int:
         """Return the clock-aligned start time of the bar after the one that contains `moment_ns`."""
@@ -109,11 +128,18 @@ class Bars(Series):
         self.windows = windows
         self.newest_part = -1  # sort key of the last part (a shorter bar or a trade) that was added
         self._tail: Bar | None = None  # bar built from the most recent closed parts
+        self._begun_ns: int | None = None  # when the tail's data begins, which may be after its start
+        self._opened_ns = 0  # the opening of the newest part's trading day
         self._interest = 0  # open interest before the tail
         self._live: tuple[tuple[int, msgspec.Raw], ...] = ()  # start time and JSON of each unfinished bar
 
-    async def load(self, first_id: int, bars: Iterable[Bar], interest: int, newest_part: int) -> None:
-        """Load bars from history, oldest first. `interest` is the open interest before the first bar."""
+    async def load(
+        self, first_id: int, bars: Iterable[Bar], interest: int, newest_part: int, begun_ns: int | None = None
+    ) -> None:
+        """Load bars from history, oldest first. `interest` is the open interest before the first bar, and `begun_ns`
+        is when the last bar's data begins.
+        """
+        self._begun_ns = begun_ns
         self.first_id, self._interest = first_id, interest
         await render_in_chunks(bars, self._follow)
         self.newest_part = newest_part
@@ -127,10 +153,30 @@ class Bars(Series):
         if place <= self.newest_part:
             return
         self.newest_part = place
-        if self._tail is not None and self.windows.together(self._tail, part, opened_ns):
+        opened_ns = self._opening_of(part, opened_ns)
+        if self._tail is not None and self._continues(self._tail, part, opened_ns):
             self._tail.merge(part)
         else:
-            self._follow(self.windows.begin(part))
+            self._follow(self._begin(part, opened_ns))
+            self._begun_ns = part.start_ns
+
+    def _opening_of(self, part: Bar, today_ns: int) -> int:
+        """Return when a part's trading day opened. A day's last part arrives after the next day has opened."""
+        if self.windows.is_cut(part.start_ns):
+            self._opened_ns = part.start_ns
+        elif today_ns <= part.start_ns:
+            self._opened_ns = today_ns
+        return self._opened_ns
+
+    def _continues(self, tail: Bar, part: Bar, opened_ns: int) -> bool:
+        if self._begun_ns is not None and self._begun_ns >= opened_ns:
+            opened_ns = 0  # the tail belongs to the new day, even if its start was rounded down to before the opening
+        return self.windows.together(tail, part, opened_ns)
+
+    def _begin(self, part: Bar, opened_ns: int) -> Bar:
+        bar = self.windows.begin(part)
+        bar.start_ns = self.windows.start_after(self._begun_ns, part.start_ns, opened_ns)
+        return bar
 
     def _follow(self, bar: Bar) -> None:
         if self._tail is not None:
@@ -146,14 +192,16 @@ class Bars(Series):
         tail, live = self._tail, []
         if current is not None and current.start_ns <= self.newest_part:
             current = None
+        if current is not None:
+            opened_ns = self._opening_of(current, opened_ns)
         if tail is not None:
-            if current is not None and self.windows.together(tail, current, opened_ns):
+            if current is not None and self._continues(tail, current, opened_ns):
                 tail = msgspec.structs.replace(tail)
                 tail.merge(current)
                 current = None
             live.append((tail.start_ns, encode_bar(tail, self._interest)))
         if current is not None:
-            begun = self.windows.begin(current)
+            begun = self._begin(current, opened_ns)
             live.append((begun.start_ns, encode_bar(begun, self._interest if tail is None else tail.open_interest)))
         self._live = tuple(live)
 

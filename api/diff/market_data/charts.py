@@ -80,6 +80,7 @@ class Chart:
         self._left = self._right = -1
         self._live = False  # True if the chart follows the latest bar
         self._last_sent_id = -1  # id of the first instrument's last bar sent to the client
+        self.patched_rows = 0  # the bars or ticks in the latest patch
         self._opened = False
         self.closed = False
         self._ready = False
@@ -90,7 +91,9 @@ class Chart:
         The result is discarded if the chart is closed in the meantime.
         """
         for name, instrument_id in zip(self._names, self._instruments, strict=True):
-            self.feeds.append(self._subscribe(instrument_id, self._continuous.get(name)))
+            feed = self._subscribe(instrument_id, self._continuous.get(name))
+            self.feeds.append(feed)
+            self._subscriber.watch(self, feed)
         feeds = self.feeds
         for feed in feeds:
             await feed.ready.wait()
@@ -248,6 +251,7 @@ class Chart:
             last_sent = series[name]["last_id"] - feed.id_offset
             self._numbering.record(key, self.editions[key], own - feed.id_offset, last_sent)
         self._last_sent_id = max(self._last_sent_id, end)
+        self.patched_rows = sum(len(one["data"]) for one in series.values())
         self._older.clear()
         charts = {self.asked.chart_id: chart}
         if not self._seconds:

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from decimal import Decimal
-from functools import partial
 from typing import Any, Final, NamedTuple
 
 from api.backend.interface import Backend
-from api.backend.queries import BustVersion, DetailsOf, ImportVersion, MarketRows
+from api.backend.queries import BustVersion, DayBegan, DetailsOf, ImportVersion, MarketRows, PrepareChart
 from api.diff.market_data import continuous, index
-from api.diff.market_data.bars import TRADES, BarWindows, base_of, midnight
+from api.diff.market_data.bars import HOUR, TRADES, BarWindows, base_of, midnight
 from api.diff.market_data.continuous import Continuous, Source
 from api.limits import request_cost
 from api.limits.chunking import render_in_chunks
@@ -18,6 +17,7 @@ from node.exchange.types import MONEY_SCALE
 from node.market.candles import CLOCK_PERIODS, DAY, SECOND_NS, Bar
 
 IDS_PER_DAY: Final = 10**7  # more than a series has rows in a day
+SPLITS_MAX: Final = 32  # settlements within one bar's interval that a search by time allows for
 _BAR_COLUMNS: Final = "begun, newest, open, high, low, close, volume, open_interest"
 _PART_COLUMNS: Final = "trading_day, place, timestamp, open, high, low, close, volume, open_interest"
 _PRICES: Final = {"open": "FIRST", "high": "MAX", "low": "MIN", "close": "LAST"}
@@ -42,6 +42,7 @@ class BarRange(NamedTuple):
     bars: list[Bar]
     open_interest: int  # before the first bar
     newest_part: int
+    begun_ns: int | None = None  # when the last bar's data begins
 
 
 class Part(NamedTuple):
@@ -68,18 +69,20 @@ async def newest(backend: Backend, source: Source, windows: BarWindows, count: i
 async def newest_with_offset(backend: Backend, source: Source, windows: BarWindows, count: int) -> tuple[BarRange, int]:
     """Return the result of `newest`, and the offset of its ids. Raises ApiError."""
     rows, total, id_offset = await _read_bars(backend, source, windows, count=count + 1)
-    bars = await render_in_chunks(rows, partial(_bar, windows))
+    bars = await _bars_of(backend, windows, rows)
+    if not rows:
+        return BarRange(total, [], 0, -1), id_offset
     interest = 0
     if len(bars) > count:  # the extra bar supplies the starting open interest
         interest = bars.pop(0).open_interest
-    return BarRange(total - len(bars), bars, interest, rows[-1]["newest"] if rows else -1), id_offset
+    return BarRange(total - len(bars), bars, interest, rows[-1]["newest"], rows[-1]["begun"]), id_offset
 
 
 async def page(backend: Backend, source: Source, windows: BarWindows, first_id: int, count: int) -> BarRange:
     """Load `count` chart bars from the node's history, starting at the bar with id `first_id`. Raises ApiError."""
     before = min(first_id, 1)
     rows, _, _ = await _read_bars(backend, source, windows, first=first_id - before, count=count + before)
-    bars = await render_in_chunks(rows, partial(_bar, windows))
+    bars = await _bars_of(backend, windows, rows)
     interest = bars.pop(0).open_interest if before and bars else 0
     return BarRange(first_id, bars, interest, rows[-1]["newest"] if rows else -1)
 
@@ -88,10 +91,10 @@ async def count_until(backend: Backend, source: Source, windows: BarWindows, mom
     """Count the chart bars in the history database that start at or before `moment_ns`. Raises ApiError.
 
     The query knows only when each bar's data begins, which may be after the bar's start. It therefore also counts the
-    bar around `moment_ns`, which is subtracted again if it starts too late.
+    bars around `moment_ns`, which are subtracted again if they start too late.
     """
-    rows, total, _ = await _read_bars(backend, source, windows, count=1, before_ns=windows.end(moment_ns))
-    return total - any(windows.start(row["begun"]) > moment_ns for row in rows)
+    rows, total, _ = await _read_bars(backend, source, windows, count=SPLITS_MAX, before_ns=windows.end(moment_ns))
+    return total - sum(bar.start_ns > moment_ns for bar in await _bars_of(backend, windows, rows))
 
 
 async def _read_bars(backend: Backend, source: Source, windows: BarWindows, **request: Any) -> Part:
@@ -101,6 +104,7 @@ async def _read_bars(backend: Backend, source: Source, windows: BarWindows, **re
             f"FROM (SELECT *, newest AS place, {_window(windows, 'begun')} AS bar FROM days) AS parts GROUP BY bar"
         )
     if isinstance(source, Continuous) and source.is_index:
+        await backend.do(PrepareChart(source.main))  # the SQL depends on whether there is imported history
         request["index"] = index.definition(backend, source)
     if windows.base == windows.seconds:
         request["stored"] = {"rolls": continuous.rolls_of(source), "period": windows.seconds}
@@ -108,9 +112,21 @@ async def _read_bars(backend: Backend, source: Source, windows: BarWindows, **re
         today = backend.ask(DetailsOf(source if isinstance(source, str) else source.main))
         start_ns = midnight(today.trading_day) if windows.of_days else today.opening_ns
         request["today"] = today.trading_day
-        request["today_sql"] = f"{_bars(backend, source, windows, str(start_ns))} SELECT {_BAR_COLUMNS} FROM bars"
-    sql = f"{_bars(backend, source, windows)} SELECT {_BAR_COLUMNS} FROM bars"
+        request["today_sql"] = f"{_bars(backend, source, windows, str(start_ns))} {_select_bars(source, windows)}"
+    sql = f"{_bars(backend, source, windows)} {_select_bars(source, windows)}"
     return await read_part(backend, source, sql, order=["begun"], **request)
+
+
+def _select_bars(source: Source, windows: BarWindows) -> str:
+    """Return a SELECT of the table `bars`. Bars that need their day's opening get the column `day_began`."""
+    if windows.of_days or windows.base in (windows.seconds, HOUR):
+        return f"SELECT {_BAR_COLUMNS} FROM bars"
+    rows = continuous.one_of([source] if isinstance(source, str) else source.product.contracts)
+    openings = (
+        f"SELECT trading_day AS bar_day, MIN(timestamp) AS day_began FROM klines WHERE {rows} AND period = {HOUR} "
+        "GROUP BY trading_day"
+    )
+    return f"SELECT {_BAR_COLUMNS}, day_began FROM bars LEFT JOIN ({openings}) AS openings USING (bar_day)"
 
 
 def _has_busts(backend: Backend, source: Source) -> bool:
@@ -148,7 +164,10 @@ def _bars(backend: Backend, source: Source, windows: BarWindows, day_start: str 
         own = f"(SELECT * FROM {continuous.rows_of(source, 'trades')}) AS own"
         parts = _trades(source, windows, _without_volume_of_busts(source, own) if busted else own, day_start)
     window = _window(windows, "timestamp")
-    groups = window if windows.of_days else f"trading_day, {window}"
+    groups = window
+    if not windows.of_days:
+        groups = f"trading_day, {window}"
+        columns = f"trading_day AS bar_day, {columns}"
     return f"WITH {before}bars AS (SELECT MIN(timestamp) AS begun, {columns} FROM ({parts}) AS parts GROUP BY {groups})"
 
 
@@ -206,11 +225,26 @@ async def select(backend: Backend, sql: str, source: Source = "") -> list[dict[s
     return await rows_of(await backend.do(MarketRows(sql, request_cost.payer(), charted)))
 
 
-def _bar(windows: BarWindows, row: dict[str, Any]) -> Bar:
+async def _bars_of(backend: Backend, windows: BarWindows, rows: list[dict[str, Any]]) -> list[Bar]:
+    """Convert consecutive rows to bars. The first one's start is exact only if it is the first of its interval."""
+    today_ns = backend.ask(DayBegan())  # today's first hourly bar may not be stored yet
+
+    def convert(number: int) -> Bar:
+        row = rows[number]
+        previous_ns = rows[number - 1]["begun"] if number else None
+        opened_ns = row.get("day_began") or 0
+        if today_ns <= row["begun"]:
+            opened_ns = max(opened_ns, today_ns)
+        return _bar(windows, row, windows.start_after(previous_ns, row["begun"], opened_ns))
+
+    return await render_in_chunks(range(len(rows)), convert)
+
+
+def _bar(windows: BarWindows, row: dict[str, Any], start_ns: int) -> Bar:
     return Bar(
         "",  # a chart does not name the instrument of a bar
         windows.seconds,
-        windows.start(row["begun"]),
+        start_ns,
         _units(row["open"]),
         _units(row["high"]),
         _units(row["low"]),

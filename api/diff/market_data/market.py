@@ -18,7 +18,7 @@ from api.diff.market_data.continuous import INDEX_PREFIX, MAIN_PREFIX, Continuou
 from api.diff.market_data.index_feeds import IndexQuoteFeed
 from api.diff.market_data.main_contracts import KEY as MAIN
 from api.diff.market_data.main_contracts import MainFeed
-from api.diff.market_data.numbering import Numbering
+from api.diff.market_data.numbering import Key, Numbering
 from api.diff.market_data.quotes import QuoteFeed
 from api.diff.merge_patch import ObjectState
 from api.diff.shared_state import SharedState
@@ -31,7 +31,8 @@ from api.sockets.market import Market as Feeds
 
 QUOTES_MAX: Final = SUBSCRIBED_MAX
 QUOTES_AT_ONCE: Final = 500  # subscribed or sent at a time; the rest follow when other tasks have run
-CHARTS_MAX: Final = 200  # per client
+CHARTS_MAX: Final = 1_000  # per client
+BARS_AT_ONCE: Final = 20_000  # once a frame has this many bars or ticks, further charts wait for the next frame
 QUESTIONS_MAX: Final = 100  # pending contract queries per client
 # The prefix of TqSdk's queries for a quote's contract. TqSdk passes an error on to the strategy at once, but after an
 # empty result it waits until it times out.
@@ -52,6 +53,7 @@ class Market:
         self._sent: dict[QuoteFeed, ObjectState | None] = {}  # last state sent to the client
         self._changed: dict[QuoteFeed, None] = {}
         self._charts: dict[str, Chart] = {}
+        self._charts_of: dict[Feed, dict[Chart, None]] = {}  # the charts that show each feed
         self._loading: dict[Chart, None] = {}
         self.numbering = Numbering()
         self._moved: dict[Chart, None] = {}
@@ -257,6 +259,10 @@ class Market:
             self._moved[chart] = None
             self._shared.scheduler.push_soon(self._client)
 
+    def watch(self, chart: Chart, feed: Feed) -> None:
+        """Update a chart whenever `feed` changes, until the chart is closed."""
+        self._charts_of.setdefault(feed, {})[chart] = None
+
     def _close(self, chart_id: str) -> bool:
         chart = self._charts.pop(chart_id, None)
         if chart is None:
@@ -270,9 +276,10 @@ class Market:
         use.
         """
         chart.closed = True
-        needed = {feed for other in self._charts.values() for feed in other.feeds}
-        for feed in chart.feeds:
-            if feed not in needed:
+        for feed in dict.fromkeys(chart.feeds):
+            del self._charts_of[feed][chart]
+            if not self._charts_of[feed]:
+                del self._charts_of[feed]
                 for instrument_id in feed.instrument_ids:
                     self._feeds.unsubscribe(self, instrument_id, feed.key)
         chart.feeds = []
@@ -355,9 +362,22 @@ class Market:
         if self._roots and all(self._sent[feed] is not None for feed in self._changed):
             found |= self._roots
             self._roots = {}
-        moved, self._moved = self._moved, {}
-        charts = [rendered for chart in moved if (rendered := chart.patch()) is not None]
-        return [*([found] if found else []), *charts]
+        return [*([found] if found else []), *self._chart_patches()]
+
+    def _chart_patches(self) -> list[dict[str, Any]]:
+        """Return the patches of as many changed charts as fit in a frame. Charts of one series stay together."""
+        patches = []
+        series: set[Key] = set()
+        rows = 0
+        for chart in tuple(self._moved):
+            if rows >= BARS_AT_ONCE and series.isdisjoint(chart.editions):
+                continue
+            del self._moved[chart]
+            if (patch := chart.patch()) is not None:
+                patches.append(patch)
+                series.update(chart.editions)
+                rows += chart.patched_rows
+        return patches
 
     # Feed subscriber interface
 
@@ -372,7 +392,7 @@ class Market:
         if isinstance(feed, QuoteFeed):
             self._changed[feed] = None
         else:
-            self._moved |= {chart: None for chart in self._charts.values() if feed in chart.feeds}
+            self._moved |= self._charts_of.get(feed, {})
 
     def tell(self) -> None:
         self._client.tell()
