@@ -207,6 +207,7 @@ class Core:
         self._expiry_at = started
         self._replay_patience_ends = started + _REPLAY_PATIENCE_S
         self._caught_up_once = False
+        self._caught_up_at = 0.0
         self._led_at = started  # when this node last heard a leader, or heard a majority as the leader
         self.may_propose = False  # cached for this step: this node leads and hears a majority
         self._lapse: lease.LeaseLapse | None = None
@@ -857,6 +858,7 @@ class Core:
             and self._journal.term_at(following.commit_index) == following.term
         ):
             self._caught_up_once = True
+            self._caught_up_at = now
         self.admission.look(now, self.batch.oldest_s(now), self.batch.waiting, self.batch.admitted)
         self.batch.deliver()
         if not self.transfers.electing(now):
@@ -990,6 +992,12 @@ class Core:
             return self._leads_majority(now)
         return self._caught_up_once and self.elections.hears_leader(now)
 
+    def _is_current(self, now: float) -> bool:
+        """Return True if this node is a member whose state is at most seconds older than the cluster's."""
+        if self.removed(now) is not None or not self.ready():
+            return False
+        return self.raft.is_leader or now - self._caught_up_at < STALLED_S + self._patience_s
+
     def status(self, loop_lag_ms: float | None) -> ReplicaStatus:
         now = self._now()
         latencies = self.batch.latency.percentiles_ms(now)
@@ -1054,6 +1062,10 @@ class Core:
             snapshot_entries=self._config.snapshot_entries,
             stalled=self.health.stall(self.raft.raftCommitIndex) if leading else None,
             member_faults=faults,
+            rolled_back=tuple(
+                peer.member.name for peer in self.peer_set.voters if leading and peer.progress.is_rolled_back
+            ),
+            is_current=self._is_current(now),
             unsynced_ms=self.health.unsynced_s() * 1000,
             disk_stalled=self.health.is_disk_stalled(),
             backpressure=self.health.lasting_backpressure(),

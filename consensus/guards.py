@@ -126,6 +126,7 @@ class Progress:
     refusals_after: int = 0  # rejections of requests up to this number are stale
     answered_at: float = lease.NEVER  # when its last answer arrived that was not too late
     still_following_since: float | None = None  # its first answer after this node stepped down
+    is_rolled_back: bool = False  # it has lost entries that it acknowledged, and is sent nothing
 
     def admit_refusal(self, sequence: int, newest: int) -> bool:
         """Pass only the first of a follower's consecutive AppendEntries rejections on to PySyncObj, because each would
@@ -152,6 +153,7 @@ class Progress:
                 f"a follower claims that entry {index} was acknowledged, but this leader's log ends at {last_index}"
             )
         self.acked = max(self.acked, index)
+        self.is_rolled_back = False
 
     def countable(self, durable_index: int) -> int:
         """Return how far PySyncObj may count the follower's log as replicated.

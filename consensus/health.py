@@ -229,6 +229,8 @@ class Health:
 
     def is_in_sync(self, peer: Peer) -> bool:
         """Return True if a follower answers, and syncs new entries in time."""
+        if peer.progress.is_rolled_back:
+            return False
         if self._now() - peer.progress.confirmed >= STALLED_S + peer.round_trip.value:
             return False  # a follower answers nothing until it has synced the leader's term
         return not self._lags(peer)

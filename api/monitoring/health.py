@@ -68,6 +68,12 @@ def member_fault(status: ReplicaStatus, member: Member) -> str | None:
             f"the leader {status.node} cannot reach it at {member.host}:{member.port}, so it does not count towards "
             "the majority. The logs of both give the cause, such as a firewall, a certificate or a lost disk"
         )
+    if member.name in status.rolled_back:
+        return (
+            "has lost log entries that it had acknowledged, so it was probably put back to a VM snapshot or a copied "
+            f"folder. The leader {status.node} sends it nothing, and it does not count towards the majority. Give it "
+            f"an empty data directory and run `qaexchange node recover {member.name}`; see chaos/runbooks/rollback.md"
+        )
     if fault == "distant":
         return (
             f"its round trip to the leader {status.node} is above raft.election_min_ms ({status.election_min_ms}), so "

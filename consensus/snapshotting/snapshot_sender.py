@@ -125,10 +125,12 @@ class SnapshotSender:
         now = self._now()
         if now < self._not_before.get(name, now):
             return True
-        if base_refused and acked >= self._journal.base.index:  # P22: entries that it acknowledged must match forever
+        peer.progress.is_rolled_back = base_refused and acked >= self._journal.base.index
+        if peer.progress.is_rolled_back:  # P22: entries that it acknowledged must match forever
             log.error(
                 "%s asks for entry %d, but had acknowledged all up to %d: it has lost its disk, and its votes with "
-                "it. It will not be sent anything; remove it, and add it again as a new member",
+                "it. It will not be sent anything; remove it, and add it again as a new member "
+                "(chaos/runbooks/rollback.md)",
                 name,
                 asked,
                 acked,
