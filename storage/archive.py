@@ -4,10 +4,11 @@ replaced atomically.
     archive/manifest.json                    format, checksum, and a `Day` per table and day; null if pruned
     archive/manifest.json.twin               a copy, used if the manifest is damaged
     archive/<table>/<trading day>.parquet
+    history/archived-days.json               the inventory: a copy beside the engine, which reveals a lost archive
 
 A day counts as archived once the manifest lists it, and only then are its rows erased from the engine. A pruned day
-stays in the manifest, so that queries ignore any of its rows left in the engine. A day with a damaged file stays too;
-its rows count as missing until a peer supplies them.
+stays in the manifest, so that queries ignore any of its rows left in the engine. A day with a damaged or lost file
+stays too; its rows count as missing until a peer supplies them.
 
 Another process may prune days while the node runs (`qaexchange history prune`), so every change locks the directory and
 reloads the manifest first.
@@ -32,6 +33,7 @@ from storage.files import make_directory, remove, replace
 FORMAT: Final = 2
 NAME: Final = "manifest.json"
 TWIN: Final = "manifest.json.twin"
+INVENTORY: Final = "archived-days.json"  # in the directory of the engine
 CHUNK_BYTES: Final = 1024 * 1024
 
 
@@ -97,13 +99,20 @@ class _Manifest(msgspec.Struct, frozen=True):
 class Archive:
     """Manages a directory of Parquet files that hold the history of settled trading days. Thread-safe."""
 
-    def __init__(self, directory: Path, *, on_damage: Callable[[DamagedHistory], None] | None = None) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        *,
+        on_damage: Callable[[DamagedHistory], None] | None = None,
+        inventory: Path | None = None,
+    ) -> None:
         """Open the archive. If `on_damage` is given, a damaged manifest is restored from its backup copy, and
-        `on_damage` is called with the error.
+        `on_damage` is called with the error. Every change is also written to `inventory`, a file outside `directory`.
 
         Raises DamagedHistory, UnknownFormat, WriteFailed.
         """
         self.directory = directory
+        self._inventory = inventory
         self._committing = threading.Lock()
         self._loaded: tuple[int, int, int] | None = None  # inode, time and size of the manifest that was read last
         self._listed: _Listing | None = None
@@ -223,12 +232,43 @@ class Archive:
                     if self.days(table).get(day) == entry:  # not pruned or replaced meanwhile
                         self._commit([(table, day)], msgspec.structs.replace(entry, damaged=True))
 
+    def find_losses(self) -> list[Path]:
+        """Mark the archived days whose files are gone as damaged, and return the paths of those that were not marked
+        yet. No Parquet file is read. Raises WriteFailed, unless the disk is only full.
+        """
+        inventory = _load_copy(self._inventory)
+        if not self._tables and not inventory:
+            return []
+        with self._locked():
+            tables = {name: dict(days) for name, days in self._tables.items()}
+            lost = []
+            for table, days in tables.items():
+                present = {path.name for path in (self.directory / table).glob("*.parquet")}
+                for day, entry in days.items():
+                    if entry is not None and not entry.damaged and file_name(day) not in present:
+                        days[day] = msgspec.structs.replace(entry, damaged=True)
+                        lost.append(self.directory / table / file_name(day))
+            if tables != self._tables:
+                self._tables = tables
+            if tables != inventory or tables != _load_copy(self.directory / NAME):
+                with _unless_disk_full():
+                    self._write(tables)
+        return lost
+
+    def find_returned(self) -> None:
+        """Accept the files of damaged days that have been put back. Raises WriteFailed, unless the disk is only full."""
+        for table, day, entry in self.damaged():
+            if matches_digest(self.directory / table / file_name(day), entry.digest):
+                with _unless_disk_full():
+                    self.add(table, day, msgspec.structs.replace(entry, damaged=False))
+
     @contextmanager
     def _locked(self) -> Iterator[None]:
         """Lock the archive against other threads and processes. The lock is on the directory itself, so it needs no
         disk space.
         """
         with self._committing:
+            make_directory(self.directory)  # it may have been lost since the start
             try:
                 descriptor = system.open_for_lock(self.directory)
             except OSError as error:
@@ -248,11 +288,13 @@ class Archive:
         try:
             stored = load(self.directory / NAME)
         except DamagedHistory:  # the next change rewrites it from memory
-            return
+            stored = {}
         tables = {name: dict(days) for name, days in self._tables.items()}
         for name, days in stored.items():
             tables.setdefault(name, {}).update(days)
-        self._tables = tables
+        _add_inventory(tables, self.directory, self._inventory)
+        if tables != self._tables:  # or `_listing` would be rebuilt
+            self._tables = tables
 
     def _remove(self, days: Collection[tuple[str, int]]) -> None:
         for table, trading_day in days:
@@ -271,6 +313,44 @@ class Archive:
         data = msgspec.json.format(msgspec.json.encode(manifest), indent=1)
         for name in (NAME, TWIN):
             replace(self.directory / name, data)
+        if self._inventory is not None and self._inventory.parent.is_dir():
+            replace(self._inventory, data)
+
+
+@contextmanager
+def _unless_disk_full() -> Iterator[None]:
+    """Skip a write that will be tried again, so that a node with a full disk still starts and prunes."""
+    try:
+        yield
+    except WriteFailed as error:
+        if not error.disk_full:
+            raise
+
+
+def expected_days(directory: Path, inventory: Path | None) -> Days:
+    """Return the days that an archive should have, even if its manifest is lost. Raises like `load`."""
+    tables = load(directory / NAME)
+    _add_inventory(tables, directory, inventory)
+    return tables
+
+
+def _add_inventory(tables: Days, directory: Path, inventory: Path | None) -> None:
+    """Add what only the inventory knows, because the manifest was lost or replaced with an older copy."""
+    for table, days in _load_copy(inventory).items():
+        listed = tables.setdefault(table, {})
+        for day, entry in days.items():
+            listed.setdefault(day, entry)
+            was_pruned_since = entry is None and listed[day] is not None
+            if was_pruned_since and not (directory / table / file_name(day)).exists():
+                listed[day] = None
+
+
+def _load_copy(path: Path | None) -> Days:
+    """Read one copy of the manifest. A damaged one counts as empty, because it is rewritten from the others."""
+    if path is not None:
+        with suppress(DamagedHistory):
+            return load(path)
+    return {}
 
 
 def load(path: Path) -> Days:

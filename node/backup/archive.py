@@ -252,6 +252,12 @@ class Archive:
             if member.startswith(prefix)
         ]
 
+    def chunks(self, name: str) -> Iterator[bytes]:
+        """Yield the content of a file in the backup, or nothing if it has no such file. Raises OSError."""
+        offset, size = self._places.get(name, (0, 0))
+        for start in range(0, size, CHUNK_BYTES):
+            yield self._read(offset + start, min(CHUNK_BYTES, size - start))
+
     def extract(self, part: str, directory: Path) -> None:
         """Extract the backup's directory `part`, such as `history`, into a new directory without fsync. Raises
         OSError.

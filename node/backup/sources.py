@@ -8,12 +8,15 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, Protocol
 
+from xxhash import xxh3_128
+
 from consensus.log.log_records import LogEntryRecord
 from consensus.log.log_scan import LogScan, entries, log_directory, scan_log
 from consensus.log.recovery import LOG_DIRECTORY, SNAPSHOTS_DIRECTORY
 from node.backup.archive import Archive, BackupError, open_archive
 from storage import archive as archived_days
 from storage import snapshot_store
+from storage.engine import inspection
 from storage.engine import manifest as tables_manifest
 from storage.errors import StorageError, WriteFailed
 from storage.snapshot_store import DamagedSnapshot, Snapshot
@@ -76,6 +79,19 @@ class BackupSource:
         for part in (HISTORY, ARCHIVE):
             self.archive.extract(part, place / part)
 
+    def history_damage(self) -> Iterator[str]:
+        """Describe the archived days that were damaged or lost before the backup was made. Raises StorageError."""
+        manifest = b"".join(self.archive.chunks(f"{ARCHIVE}/{archived_days.NAME}"))
+        if not manifest:
+            return
+        for table, days in archived_days.parse(self.path, manifest).items():
+            for day, entry in days.items():
+                digest = xxh3_128()
+                for chunk in self.archive.chunks(f"{ARCHIVE}/{table}/{archived_days.file_name(day)}"):
+                    digest.update(chunk)
+                if entry is not None and digest.hexdigest() != entry.digest:
+                    yield f"the archived day {day} of {table} is damaged or missing ({entry.rows} rows)"
+
 
 class NodeSource:
     """A running or stopped node's data directory, read as a source for a restore. A running node may still truncate its
@@ -118,6 +134,15 @@ class NodeSource:
         # Tables first: a running node archives a day before it erases the day's rows.
         _copy_directory(self._directory / HISTORY, place / HISTORY, tables_manifest.NAME)
         _copy_directory(self._directory / ARCHIVE, place / ARCHIVE, archived_days.NAME)
+
+    def history_damage(self) -> Iterator[str]:
+        """Describe the damaged or lost files of the history tables and the archive. Raises StorageError."""
+        tables = self._directory / HISTORY
+        state, found = inspection.read_state(tables)
+        found += inspection.damaged_blocks(tables, state)
+        found += inspection.damaged_days(self._directory / ARCHIVE, tables / archived_days.INVENTORY)
+        for damage in found:
+            yield f"{damage.path}: {damage.reason}"
 
     def _valid_snapshots(self) -> list[Snapshot]:
         """Return the node's undamaged snapshots whose index lies within its log, so that replay can start from them."""

@@ -58,17 +58,19 @@ class ArchivePart:
 
     name = ARCHIVE
 
-    def __init__(self, directory: Path, scratch: Path) -> None:
+    def __init__(self, directory: Path, scratch: Path, check: Callable[[], None] = lambda: None) -> None:
         """Set up the backup of the history archive in `directory`. `scratch` is a directory on the same file system,
-        for hard links to its files.
+        for hard links to its files. `check` records lost files in the manifest, so that the backup names them as gaps.
         """
         self._directory = directory
+        self._check = check
         self._scratch = scratch
 
     def open(self, stack: ExitStack) -> Sequence[tuple[str, Path]]:
         for attempt in range(_TRIES):
             _clear(self._scratch, stack)
             make_directory(self._scratch)
+            self._check()
             try:
                 self._link()
                 break
@@ -107,7 +109,8 @@ def open_tables(source: Source, place: Path, to: int | None = None) -> Lsm:
     Damaged rows are recorded as missing, and `gaps` lists them. Blocks. Raises BackupError, StorageError or OSError.
     """
     source.copy_history(place)
-    days = Archive(place / ARCHIVE, on_damage=_log_damage)
+    days = Archive(place / ARCHIVE, on_damage=_log_damage, inventory=place / PART / archive.INVENTORY)
+    days.find_losses()
     for files in days.files().values():
         for file in filter(None, files.values()):
             days.mark_if_damaged(Path(file.path))

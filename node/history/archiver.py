@@ -97,6 +97,7 @@ class Archiver:
         Raises QueryRefused, DamagedHistory, QueryDamageError.
         """
         await trio.to_thread.run_sync(self._history.archive.refresh)
+        await trio.to_thread.run_sync(self._history.check_archive)
         await self._drop()  # first, because archiving needs the space
         due: list[tuple[Table, int]] = []
         for table in TABLES:

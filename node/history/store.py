@@ -38,7 +38,7 @@ from node.history.worker import RowBatch
 from node.market.candles import Candles
 from node.market.quotes import Quotes
 from storage import system
-from storage.archive import Archive
+from storage.archive import INVENTORY, Archive
 from storage.engine.lsm import Lsm
 from storage.engine.maintenance import Maintenance, yield_gil
 from storage.engine.manifest import Missing
@@ -189,7 +189,20 @@ class History:
 
     def _open(self) -> None:
         self._lsm = Lsm.open(self.directory, self._options, on_damage=_log_damage)
-        self._archive = Archive(self.directory.with_name(ARCHIVE), on_damage=_log_damage)
+        inventory = self.directory / INVENTORY
+        self._archive = Archive(self.directory.with_name(ARCHIVE), on_damage=_log_damage, inventory=inventory)
+        self.check_archive()
+        self._archive.find_returned()
+
+    def check_archive(self) -> None:
+        """Count the archived days whose files are gone as missing. Blocks. Raises StorageError."""
+        if lost := self.archive.find_losses():
+            log.error(
+                "%d archived file(s) are gone, such as %s. This node keeps running and fetches them from the other "
+                "nodes",
+                len(lost),
+                lost[0],
+            )
 
     def close(self) -> None:
         """Close the history. Blocks. Unflushed rows are rebuilt from the log at the next start."""

@@ -51,15 +51,15 @@ def _of_table(directory: Path, info: TableInfo) -> Iterator[DamagedHistory]:
             yield damage
 
 
-def damaged_days(directory: Path) -> Iterator[DamagedHistory]:
-    """Yield an error for every archived day whose file is damaged, skipping days that a running node prunes meanwhile.
-    Raises DamagedHistory if the archive manifest is unreadable.
+def damaged_days(directory: Path, inventory: Path | None = None) -> Iterator[DamagedHistory]:
+    """Yield an error for every archived day whose file is damaged or lost, skipping days that a running node prunes
+    meanwhile. Raises DamagedHistory if the archive manifest is unreadable.
     """
-    for table, days in archive.load(directory / archive.NAME).items():
+    for table, days in archive.expected_days(directory, inventory).items():
         for day, entry in days.items():
             path = directory / table / archive.file_name(day)
             if entry is None or archive.matches_digest(path, entry.digest):
                 continue
-            if archive.load(directory / archive.NAME).get(table, {}).get(day) == entry:
-                reason = f"the archived day {day} of {table} does not match its checksum ({entry.rows} rows)"
-                yield DamagedHistory(path, 0, reason)
+            if archive.expected_days(directory, inventory).get(table, {}).get(day) == entry:
+                fault = "does not match its checksum" if path.exists() else "is missing"
+                yield DamagedHistory(path, 0, f"the archived day {day} of {table} {fault} ({entry.rows} rows)")

@@ -8,6 +8,7 @@ import typer
 
 from node.errors import OperatorError
 from node.history.store import ARCHIVE, DIRECTORY, quarantine
+from storage.archive import INVENTORY
 from storage.engine import inspection
 from storage.engine.manifest import Missing
 from storage.errors import DamagedHistory, StorageError
@@ -26,7 +27,7 @@ def verify(node_dir: Path) -> int:
     try:
         state, found = inspection.read_state(directory)
         found += inspection.damaged_blocks(directory, state)
-        found += inspection.damaged_days(node_dir / ARCHIVE)
+        found += inspection.damaged_days(node_dir / ARCHIVE, directory / INVENTORY)
     except DamagedHistory as damage:
         typer.echo(f"damaged: {damage.path}, offset {damage.offset}: {damage.reason}")
         typer.echo(f"The rest of the history cannot be checked. {_advice(node_dir)}")

@@ -15,9 +15,9 @@ import typer
 from node.cli.storage.history import HistoryError
 from node.console.screen import console
 from node.console.tables import Columns
-from node.history.store import ARCHIVE
+from node.history.store import ARCHIVE, DIRECTORY
 from storage import pruning
-from storage.archive import Archive
+from storage.archive import INVENTORY, Archive
 from storage.errors import StorageError
 from storage.history import BY_NAME
 from storage.pruning import ArchivedDay
@@ -41,7 +41,7 @@ def run(
         if export_to.resolve().is_relative_to(node_dir.resolve()):
             raise HistoryError(f"--export {export_to}: is inside {node_dir}; choose a directory on another disk")
     try:
-        archive = Archive(directory)
+        archive = Archive(directory, inventory=node_dir / DIRECTORY / INVENTORY)
         days = pruning.days_before(archive, names, before_day)
         if not days:
             typer.echo(f"Nothing to prune: {', '.join(names)} have no archived day before {before_day}.")

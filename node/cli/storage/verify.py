@@ -9,9 +9,10 @@ import typer
 
 from node.backup.archive import BackupError
 from node.backup.rebuild import Rebuilt, rebuild
-from node.backup.sources import BackupSource, open_source
+from node.backup.sources import BackupSource, NodeSource, open_source
 from node.console.screen import print_json
 from node.exchange import invariants
+from storage.errors import StorageError
 
 
 class Milestone(msgspec.Struct, frozen=True):
@@ -26,7 +27,7 @@ class Milestone(msgspec.Struct, frozen=True):
 
 def run(path: Path, *, to: int | None, every: int, as_json: bool) -> None:
     """Verify the checksums of a backup or data directory, then replay its log and compare state hashes. Check the
-    invariants at each snapshot and at the end. Raises BackupError for the first problem.
+    invariants at each snapshot and at the end, and then the history. Raises BackupError for the first problem.
     """
     source = open_source(path)
     what = "backup" if isinstance(source, BackupSource) else "data directory"
@@ -53,6 +54,7 @@ def run(path: Path, *, to: int | None, every: int, as_json: bool) -> None:
             f"{path}: the {what} is intact and can be loaded, but its state at entry {index} breaks an invariant: "
             f"{violation}.{later} See docs/alerts.md#exchangeinvariantbroken"
         )
+    _check_history(source, rebuilt)
     if not as_json:
         compared = [str(index) for index in sorted(source.hashes) if source.first < index <= end]
         typer.echo(
@@ -61,6 +63,19 @@ def run(path: Path, *, to: int | None, every: int, as_json: bool) -> None:
         )
         if compared:
             typer.echo(f"The state matches the hash recorded at entry {', '.join(compared)}.")
+
+
+def _check_history(source: BackupSource | NodeSource, rebuilt: Rebuilt) -> None:
+    try:
+        damage = list(source.history_damage())
+    except StorageError as error:
+        raise BackupError(f"{source.path}: its history cannot be checked: {error}") from error
+    if damage:
+        raise BackupError(
+            f"{source.path}: its history is damaged in {len(damage)} place(s). The first: {damage[0]}. The log replays "
+            f"to state {rebuilt.state_hash} at entry {rebuilt.index}, so `qaexchange restore` can still use it, "
+            "without those rows. Another node or backup may have them"
+        )
 
 
 def _show(rebuilt: Rebuilt, committed: bool, as_json: bool) -> None:
