@@ -207,7 +207,7 @@ class Core:
         self._expiry_at = started
         self._replay_patience_ends = started + _REPLAY_PATIENCE_S
         self._caught_up_once = False
-        self._caught_up_at = 0.0
+        self._caught_up_at = float("-inf")
         self._led_at = started  # when this node last heard a leader, or heard a majority as the leader
         self.may_propose = False  # cached for this step: this node leads and hears a majority
         self._lapse: lease.LeaseLapse | None = None
@@ -843,6 +843,8 @@ class Core:
         if now >= self._expiry_at:
             self._expiry_at = now + _EXPIRY_S
             self._expire_writes(now)
+            if self._leads_majority(now):
+                self._caught_up_at = now
         if len(self.reads):
             own_term = self._journal.term_at(self.raft.raftCommitIndex) == self.raft.term
             self.reads.advance(
@@ -858,7 +860,8 @@ class Core:
             and self._journal.term_at(following.commit_index) == following.term
         ):
             self._caught_up_once = True
-            self._caught_up_at = now
+            if self.elections.hears_leader(now):
+                self._caught_up_at = now
         self.admission.look(now, self.batch.oldest_s(now), self.batch.waiting, self.batch.admitted)
         self.batch.deliver()
         if not self.transfers.electing(now):
@@ -994,9 +997,10 @@ class Core:
 
     def _is_current(self, now: float) -> bool:
         """Return True if this node is a member whose state is at most seconds older than the cluster's."""
-        if self.removed(now) is not None or not self.ready():
+        is_member = any(member.name == self._config.node for member in self.peer_set.membership.members)
+        if not is_member or self.removed(now) is not None:
             return False
-        return self.raft.is_leader or now - self._caught_up_at < STALLED_S + self._patience_s
+        return self._leads_majority(now) or now - self._caught_up_at < STALLED_S + self._patience_s
 
     def status(self, loop_lag_ms: float | None) -> ReplicaStatus:
         now = self._now()

@@ -266,7 +266,7 @@ class ReplicaStatus:
     usual_sync_ms: float = 0.0  # the shortest of the latest WAL syncs
     snapshot_running_ms: float = 0.0  # how long this node has been writing its current snapshot
     rolled_back: tuple[str, ...] = ()  # leader only: the voters that have lost entries which they had acknowledged
-    is_current: bool = False  # a member that leads a majority, or had applied its leader's commits seconds ago
+    is_current: bool = False  # a member that led a majority, or had applied its leader's commits, seconds ago
 
     @property
     def in_sync(self) -> int:

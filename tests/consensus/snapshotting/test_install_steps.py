@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from api.monitoring.health import member_fault
 from chaos.sim.clock import virtual_time
 from chaos.sim.node import SimNode
 from consensus.network import wire
@@ -472,6 +473,9 @@ def test_a_member_that_lost_acknowledged_entries_is_sent_nothing(
         refuse(stage, leader, follower, 3)
     assert caplog.text.count(f"{follower} asks for entry 3, but had acknowledged") == 1
     assert "it has lost its disk" in caplog.text
+    status = leader.core.status(None)
+    member = next(one for one in status.members if one.name == follower)
+    assert f"`qaexchange node recover {follower}`" in member_fault(status, member)
     assert leader.core.sending.installs() == []
 
 
