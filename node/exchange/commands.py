@@ -1320,6 +1320,12 @@ class RemoveImport(Command, frozen=True, tag=200):
     origin: str = ""
 
 
+class RenewIdentity(Command, frozen=True, tag=230):
+    """Give the exchange a new identity, because its backup store holds another history under the present one."""
+
+    nonce: str  # random
+
+
 class RejectCommand(Command, frozen=True, tag=126):
     """Reject the command that this one replaces, because that raises an exception. Valid at every rules level."""
 
@@ -1379,6 +1385,7 @@ AnyCommand = (
     | ReplaceFixOrder
     | RaiseRules
     | RejectCommand
+    | RenewIdentity
     | ModifyConditional
     | SetFund
     | CoverDebt

@@ -16,6 +16,7 @@ from node.exchange.admin import (
     contest_admin,
     contest_progress,
     corrections,
+    renewal,
     settlement_correction,
     trade_bust,
 )
@@ -59,6 +60,7 @@ HANDLERS: Final[Handlers] = {
     **settlement_correction.HANDLERS,
     **announcements.HANDLERS,
     **corrections.HANDLERS,
+    **renewal.HANDLERS,
     **contest_admin.HANDLERS,
     **cancel_on_disconnect.HANDLERS,
     **fix_sessions.HANDLERS,

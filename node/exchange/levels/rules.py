@@ -196,6 +196,7 @@ class Rules(NamedTuple):
     ignores_delisted_volume: bool = False  # trades of earlier days in a delisted month do not keep a holiday open
     opening_needs_role: bool = False  # a user without a trading role can only close positions
     forgets_entrants: bool = False  # audit rows omit entrants' names, and deleting a user removes them from contests
+    renews_identity: bool = False  # RenewIdentity
 
 
 ONE: Final = Rules(1, "0.1.0", (), close_takes=_closes_history, least_to_close=_as_to_open, words=AS_STORED)
@@ -490,6 +491,7 @@ THIRTEEN: Final = TWELVE._replace(
         "a settlement price can be corrected once the trades since then are busted (any trade made it final)",
         "a settlement price that was set by hand can be removed (it could only be replaced)",
         "an untraded day that becomes a holiday moves on (the old volume of a delisted month prevented that)",
+        "an exchange that was rolled back gets a new identity (a restore returned the abandoned history)",
     ),
     accepts_paid_calls=True,
     corrects_after_busts=True,
@@ -497,6 +499,7 @@ THIRTEEN: Final = TWELVE._replace(
     ignores_delisted_volume=True,
     opening_needs_role=True,
     forgets_entrants=True,
+    renews_identity=True,
 )
 
 LEVELS: Final = (ONE, TWO, THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE, TEN, ELEVEN, TWELVE, THIRTEEN)

@@ -36,6 +36,8 @@ def about_users(rng: random.Random, machine: Machine, kind: type) -> commands.Co
         return commands.SetProfile(user_id, rng.choice(("", "1380000" + some)), f"{some}@example.com", "Wang")
     if kind is commands.RecordLogin:
         return commands.RecordLogin(user_id, rng.random() < 0.3)
+    if kind is commands.RecordAccess and some < "3" and machine.rules.renews_identity:
+        return commands.RenewIdentity("renewal-" + some)
     if kind is commands.RecordAccess:
         return commands.RecordAccess("backup", by=user_id, origin="10.0.0." + some)
     if kind is commands.OpenFixSession:
