@@ -256,7 +256,7 @@ class Archive:
         return lost
 
     def find_returned(self) -> None:
-        """Accept the files of damaged days that have been put back. Raises WriteFailed, unless the disk is only full."""
+        """Accept the files of damaged days that were put back. Raises WriteFailed, unless the disk is only full."""
         for table, day, entry in self.damaged():
             if matches_digest(self.directory / table / file_name(day), entry.digest):
                 with _unless_disk_full():

@@ -6,11 +6,12 @@ scheduler        scheduled backups
 stores           where those are kept: a directory, or an S3 `bucket` (requests signed by `signing`)
 identity         tells exchanges with the same name apart; `owners` applies it to the backups in a store
 log_shipping     uploads the committed log beside them; `log_archive` is its layout, `shipped_log` a node's view of it
+divergence       notices another history in the store, by its `checkpoints`, and renews the identity
 sources          a backup or a node's data directory, read in the same way
 point_in_time    a backup continued by the shipped log, up to an index or a time
 rebuild          the state at an index, by replay
 tables           the history in a backup and in a restore
 restore          creates a new cluster, with `id_jump`, `carried_secrets` and `recording`
-drill            tests that the newest backup and the log after it can be restored
+drill            tests that the newest backup and the log after it can be restored, with a `live_comparison`
 rehearsal        replays a backup under the next rules level
 """

@@ -84,6 +84,7 @@ class Manifest(msgspec.Struct, frozen=True):
     state_hash: str
     parts: list[str]  # parts other than snapshots and log
     members: list[MemberDigest]
+    previous_hash: str | msgspec.UnsetType = msgspec.UNSET  # in a log segment: the state hash before its first entry
 
 
 class Packer:

@@ -166,8 +166,8 @@ class Bucket:
     def writer(self, name: str) -> _Upload:
         return _Upload(self, name)
 
-    def touch(self, name: str) -> None:
-        self.put(name, b"")
+    def touch(self, name: str, data: bytes = b"") -> None:
+        self.put(name, data)
 
     def put(self, name: str, data: bytes) -> None:
         self.ask("PUT", name, body=data)

@@ -6,7 +6,7 @@ import os
 import shutil
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -14,14 +14,17 @@ import msgspec
 
 from node.backup import log_archive, restore
 from node.backup.archive import BackupError, open_archive
+from node.backup.live_comparison import LiveComparison
 from node.backup.owners import Owners
-from node.backup.point_in_time import ContinuedBackup, Target
+from node.backup.point_in_time import ContinuedBackup, Target, one_history
 from node.backup.rebuild import rebuild
 from node.backup.sources import open_source
 from node.backup.stores import Store, backups_in, fetch
 from node.config.loader import ClusterConfig
+from node.observability.cluster_status import NodeView
 
 FILE: Final = "backup.tar"
+PollNodes = Callable[[], Sequence[NodeView]]  # returns the status of each running node
 
 
 class Drill(msgspec.Struct, frozen=True):
@@ -44,25 +47,26 @@ class Drill(msgspec.Struct, frozen=True):
     missing_secrets: list[str] = []  # secrets that are missing on this machine
     exchange: str = ""  # the identity of the exchange that made the backup
     missing_recording: str = ""  # a warning if this machine lacks the recording that was playing
+    not_compared: str = ""  # why `log_index` could not be compared with a running cluster; empty if they agree
 
 
-def drill(store: Store, name: str, config: ClusterConfig, scratch: Path | None) -> Drill:
+def drill(store: Store, name: str, config: ClusterConfig, scratch: Path | None, poll: PollNodes = list) -> Drill:
     """Test a backup by restoring it in a temporary directory under `scratch`, which is deleted afterwards. Blocks.
 
     `scratch` needs space for the backup and the restored cluster. Raises the BackupError or SecretsError that a real
-    restore would have raised.
+    restore would have raised, and BackupError if the running exchange has another history.
     """
     try:
         place = Path(tempfile.mkdtemp(prefix="qaexchange-drill-", dir=scratch))  # accessible to this user only
     except OSError as error:
         raise BackupError(f"{scratch}: {error.strerror or error}; choose a directory with enough space") from error
     try:
-        return _drill(store, name, config, place)
+        return _drill(store, name, config, place, poll)
     finally:
         shutil.rmtree(place, ignore_errors=True)
 
 
-def _drill(store: Store, name: str, config: ClusterConfig, place: Path) -> Drill:
+def _drill(store: Store, name: str, config: ClusterConfig, place: Path, poll: PollNodes) -> Drill:
     timer = _Timer()
     size = fetch(store, name, place / FILE)
     fetched = timer.lap()
@@ -86,7 +90,9 @@ def _drill(store: Store, name: str, config: ClusterConfig, place: Path) -> Drill
     own, _ = Owners(store).split(backups_in(store, config.id), source.exchange.id)
     windows = log_archive.windows(own, log_archive.restorable(segments, *source.exchange))
     source.extend(config, Target(), place)
-    rebuild(source, source.last, whole=True)  # compares every state hash that the backup and the segments record
+    live = LiveComparison(poll(), source.exchange.id)
+    with one_history(source):  # the replay compares every state hash that the backup and the segments record
+        replayed = rebuild(source, source.last, whole=True, observe=live.observe)
     return Drill(
         name=name,
         bytes=size,
@@ -103,6 +109,7 @@ def _drill(store: Store, name: str, config: ClusterConfig, place: Path) -> Drill
         missing_secrets=made.missing_secrets,
         exchange=source.exchange.id,
         missing_recording=made.missing_recording,
+        not_compared=live.conclude(replayed),
     )
 
 

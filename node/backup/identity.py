@@ -1,9 +1,11 @@
 """The identity of an exchange, which tells its backups from those of another exchange with the same cluster name.
 
-The identity is a hash of two attributes of the first user that no command changes: the nanosecond of the registration,
-and the request id. They are part of the replicated state at every rules level. All nodes therefore agree without a new
-log entry, and the backups of every release contain the identity. A restore starts a new history, so it replaces that
-request id with a random one.
+The identity is a hash of two attributes of the first user: the nanosecond of the registration, and the request id. They
+are part of the replicated state at every rules level. All nodes therefore agree without a new log entry, and the
+backups of every release contain the identity.
+
+A new history replaces that request id with a random one. A restore does so directly, and an exchange that was rolled
+back (`node.backup.divergence`) with the command `RenewIdentity`.
 """
 
 from __future__ import annotations
@@ -14,11 +16,14 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import IO, Any, Final, NamedTuple
 
+from consensus.log import entry
 from consensus.log.log_records import LogEntryRecord, decode_entry
 from node.backup.archive import LOG, SNAPSHOTS, BackupError
 from node.backup.rebuild import Rebuilt
 from node.backup.sources import Source, open_source
 from node.config.loader import ClusterConfig
+from node.exchange.codec import decode_command
+from node.exchange.commands import RenewIdentity
 from node.exchange.levels.rules import LaterRelease
 from node.exchange.machine import Machine
 from node.exchange.snapshots import snapshot_frames
@@ -28,6 +33,8 @@ from node.runtime import entropy
 from node.snapshots import views
 from storage import record, snapshot_store
 from storage.errors import StorageError
+
+_RENEWAL: Final = "renewal-"  # begins each nonce, so that a search of the log decodes few entries
 
 
 class Exchange(NamedTuple):
@@ -52,14 +59,30 @@ def renew(machine: Machine) -> None:
         first.registration_id = f"restore-{entropy.random_bytes(16).hex()}"
 
 
+def renewal() -> RenewIdentity:
+    """Return a command that gives a running exchange a new identity."""
+    return RenewIdentity(_RENEWAL + entropy.random_bytes(16).hex())
+
+
 def exchange_in(source: Source) -> Exchange | None:
-    """Return the identity of the exchange in a backup or data directory, or None if it cannot be read. Blocks."""
+    """Return the identity at the end of a backup or data directory, or None if it cannot be read. Blocks."""
     with suppress(ValueError, LaterRelease, StorageError):
         if source.snapshots and (found := exchange_in_snapshot(source.snapshots[0].body())):
-            return found
-        if source.first == 0:
-            return _in_log(source.entries(1, source.last))
+            return _after(found, source.entries(source.snapshots[0].header.index + 1, source.last))
+        if source.first == 0 and (found := _in_log(source.entries(1, source.last))):
+            return _after(found, source.entries(1, source.last))
     return None
+
+
+def _after(exchange: Exchange, entries: Iterable[LogEntryRecord]) -> Exchange:
+    """Return the identity that an exchange has after these entries."""
+    prefix = _RENEWAL.encode()
+    for item in entries:
+        if prefix in item.command and entry.is_commands(item.command):
+            for command in map(decode_command, entry.decode(item.command).commands):
+                if isinstance(command, RenewIdentity):
+                    exchange = _identity(exchange.created_ns, command.nonce)
+    return exchange
 
 
 def local_exchange(config: ClusterConfig) -> Exchange | None:
@@ -75,7 +98,7 @@ def local_exchange(config: ClusterConfig) -> Exchange | None:
 def read_exchange(backup: Iterator[bytes]) -> Exchange | None:
     """Return the identity of the exchange in a streamed backup, or None if it is damaged. Only its beginning is read.
 
-    Blocks. Errors of the stream itself are raised.
+    That is enough for the backups whose names lack an identity. Blocks. Errors of the stream itself are raised.
     """
     unreadable = tarfile.TarError, ValueError, LaterRelease
     with suppress(*unreadable), tarfile.open(fileobj=_Stream(backup), mode="r|") as tar:

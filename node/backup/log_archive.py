@@ -104,11 +104,17 @@ def parse_name(cluster: str, name: str) -> Segment | None:
 
 
 def pack_segment(
-    cluster: str, node: str, pieces: Sequence[list[LogEntryRecord]], time_ns: int, state_hash: str, exchange: str = ""
+    cluster: str,
+    node: str,
+    pieces: Sequence[list[LogEntryRecord]],
+    time_ns: int,
+    state_hash: str,
+    exchange: str = "",
+    previous_hash: str = "",
 ) -> tuple[str, bytes]:
     """Serialize Raft log entries as a segment file for the backup store, and return its name and content.
 
-    `state_hash` is the hash after the last entry, or empty if unknown.
+    `state_hash` is the hash after the last entry, and `previous_hash` that before the first. Each is empty if unknown.
     """
     packer, first, last = Packer(), pieces[0][0], pieces[-1][-1]
     data = [packer.file(FORMAT_FILE, msgspec.json.encode(FormatFile(FORMAT, RELEASE))), *map(packer.entries, pieces)]
@@ -127,6 +133,7 @@ def pack_segment(
         state_hash=state_hash,
         parts=[],
         members=packer.members,
+        previous_hash=previous_hash or msgspec.UNSET,
     )
     moment = datetime.fromtimestamp(time_ns // 10**9, UTC).strftime(_MOMENT)
     name = f"{cluster}-{moment}-{node}-{first.index}-{last.index}{exchange and '.'}{exchange}.log"

@@ -2,7 +2,8 @@
 
 Nodes do not coordinate. Each compares the store with its own log and uploads what the store lacks, unless another node
 has uploaded since its last poll. Normally one node ships, whether or not it is the leader, and another takes over when
-it stops. Only segments with the identity of this exchange count as shipped.
+it stops. Only segments with the identity of this exchange count as shipped, and a node adds none to another history
+(`node.backup.divergence`). Shipping needs no majority, but only a caught-up member deletes segments.
 
 A node does not trim entries that the store lacks, within the limits that also apply to a lagging follower. Entries that
 are trimmed anyway leave a gap: it is logged and counted, and recovery resumes at the next backup.
@@ -23,13 +24,13 @@ from consensus.log.log_records import LogEntryRecord
 from consensus.log.pinned_log import PinnedLog
 from node.backup import log_archive
 from node.backup.archive import BackupError
+from node.backup.checkpoints import Checkpoint
+from node.backup.divergence import DivergenceCheck
 from node.backup.identity import UNIDENTIFIED, Exchange
 from node.backup.log_archive import Segment
-from node.backup.shipped_log import ShippedLog
-from node.backup.stores import S3
+from node.backup.shipped_log import ShippedLog, open_shipped_log
 from node.config.loader import ClusterConfig
 from node.errors import SecretsError
-from node.runtime import lazy_import
 from node.runtime.logs import fields
 
 log = logging.getLogger(__name__)
@@ -64,6 +65,8 @@ class LogShipper:
         backup_running: Callable[[], bool],
         count_failure: Callable[[], None],
         exchange: Callable[[], Exchange | None] = lambda: UNIDENTIFIED,
+        divergence: DivergenceCheck | None = None,
+        is_current: Callable[[], bool] = lambda: True,
     ) -> None:
         self._node = node
         self._replica = replica
@@ -71,6 +74,8 @@ class LogShipper:
         self._backup_running = backup_running
         self._count_failure = count_failure
         self._exchange = exchange
+        self._divergence = divergence
+        self._is_current = is_current
         self._shipped: ShippedLog | None = None
         self._seen = 0  # the last shipped entry at the previous poll
         self._gap = 0  # the first entry of the gap that was last reported
@@ -106,12 +111,14 @@ class LogShipper:
     async def _look(self, config: ClusterConfig) -> None:
         if (exchange := self._exchange()) is None:
             return
-        shipped = await self._open(config, exchange)
+        shipped = self._shipped = await open_shipped_log(config, exchange, self._shipped)
         was_running = self._backup_running()
         await _in_thread(shipped.poll, self._replica.time_ns() - config.backup.keep_log_days * DAY_NS)
         if not shipped.backups:  # the log is useless without a backup
             if not was_running and not self._backup_running():
                 self._replica.keep_log_after(self._extent()[1])
+            return
+        if self._divergence is not None and not await self._divergence.continues(shipped):
             return
         base, applied = self._extent()
         if (gaps := shipped.gaps(base)) and gaps[0][0] != self._gap:
@@ -128,7 +135,8 @@ class LogShipper:
             return
         await self._ship(shipped, available)
         self._replica.keep_log_after(applied)
-        await self._prune(shipped)
+        if self._is_current():
+            await self._prune(shipped)
 
     def _extent(self) -> tuple[int, int]:
         """Return the range of this node's log: the last index already deleted from it, and the last index applied."""
@@ -151,7 +159,8 @@ class LogShipper:
             await _in_thread(log_archive.create_log_directory, config)
         for first, last in ranges:
             due = first
-            while due <= last:
+            while due <= last and self._exchange() == shipped.exchange:
+                previous_hash = self._divergence.hash_at(due - 1) if self._divergence else ""
                 with self._replica.hold_log() as held:
                     if due <= held.base.index:  # trimmed meanwhile; the next poll reports it
                         break
@@ -161,12 +170,24 @@ class LogShipper:
                 end = pieces[-1][-1].index
                 times = (entry.time_of(one.command) for piece in reversed(pieces) for one in reversed(piece))
                 time_ns = next(filter(None, times), held.end.time_ns)
-                state_hash = held.end.digest.hex() if end == held.end.index else ""
+                checkpoint = Checkpoint(end)
+                if end == held.end.index:
+                    checkpoint = Checkpoint(end, held.end.digest.hex(), time_ns)
+                state_hash = checkpoint.state_hash
                 name, data = await _in_thread(
-                    log_archive.pack_segment, config.id, self._node, pieces, time_ns, state_hash, exchange
+                    log_archive.pack_segment,
+                    config.id,
+                    self._node,
+                    pieces,
+                    time_ns,
+                    state_hash,
+                    exchange,
+                    previous_hash,
                 )
+                if self._divergence is not None:
+                    self._divergence.publish(end, state_hash)
                 await _in_thread(self._upload, shipped, name, data)
-                shipped.add(Segment(due, end, time_ns, self._node, name, exchange))
+                shipped.add(Segment(due, end, time_ns, self._node, name, exchange), checkpoint)
                 await self._write_head(shipped)
                 due = end + 1
 
@@ -217,13 +238,6 @@ class LogShipper:
         except BackupError as error:  # a retention lock, for example
             shipped.expired.clear()
             log.warning("could not delete an old log segment; retrying after the next backup", extra=fields(why=error))
-
-    async def _open(self, config: ClusterConfig, exchange: Exchange) -> ShippedLog:
-        if self._shipped is None or self._shipped.config is not config:
-            if config.backup.to.startswith(S3):
-                await lazy_import.load("node.backup.bucket")
-            self._shipped = await _in_thread(ShippedLog, config, exchange)
-        return self._shipped
 
 
 def _enabled(config: ClusterConfig) -> bool:

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -16,7 +17,7 @@ from node.backup import log_archive
 from node.backup.archive import Archive, BackupError, open_archive
 from node.backup.identity import UNIDENTIFIED, exchange_in
 from node.backup.owners import Choice, choose
-from node.backup.rebuild import rebuild
+from node.backup.rebuild import Diverged, rebuild
 from node.backup.sources import BackupSource, Source
 from node.backup.stores import fetch
 from node.config.loader import ClusterConfig
@@ -79,6 +80,7 @@ class ContinuedBackup(BackupSource):
         self.gap: tuple[int, int] | None = None  # entries that are missing before further segments
         self.exchange = exchange_in(self) or UNIDENTIFIED
         self._unproven = 0  # the first entry that came from a segment without an identity
+        self._is_linked = True  # the last segment names the state hash that the file before it ends with
 
     def extend(self, config: ClusterConfig, target: Target, scratch: Path) -> None:
         """Download the log segments after the backup into `scratch`, stopping at `target` or at a gap in the log.
@@ -93,11 +95,13 @@ class ContinuedBackup(BackupSource):
             try:
                 fetch(store, segment.name, scratch / segment.name)
             except BackupError as error:
+                if target.within(self.last, self.last_ns) and not self._unproven:
+                    return  # the segment was wanted only for its state hash
                 raise BackupError(
                     f"{error}. Without this log segment, `--until {self.last}` is the limit of what can be restored"
                 ) from error
             self._append(segment, open_archive(scratch / segment.name))
-            if target.within(self.last, self.last_ns) and (self.last in self.hashes or not self._unproven):
+            if target.within(self.last, self.last_ns) and (self.last in self.hashes or self._is_linked):
                 return
         self.gap = next(((self.last + 1, one.first - 1) for one in segments if one.first > self.last), None)
 
@@ -117,6 +121,11 @@ class ContinuedBackup(BackupSource):
                 f"{self._unproven - 1}` restores the entries before it. The replay failed with: {error}"
             ) from error
 
+    def check_history(self, index: int) -> None:
+        """Raise Diverged if the entries up to `index` are of two histories, and a replay to there would not show it."""
+        if index not in self.hashes and not self._is_linked and not self._unproven:
+            rebuild(self, self.last)
+
     def _append(self, segment: log_archive.Segment, archive: Archive) -> None:
         manifest = archive.manifest
         if (manifest.cluster, manifest.log_first, manifest.log_last) != (self.cluster, segment.first, segment.last):
@@ -126,6 +135,7 @@ class ContinuedBackup(BackupSource):
             )
         if not segment.exchange and not self._unproven:
             self._unproven = self.last + 1
+        self._is_linked = manifest.previous_hash == self.hashes.get(self.last)
         self._logs.append(archive)
         self.last = self.committed = manifest.log_last
         self.last_ns = manifest.time_ns
@@ -138,6 +148,21 @@ class ContinuedBackup(BackupSource):
             if first <= end:
                 yield from archive.entries(first, end)
                 first = end + 1
+
+
+@contextmanager
+def one_history(source: Source) -> Iterator[None]:
+    """Explain a replay that fails because the shipped log is of another history than the entries before it."""
+    try:
+        yield
+    except Diverged as error:
+        if not isinstance(source, ContinuedBackup) or error.index <= source.archive.manifest.index:
+            raise
+        raise BackupError(
+            f"the shipped log after entry {error.agreed} does not continue {source.path.name}, so the exchange was "
+            f"probably rolled back or copied. Two histories cannot be joined: restore with `--until {error.agreed}`, "
+            "or name another backup; see chaos/runbooks/rollback.md"
+        ) from error
 
 
 def scheduled_backups(config: ClusterConfig, exchange: str | None = None) -> Choice:

@@ -31,6 +31,15 @@ from storage.snapshot_store import Snapshot
 Observe = Callable[["Rebuilt"], None]
 
 
+class Diverged(BackupError):
+    """A replay met an entry or a state hash that does not continue the entries before it."""
+
+    def __init__(self, message: str, index: int, agreed: int) -> None:
+        super().__init__(message)
+        self.index = index
+        self.agreed = agreed  # the last entry whose recorded state hash matched
+
+
 class Rebuilt:
     """An offline copy of the exchange's state machine and market data, to which log entries are applied as in a
     node.
@@ -142,6 +151,9 @@ def replay(source: Source, to: int, *, whole: bool = False, tables: Lsm | None =
             agreed = _compare(source, rebuilt, agreed)
         yield Step(rebuilt)
         for item in source.entries(rebuilt.index + 1, to):
+            time_ns = entry.time_of(item.command)
+            if time_ns is not None and time_ns <= rebuilt.machine.real_ns:
+                raise Diverged(f"{source.path}: entry {item.index} is older than the one before", item.index, agreed)
             results = rebuilt.apply(item)
             agreed = _compare(source, rebuilt, agreed)
             yield Step(rebuilt, item, results)
@@ -178,9 +190,11 @@ def _compare(source: Source, rebuilt: Rebuilt, agreed: int) -> int:
     if expected is None:
         return agreed
     if expected != rebuilt.state_hash:
-        raise BackupError(
+        raise Diverged(
             f"{source.path}: at entry {rebuilt.index} the state is {rebuilt.state_hash}, and should be {expected} "
             f"according to the recorded state hash; up to entry {agreed} they agree. Compare the state hashes of the "
-            "nodes (`qaexchange status`), and report this as a bug to the qaexchange maintainers"
+            "nodes (`qaexchange status`), and report this as a bug to the qaexchange maintainers",
+            rebuilt.index,
+            agreed,
         )
     return rebuilt.index

@@ -1,6 +1,8 @@
 """Scheduled backups: one node at a time makes a backup, reads it back, and deletes the expired ones.
 
-The node is the first by name among those that have the schedule, preferring nodes without a failure, then followers.
+Only a caught-up member is eligible, because a backup counts as being of the time in its name. The first such node by
+name makes it, preferring nodes without a failure, then those without gaps in their history, then followers.
+
 A backup is due when the newest verified one, by any node, is old enough. Nodes learn its time from the store and from
 each other (`GET /api/cluster`), so a restart or a new leader causes no extra backup. Two nodes that cannot reach each
 other may make one each.
@@ -17,12 +19,15 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, Final, TypeVar
 
+import msgspec
 import trio
 from msgspec import structs
 
 from api.ports import BackupsPort, MemberRules, ReplicaPort
 from consensus.errors import ConsensusError
 from node.backup.archive import BackupError, SealCheck
+from node.backup.checkpoints import Checkpoint
+from node.backup.divergence import DivergenceCheck
 from node.backup.identity import UNIDENTIFIED, Exchange
 from node.backup.owners import Owners
 from node.backup.stores import (
@@ -52,12 +57,14 @@ POLL_INTERVAL_S: Final = 10.0
 RETRY_S: Final = 600.0  # after a failure; another node tries meanwhile
 ABORT_TIMEOUT_S: Final = 5.0  # time to abort an upload at shutdown
 MINUTE_NS: Final = 60 * 10**9
+INELIGIBLE: Final = "a backup is due, but this node is not a caught-up member of a cluster with a leader"
+RANKS_GAPS_FROM_LEVEL: Final = 13  # a release that knows only earlier rules ignores gaps and eligibility
 _FAILURES: Final = (BackupError, BackupFailed, SecretsError, StorageError, ConsensusError)
 _Result = TypeVar("_Result")
 
 
 class BackupScheduler:
-    """The backup scheduler of one node. `now` is its current status, or None if no backups are scheduled."""
+    """The backup scheduler of one node. `now` is the state of its own work, or None if no backups are scheduled."""
 
     def __init__(
         self,
@@ -68,6 +75,8 @@ class BackupScheduler:
         ask_others: Callable[[], Awaitable[Sequence[MemberRules]]],
         now_ns: Callable[[], int],
         exchange: Callable[[], Exchange | None] = lambda: UNIDENTIFIED,
+        divergence: DivergenceCheck | None = None,
+        has_gaps: Callable[[], bool] = lambda: False,
     ) -> None:
         self._node = node
         self._config = config
@@ -77,7 +86,9 @@ class BackupScheduler:
         self._ask_others = ask_others
         self._now_ns = now_ns
         self._exchange = exchange
-        self._id = ""  # the identity of this exchange
+        self._divergence = divergence
+        self._has_gaps = has_gaps
+        self._id = ""  # the identity of the exchange to which `now` refers
         self._foreign: list[StoredBackup] = []  # the backups of other exchanges with this cluster's name
         self._store: tuple[BackupConfig, Store, Owners] | None = None
         self._again_at = 0.0
@@ -88,6 +99,25 @@ class BackupScheduler:
     def config(self) -> ClusterConfig:
         """The configuration as it was last loaded."""
         return self._config
+
+    def status(self) -> ScheduledBackups | None:
+        """Return the status that operators and the other nodes see, or None if no backups are scheduled."""
+        if not self._config.backup.to:
+            return None
+        exchange = self._present_id()
+        status = self.now
+        if status is None or exchange != self._id:
+            status = ScheduledBackups()
+        status = structs.replace(status, exchange=exchange, eligible=self._is_eligible())
+        if self._divergence is None:
+            return status
+        return self._divergence.describe(status, self._config)
+
+    def _present_id(self) -> str:
+        return (self._exchange() or UNIDENTIFIED).id
+
+    def _is_eligible(self) -> bool:
+        return self._replica.status().is_current
 
     async def run(self) -> None:
         """Make a backup whenever one is due and this node is the one chosen to make it."""
@@ -118,17 +148,27 @@ class BackupScheduler:
         if not settings.to:
             self.now = self._store = None
             return
+        if self._divergence is not None:
+            await self._divergence.look(self._config)
         if self.now is None:
             self.now = ScheduledBackups()
             return  # wait one interval, until every node has announced that it takes part
-        if not self._due(settings) or (exchange := self._exchange()) is None:
+        if self._id != self._present_id():
+            self._id = self._present_id()
+            self.now = ScheduledBackups()
+            self._again_at = 0.0
+        if not self._due(settings) or self._exchange() is None:
             return
-        self._id = exchange.id
         store = await self._open(settings)
         stored = await self._own_backups()
-        if await self._should_back_up(settings, stored) and trio.current_time() >= self._again_at:
+        if not await self._should_back_up(settings, stored) or trio.current_time() < self._again_at:
+            return
+        if self._divergence is not None and not await self._divergence.allows_backup(self._config):
+            return
+        if self._is_eligible():  # reading the store may have taken long
             self._again_at = trio.current_time() + min(RETRY_S, settings.every_minutes * 60)
             await self._make(store, self._unverified(settings, stored))
+        if self._is_eligible():
             await self._expire(store, settings)
 
     async def _own_backups(self) -> list[StoredBackup]:
@@ -153,7 +193,7 @@ class BackupScheduler:
     async def _should_back_up(self, settings: BackupConfig, stored: Sequence[StoredBackup]) -> bool:
         """Return whether no node knows of a recent enough backup, and this node is the one chosen to make the next."""
         assert self.now is not None
-        others = [one for one in await self._ask_others() if one.backups is not None]
+        others = [one for one in await self._ask_others() if one.backups and one.backups.exchange in ("", self._id)]
         known = [one.made_ns for one in stored if one.verified]
         reported = {one.backups.newest_ns or 0 for one in others if one.backups is not None}
         known += reported - {one.made_ns for one in self._foreign}  # releases before 0.11.0 count those too
@@ -163,9 +203,24 @@ class BackupScheduler:
             self.now = ScheduledBackups(newest_ns=newest_ns)
         if not self._due(settings) or any(one.backups.running for one in others if one.backups is not None):
             return False
+        return self._is_chosen([one for one in others if one.backups is not None and one.backups.eligible])
+
+    def _is_chosen(self, others: Sequence[MemberRules]) -> bool:
+        """Return whether this node ranks before the other eligible ones. Raise BackupError if no node would."""
+        assert self.now is not None
+        # All nodes must rank alike, or each could wait for another. An older release passes over a node that fails.
+        is_upgrading = any(0 < one.known < RANKS_GAPS_FROM_LEVEL for one in others)
+        if not self._is_eligible() and (is_upgrading or not others):
+            raise BackupError(INELIGIBLE)
+        if self.now.problem == INELIGIBLE:
+            self.now = structs.replace(self.now, problem=None)
+
+        def rank(one: MemberRules, has_gaps: bool) -> tuple[bool, bool, bool, str]:
+            return _has_problem(one), has_gaps and not is_upgrading, one.leads, one.name
+
         leads = self._replica.status().role == "leader"
-        own = (self.now.problem is not None, leads, self._node)
-        return all(own < (_has_problem(one), one.leads, one.name) for one in others)
+        own = rank(MemberRules(self._node, leads=leads, backups=self.status()), self._has_gaps())
+        return self._is_eligible() and all(own < rank(one, bool(one.history and one.history.gaps)) for one in others)
 
     def _unverified(self, settings: BackupConfig, stored: Sequence[StoredBackup]) -> StoredBackup | None:
         """Return the backup that this node uploaded during the current backup interval but has not verified yet, if
@@ -183,20 +238,22 @@ class BackupScheduler:
         self.now = structs.replace(self.now, running=True)
         try:
             if uploaded is None:
-                index = self._replica.status().applied_index
-                name = name_of(self._config.id, self._node, index, began_ns, self._id)
+                status = self._replica.status()
+                checkpoint = Checkpoint(status.applied_index, status.digest.hex())
+                name = name_of(self._config.id, self._node, checkpoint.index, began_ns, self._id)
                 log.info("starting a backup", extra=fields(to=store.place, name=name))
                 size = await self._write(store, name)
             else:
                 name, size, began_ns = uploaded.name, uploaded.size, uploaded.made_ns
-            await self._verify(store, name)
+                checkpoint = Checkpoint(uploaded.entry)
+            await self._verify(store, name, checkpoint)
         finally:
             self.now = structs.replace(self.now, running=False)
         self.now, self._again_at = ScheduledBackups(newest_ns=began_ns), 0.0
         took = round(trio.current_time() - began, 1)
         log.info("made and verified a backup", extra=fields(name=name, megabytes=size >> 20, seconds=took))
 
-    async def _verify(self, store: Store, name: str) -> None:
+    async def _verify(self, store: Store, name: str, checkpoint: Checkpoint) -> None:
         """Download a stored backup, check its checksum and mark it as verified. If it is damaged, delete it and raise
         BackupError.
         """
@@ -204,7 +261,7 @@ class BackupScheduler:
         while (piece := await _in_thread(next, pieces, None)) is not None:
             await _in_thread(seal.feed, piece)
         if seal.holds():
-            await _in_thread(store.touch, marker_of(name))
+            await _in_thread(store.touch, marker_of(name), msgspec.json.encode(checkpoint))
             return
         self._damaged = name
         problem = f"{store.place}: {name} was read back and differs from what was written"
@@ -240,6 +297,8 @@ class BackupScheduler:
                 async for chunk in chunks:
                     await _in_thread(writer.write, chunk)
                     size += len(chunk)
+            if self._present_id() != self._id:
+                raise BackupError("the exchange got a new identity during the backup")
             await _in_thread(writer.close)
         except BaseException:
             with trio.move_on_after(ABORT_TIMEOUT_S, shield=True):

@@ -13,13 +13,16 @@ from contextlib import suppress
 from typing import Final
 
 import msgspec
+import trio
 
-from node.backup import log_archive
+from node.backup import checkpoints, log_archive
+from node.backup.checkpoints import Checkpoint
 from node.backup.identity import Exchange
 from node.backup.log_archive import Segment
 from node.backup.owners import Owners
-from node.backup.stores import StoredBackup, open_store, parse_backups
+from node.backup.stores import S3, StoredBackup, open_store, parse_backups
 from node.config.loader import ClusterConfig
+from node.runtime import lazy_import
 
 LAG_NS_MAX: Final = 3_600 * 10**9  # how far the state in a backup may lag behind the time in its name
 
@@ -30,6 +33,8 @@ class Head(msgspec.Struct, frozen=True):
     node: str
     first: int
     last: int
+    state_hash: str = ""  # with `time_ns`, the checkpoint of `last`; since 0.16.0
+    time_ns: int = 0
 
 
 class ShippedLog:
@@ -51,6 +56,17 @@ class ShippedLog:
         self._head_name = f".{config.id}.{exchange.id}.head"
         self._head = b""  # as last read
         self._listed_for: object = None
+        self._of_backups: list[Checkpoint] = []
+        self._of_log: Checkpoint | None = None
+
+    @property
+    def checkpoints(self) -> list[Checkpoint]:
+        """The entries on which a restore would rely: those of the newest backups, and the end of the log."""
+        if not self.backups:
+            return []
+        if self._of_log is None:
+            return self._of_backups
+        return [*self._of_backups, self._of_log]
 
     def poll(self, since_ns: int) -> None:
         """Catch up with the store. The log is kept for the backups made since `since_ns`. Raises BackupError."""
@@ -61,9 +77,11 @@ class ShippedLog:
         unknown = [one.entry for one in self._foreign if not one.exchange and one.made_ns >= since_ns]  # may be ours
         self.start = min([_first_needed(self.backups, since_ns), *unknown])
         head = b"".join(self._backup_store.read(self._head_name)) if self._head_name in sizes else b""
-        state = self.start, [(one.name, one.exchange) for one in (*self.backups, *self._foreign)]
+        state = self.start, [(one.name, one.exchange, one.verified) for one in (*self.backups, *self._foreign)]
         if state != self._listed_for:
             self.list_segments()
+            furthest = max(self.backups, key=lambda one: one.entry)
+            self._of_backups = [checkpoints.of_backup(self._backup_store, one) for one in {self.backups[0], furthest}]
             self._listed_for = state
         elif head != self._head:
             with suppress(msgspec.DecodeError):  # read while it was written
@@ -78,24 +96,45 @@ class ShippedLog:
         self.ranges, self._older = _merged(own), _merged(older)
         unclaimed = [one for one in older if not any(_may_continue(one, backup) for backup in self._foreign)]
         self.expired = [one for one in (*unclaimed, *own) if one.last <= self.start]
+        end = max(own, key=lambda one: one.last, default=None)
+        if end is not None and self.backups and end.last > self.backups[0].entry:
+            self._of_log = checkpoints.of_segment(self.store, end)
+        else:
+            self._of_log = None
 
     def gaps(self, base: int) -> list[tuple[int, int]]:
         """Return the ranges that the store lacks between the newest backup and the index `base`."""
         return log_archive.uncovered(sorted([*self.ranges, *self._older]), self.backups[0].entry, base)
 
-    def add(self, segment: Segment) -> None:
-        """Record a segment that this node has uploaded."""
+    def add(self, segment: Segment, end: Checkpoint | None = None) -> None:
+        """Record a segment that this node has uploaded, and its last entry."""
         self.ranges = _merged([*self.ranges, segment])
+        if end is not None and end.index == self.ranges[-1].last:
+            self._of_log = end
 
     def write_head(self) -> None:
         """Tell the other nodes how far the shipped log reaches. Raises BackupError."""
         newest = self.ranges[-1]
-        self._backup_store.put(self._head_name, msgspec.json.encode(Head(newest.node, newest.first, newest.last)))
+        end = self._of_log
+        if end is None or end.index != newest.last:
+            end = Checkpoint(newest.last)
+        head = Head(newest.node, newest.first, newest.last, end.state_hash, end.time_ns)
+        self._backup_store.put(self._head_name, msgspec.json.encode(head))
 
     def _follow(self, head: Head) -> None:
+        self._of_log = Checkpoint(head.last, head.state_hash, head.time_ns)
         known = self.ranges[-1].last if self.ranges else 0
         if head.last > known:  # for earlier entries, this node's own listing is as good as the writer's
             self.add(Segment(max(head.first, known + 1), head.last, 0, head.node, ""))
+
+
+async def open_shipped_log(config: ClusterConfig, exchange: Exchange, previous: ShippedLog | None) -> ShippedLog:
+    """Return `previous`, unless the configuration or the identity has changed. Raises BackupError, SecretsError."""
+    if previous is not None and previous.config is config and previous.exchange == exchange:
+        return previous
+    if config.backup.to.startswith(S3):
+        await lazy_import.load("node.backup.bucket")
+    return await trio.to_thread.run_sync(ShippedLog, config, exchange, abandon_on_cancel=True)
 
 
 def _merged(segments: Iterable[Segment]) -> list[Segment]:

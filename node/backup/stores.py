@@ -1,7 +1,7 @@
 """Stores for scheduled backups: a directory, or an S3-compatible bucket (`node.backup.bucket`).
 
 All methods block and are called in worker threads. A backup gets its final name only when it is complete. After it has
-been read back and verified, an empty marker `.NAME.verified` is stored next to it.
+been read back and verified, a marker `.NAME.verified` with its checkpoint is stored next to it.
 
 A name ends with the identity of the exchange (`node.backup.identity`), unless a release before 0.11.0 wrote the file.
 """
@@ -69,8 +69,8 @@ class Store(Protocol):
 
     def writer(self, name: str) -> Writer: ...
 
-    def touch(self, name: str) -> None:
-        """Create an empty file in the backup store, durably."""
+    def touch(self, name: str, data: bytes = b"") -> None:
+        """Create a small file in the backup store, durably. A crash may still lose its content."""
         ...
 
     def put(self, name: str, data: bytes) -> None:
@@ -213,9 +213,9 @@ class DirectoryStore:
         except OSError as error:
             raise self._failed(error) from error
 
-    def touch(self, name: str) -> None:
+    def touch(self, name: str, data: bytes = b"") -> None:
+        self.put(name, data)
         try:
-            (self._directory / name).touch(0o600)
             sync_directory(self._directory)
         except OSError as error:
             raise self._failed(error) from error

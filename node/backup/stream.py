@@ -69,7 +69,10 @@ class Backups:
         data_dir: Path,
         now_ns: Callable[[], int],
         parts: Sequence[Part] = (),
+        on_end: Callable[[int, str], None] = lambda index, state_hash: None,
     ) -> None:
+        """Set up the backups. `on_end` receives the last entry of each, and the state hash after it."""
+        self._on_end = on_end
         self._replica = replica
         self._identity = identity
         self._snapshots = data_dir / SNAPSHOTS_DIRECTORY
@@ -125,6 +128,7 @@ class Backups:
                 for offset in range(0, size, CHUNK_BYTES):
                     _check_time(deadline)
                     yield await trio.to_thread.run_sync(_piece_of_file, packer, path, offset, size)
+        self._on_end(held.end.index, held.end.digest.hex())
         yield packer.finish(self._manifest(packer, held, [snapshot for snapshot, _ in opened], first))
         if record:
             self.newest_ns = began_ns  # reached only after the consumer has taken the last chunk

@@ -22,11 +22,13 @@ from node.config.loader import ClusterConfig, config_of, find_config, load_confi
 from node.config.writer import with_table
 from node.console.screen import console, print_json
 from node.console.tables import Columns
-from node.errors import OperatorError
+from node.errors import OperatorError, SecretsError
+from node.observability.cluster_status import NodeView, look_once
 from storage.files import replace
 
 _MINUTES: Final = {"m": 1, "h": 60, "d": 1_440}
 SHOWN: Final = 20
+POLL_TIMEOUT_S: Final = 5.0
 
 
 class ScheduleError(OperatorError):
@@ -139,12 +141,19 @@ def run_fetch(path: Path | None, name: str | None, to: Path, exchange: str | Non
     typer.echo(f"{target}: {size / 2**20:,.1f} MiB, verified. Restore it with `qaexchange restore {target} --to DIR`.")
 
 
+def _running_nodes(config: ClusterConfig) -> list[NodeView]:
+    try:
+        return look_once(config, POLL_TIMEOUT_S).views
+    except SecretsError:  # a drill also runs on a machine without the CA certificate
+        return []
+
+
 def run_drill(
     path: Path | None, name: str | None, scratch: Path | None, *, as_json: bool, exchange: str | None = None
 ) -> None:
     """Test-restore a scheduled backup and print the result. Raises ConfigError, or BackupError if the drill fails."""
     config, store, name = _find_backup(path, name, exchange)
-    done = drill(store, name, config, scratch)
+    done = drill(store, name, config, scratch, lambda: _running_nodes(config))
     if as_json:
         print_json(msgspec.json.encode(done))
         return
@@ -157,6 +166,10 @@ def run_drill(
     )
     if done.log_index > done.index:
         typer.echo(f"That includes the shipped log up to entry {done.log_index}.")
+    if done.not_compared:
+        typer.echo(f"It could not be compared with a running cluster: {done.not_compared}.")
+    else:
+        typer.echo(f"The running cluster had the same state at entry {done.log_index}.")
     typer.echo("`qaexchange restore --until` can reach:")
     for window in done.windows:
         entries = f"entries {window.first_index} to {window.last_index}"

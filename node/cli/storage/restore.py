@@ -14,13 +14,14 @@ from node.backup import restore
 from node.backup.archive import BackupError
 from node.backup.id_jump import JUMP_MAX, NO_JUMP
 from node.backup.identity import UNIDENTIFIED, exchange_in
-from node.backup.owners import successors
+from node.backup.owners import choose, successors
 from node.backup.point_in_time import (
     ContinuedBackup,
     Target,
     fetch_backup,
     gap_message,
     index_of,
+    one_history,
     parse_target,
     scheduled_backups,
     shown,
@@ -71,6 +72,7 @@ def run(
             if choice is None:
                 with suppress(BackupError):  # a file can be restored although its store is lost
                     _, warning = successors(config, open_store(config, config.backup), source.archive.manifest.time_ns)
+                    warning = choose(config, found).warning  # also names a history that began after this file
             source = ContinuedBackup(source.archive)
             source.extend(config, target, scratch)
             source.check_owner()
@@ -80,10 +82,13 @@ def run(
                 f"{source.path}: there is nothing to restore before log entry 1; create an empty cluster with "
                 "`qaexchange init`"
             )
-        if to is None:
-            made = restore.into_configured(source, index, config, options)
-        else:
-            made = restore.into_directory(source, index, config, place, options)
+        with one_history(source):
+            if isinstance(source, ContinuedBackup):
+                source.check_history(index)
+            if to is None:
+                made = restore.into_configured(source, index, config, options)
+            else:
+                made = restore.into_directory(source, index, config, place, options)
     _report(made, source, options)
     if warning:
         typer.echo(f"WARNING: {warning}.")

@@ -22,6 +22,7 @@ from node.exchange.commands import RegisterUser
 from qaexchange.bodies.admin.cluster import ScheduledBackups
 from tests.api.exchange import Exchange, exchange
 from tests.node.backup.exchanges import History
+from tests.node.backup.running import until
 
 pytestmark = pytest.mark.integration
 
@@ -73,6 +74,7 @@ class Shift:
 
     async def look(self) -> list[str]:
         """Run each scheduler once, and return the nodes that made a backup."""
+        await until(lambda: all(node.replica.status().is_current for node in self.cluster.nodes.values()))
         before = set(self.made())
         for one in self.keepers.values():
             await one.look()

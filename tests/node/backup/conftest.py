@@ -2,6 +2,7 @@ import pytest
 import trio
 
 from node.cli import main
+from node.cli.storage import backup_schedule
 from tests.node.backup.nodes import configure
 
 
@@ -13,7 +14,15 @@ def config(tmp_path):
 
 
 @pytest.fixture
-def command(config, capsys):
+def running(monkeypatch):
+    """The nodes that a drill finds. It never connects to the addresses of `config`."""
+    views = []
+    monkeypatch.setattr(backup_schedule, "_running_nodes", lambda config: views)
+    return views
+
+
+@pytest.fixture
+def command(config, capsys, running):
     """Run the command line, and return its status and its output as one line."""
 
     async def run(*words):

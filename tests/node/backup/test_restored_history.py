@@ -1,5 +1,6 @@
 """A restore keeps every history row up to the restored index and none after it, also when the log was trimmed."""
 
+import shutil
 from contextlib import closing
 from pathlib import Path
 from unittest.mock import Mock
@@ -10,6 +11,7 @@ from node.backup.rebuild import Rebuilt
 from node.backup.restore import into_directory
 from node.backup.sources import open_source
 from node.cli import main
+from storage.archive import INVENTORY, Archive
 from storage.engine.lsm import Lsm
 from tests.node.backup.nodes import configure, history_of, records_of, rows_of, write_node
 from tests.node.exchange.stream import Stream
@@ -65,6 +67,24 @@ def test_until_cuts_tables_and_archive_at_the_index(where, traded, tmp_path):
     config = configure(tmp_path)
     source = open_source(write_node(config, records, closes[1] - 40))
     assert_history(into_directory(source, until, config, tmp_path / "new"), records[:until], tmp_path / "reference")
+
+
+def test_verify_and_restore_name_a_truncated_day_and_a_lost_archive(traded, tmp_path, capsys):
+    records, closes = traded
+    config = configure(tmp_path)
+    node = write_node(config, records, closes[2])
+    Archive(node / "archive", inventory=node / "history" / INVENTORY).find_losses()  # as the node's start does
+    assert main(["verify", str(node)]) == 0
+    day = min((node / "archive" / "orders").iterdir())
+    day.write_bytes(day.read_bytes()[:-1])
+    assert main(["verify", str(node)]) == 1
+    assert f"day {day.stem} of orders does not match its checksum" in " ".join(capsys.readouterr().err.split())
+    shutil.rmtree(node / "archive")
+    assert main(["verify", str(node)]) == main(["history", "verify", str(node)]) == 1
+    assert (
+        f"orders of {day.stem}"
+        in into_directory(open_source(node), len(records), config, tmp_path / "new").history_gaps
+    )
 
 
 def test_damaged_and_absent_history_files_are_reported(traded, tmp_path, capsys):

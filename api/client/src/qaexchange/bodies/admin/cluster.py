@@ -103,6 +103,11 @@ class ScheduledBackups(msgspec.Struct, frozen=True):
     running: bool = False  # this node is making a backup
     newest_ns: int | None = None  # start time of the latest backup by any node
     problem: str | None = None  # the reason that this node could not make a backup
+    exchange: str = ""  # the identity of the exchange, which ends the names of its backups; empty before 0.16.0
+    eligible: bool = True  # this node is a caught-up member, and so may make backups
+    unreached_index: int = 0  # a log entry in the store that this node has not applied; 0 if there is none
+    diverged_index: int = 0  # a log entry in the store that belongs to another history; 0 if none is known
+    hashes: tuple[HashAt, ...] = ()  # this node's state hashes at the newest entries in the store
 
 
 class HashAt(msgspec.Struct):
