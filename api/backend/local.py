@@ -35,6 +35,7 @@ from node.exchange.commands import ArmSession
 from node.exchange.events import CommandRejected
 from node.exchange.identity.cancel_on_disconnect import key_of
 from node.market.candles import Bar
+from node.market.exchange_identity import identity_of
 
 T = TypeVar("T")
 L = TypeVar("L")
@@ -89,6 +90,7 @@ class LocalBackend:
             backend_queries.RecordDenial: rest_calls.record_denial,
             backend_queries.ExceedsKeyScope: self._oversteps,
             backend_queries.OtherSessionCount: lambda query: hub.session_registry.count(query.user_id, query.session),
+            backend_queries.ExchangeIdentity: lambda _: identity_of(self._machine),
             backend_queries.HoldsLease: lambda _: replica.holds_lease(),
             backend_queries.ClientQuery: self._of_client,
             backend_queries.NewestEvent: lambda query: hub.private.of(query.user_id).seq,
@@ -159,7 +161,7 @@ class LocalBackend:
             ),
             backend_queries.Book: (
                 lambda topic, listener: hub.market.add_listener(
-                    listener, topic.instrument_id, (topic.levels, topic.recorded_levels)
+                    listener, topic.instrument_id, (topic.levels, topic.recorded_levels), passive=topic.passive
                 ),
                 lambda topic, listener: hub.market.remove_listener(listener, topic.instrument_id),
             ),

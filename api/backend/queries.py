@@ -110,6 +110,10 @@ class OtherSessionCount(Query[int], frozen=True):
     session: str
 
 
+class ExchangeIdentity(Query[str], frozen=True):
+    """Query for the exchange's identity, which its terms and event numbers belong to."""
+
+
 class HoldsLease(Query[bool], frozen=True):
     """Query whether this node holds the leader lease, which guarantees that its state is up to date."""
 
@@ -491,6 +495,7 @@ class Book(Topic[BookListener], frozen=True):
     instrument_id: str
     levels: int | None = None
     recorded_levels: int | None = None
+    passive: bool = False  # the simulated market does not quote the instrument for this listener
 
 
 class Announcements(Topic[AnnouncementListener], frozen=True):

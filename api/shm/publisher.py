@@ -1,12 +1,16 @@
 """Publishes market data to shared memory. Every node, including followers, does so as it applies log entries.
 
 While the shared-memory file has readers, the publisher subscribes to every instrument as a WebSocket client would. It
-has its own feeds, which are never delayed or conflated.
+has its own feeds, which are never delayed or conflated. They are passive: the simulated market quotes a contract for a
+reader only if that reader subscribes to it on a socket, or locks the file as an active reader.
+
+The heartbeat says that the data is current, so it stops while this node is behind its leader.
 """
 
 from __future__ import annotations
 
 import logging
+from collections import deque
 from collections.abc import Callable, Sequence
 from itertools import count
 from pathlib import Path
@@ -21,9 +25,10 @@ from api.services import Services
 from api.shm.writer import MarketFile
 from api.sockets.encoding import Broadcast, Update, payload_of
 from api.sockets.feed import Feed, FeedKey
-from api.sockets.market import Market
+from api.sockets.market import Market, open_muted_feed
 from api.ws import channels
 from api.ws.codec import JSON
+from qaexchange.market_file import STALE_S
 from qaexchange.shm import BOOK_DEPTH, KLINE_PERIOD
 
 log = logging.getLogger(__name__)
@@ -31,6 +36,7 @@ log = logging.getLogger(__name__)
 TASK: Final = "shared_memory"
 PREFIX: Final = "shm."  # of the channel in a feed's key
 BEAT_S: Final = 0.25
+LAG_BEATS: Final = 3  # a current node has applied what was committed at the first of this many heartbeats
 SCAN_EVERY: Final = 4  # heartbeats between checks for new instruments and a deleted file
 BATCH_SIZE: Final = 10  # instruments handled before yielding
 CHANNELS: Final[dict[str, FeedKey]] = {
@@ -40,6 +46,7 @@ CHANNELS: Final[dict[str, FeedKey]] = {
     "trades": ("trades", 0),
 }
 BARS: Final[FeedKey] = ("kline", PERIODS[KLINE_PERIOD])
+INTEREST: Final[FeedKey] = (PREFIX + "interest", 0)
 
 
 class ShmSubscriber:
@@ -85,6 +92,9 @@ class Publisher:
         self._market = services.market
         self._directory = directory
         self._lines: dict[str, dict[FeedKey, ShmSubscriber]] = {}  # by instrument
+        self._quoted: set[str] = set()  # the instruments that are subscribed for an active reader
+        self._committed: deque[int] = deque(maxlen=LAG_BEATS)  # the leader's commit index at the last heartbeats
+        self._is_current = False
         context = services.context
         context.hub.on_published(context.supervisor.guard(TASK, self._published))
 
@@ -106,6 +116,7 @@ class Publisher:
             while not self._has_caught_up():  # noqa: ASYNC110 (no event signals it)
                 await trio.sleep(BEAT_S)
             for beat in count():
+                self._check_progress()
                 self._beat()
                 scan_due = beat % SCAN_EVERY == 0
                 if scan_due:
@@ -115,6 +126,10 @@ class Publisher:
                 elif scan_due or not self._lines:
                     listed = self._services.backend.ask(AllListed()).instrument_ids
                     await self._in_batches(self._enter, [name for name in listed if name not in self._lines])
+                if self._file.has_active_reader():
+                    await self._in_batches(self._quote, [name for name in self._lines if name not in self._quoted])
+                else:
+                    await self._in_batches(self._stop_quoting, list(self._quoted))
                 await trio.sleep(BEAT_S)
         finally:
             for instrument_id in list(self._lines):
@@ -135,8 +150,14 @@ class Publisher:
         status = self._services.context.replica.status()
         return status.leader is not None and status.applied_index >= status.commit_index
 
+    def _check_progress(self) -> None:
+        status = self._services.context.replica.status()
+        self._committed.append(status.commit_index)
+        hears_leader = status.leader is not None and status.leaderless_ms < STALE_S * 1000
+        self._is_current = hears_leader and status.applied_index >= self._committed[0]
+
     def _beat(self) -> None:
-        if self._services.leadership.leader is not None:
+        if self._is_current:
             self._file.beat()
 
     async def _in_batches(self, change: Callable[[str], None], instrument_ids: Sequence[str]) -> None:
@@ -157,10 +178,21 @@ class Publisher:
             self._market.subscribe(line, instrument_id, (PREFIX + key[0], key[1]), _open_feed)
         self._lines[instrument_id] = lines
 
+    def _quote(self, instrument_id: str) -> None:
+        self._quoted.add(instrument_id)
+        self._market.subscribe(self._lines[instrument_id][BARS], instrument_id, INTEREST, open_muted_feed)
+
+    def _stop_quoting(self, instrument_id: str) -> None:
+        self._quoted.discard(instrument_id)
+        self._market.unsubscribe(self._lines[instrument_id][BARS], instrument_id, INTEREST)
+
     def _leave(self, instrument_id: str) -> None:
+        self._stop_quoting(instrument_id)
         for key, line in self._lines.pop(instrument_id).items():
             self._market.unsubscribe(line, instrument_id, (PREFIX + key[0], key[1]))
 
 
 def _open_feed(market: Market, instrument_id: str, key: FeedKey) -> Feed:
-    return channels.open_feed(market, instrument_id, (key[0].removeprefix(PREFIX), key[1]))
+    feed = channels.open_feed(market, instrument_id, (key[0].removeprefix(PREFIX), key[1]))
+    feed.passive = True
+    return feed

@@ -101,7 +101,8 @@ class Market:
         if feeds:
             levels = _most(feed.levels for feed in feeds.values())
             recorded = _most(feed.recorded_levels for feed in feeds.values())
-            self.backend.listen(Book(instrument_id, levels, recorded), self)
+            passive = all(feed.passive for feed in feeds.values())
+            self.backend.listen(Book(instrument_id, levels, recorded, passive), self)
         else:
             del self._feeds[instrument_id]
             self.backend.leave(Book(instrument_id), self)
@@ -114,6 +115,20 @@ class Market:
     def unsubscribe_announcements(self, subscriber: Subscriber) -> None:
         if self._announcements.pop(subscriber, self) is None and not self._announcements:
             self.backend.leave(Announcements(), self)
+
+
+class MutedFeed(Feed):
+    """A feed without messages. Its subscribers read shared memory, and still want the instrument quoted."""
+
+    def state(self) -> None:
+        return None
+
+    def touched(self, update: BookUpdate) -> None:
+        pass
+
+
+def open_muted_feed(market: Market, instrument_id: str, _key: FeedKey) -> Feed:
+    return MutedFeed(market.backend, instrument_id)
 
 
 def _most(wanted: Iterable[int | None]) -> int | None:

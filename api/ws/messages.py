@@ -44,6 +44,8 @@ class AuthResponse(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_fiel
     this node reads `traceparent` in orders, which releases before 0.5.0 reject. `request_ids` means that it reads
     `request_id` in cancels and modifications, and `packed` that it reads packed orders; releases before 0.10.0
     reject both. `term` is the leader's Raft term, and `idle_ping_ms` the silence after which a client should ping.
+    `exchange_identity` names the exchange that `term` and `event_seq` belong to. `mutes` means that this node reads
+    `muted` in `subscribe`, which releases before 0.16.0 reject.
     """
 
     id: MessageId
@@ -60,6 +62,8 @@ class AuthResponse(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_fiel
     packed: bool = False
     term: int = 0
     idle_ping_ms: int = 0
+    exchange_identity: str = ""
+    mutes: bool = False
 
 
 class Subscribed(msgspec.Struct, frozen=True, gc=False):
@@ -81,11 +85,12 @@ class ErrorMessage(Reply, frozen=True, kw_only=True, gc=False, tag="error"):
 
 
 class Pong(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_field="type", tag="pong"):
-    """The reply to `ping`. Only `/ws/public`, which has no `auth_response`, sets `term` and `idle_ping_ms`."""
+    """The reply to `ping`. Only `/ws/public`, which has no `auth_response`, sets the fields after `id`."""
 
     id: MessageId
     term: int | msgspec.UnsetType = msgspec.UNSET
     idle_ping_ms: int | msgspec.UnsetType = msgspec.UNSET
+    exchange_identity: str | msgspec.UnsetType = msgspec.UNSET
 
 
 class Reset(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_field="type", tag="reset"):

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from functools import cached_property
 from typing import Any, Final
 
 import trio
 
-from api.backend.queries import NodeEvents
+from api.backend.queries import ExchangeIdentity, NodeEvents
 from api.errors import ApiError, Forbidden, Unauthenticated
 from api.limits.connections import mark_known
 from api.services import Services
@@ -77,10 +78,16 @@ class PublicSession:
         self._connection.heartbeat(UNANSWERED_PINGS_MAX)
         return self._services.context.settings.heartbeat_seconds
 
+    @cached_property
+    def _identity(self) -> str:
+        """The exchange's identity. The node closes its sockets when that changes."""
+        return self._services.backend.ask(ExchangeIdentity())
+
     def _answer(self, subscriptions: Subscriptions, request: Any) -> None:
         if type(request) is rq.Ping:
             interval_ms = idle_pings.interval_ms(self, self._services.context.settings.heartbeat_seconds)
-            self._send(ms.Pong(id=request.id, term=self._services.leadership.term, idle_ping_ms=interval_ms))
+            term = self._services.leadership.term
+            self._send(ms.Pong(id=request.id, term=term, idle_ping_ms=interval_ms, exchange_identity=self._identity))
         elif type(request) in (rq.Subscribe, rq.Unsubscribe):
             try:
                 instruments, initial_states = self._subscribe(subscriptions, request)

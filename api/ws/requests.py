@@ -64,13 +64,15 @@ class Subscribe(Request, frozen=True, kw_only=True, tag="subscribe"):
     """A request to subscribe to channels. Market data channels require `instruments`; for `orders`, omitting it means
     all instruments.
 
-    `depth` applies to `orderbook`, and `period` to `kline`. Subscribing again resends the initial state.
+    `depth` applies to `orderbook`, and `period` to `kline`. Subscribing again resends the initial state. `muted`
+    stops the messages of market data channels, but keeps the instruments quoted for a reader of shared memory.
     """
 
     channels: Annotated[list[Channel], Meta(min_length=1, max_length=len(CHANNELS))]
     instruments: Annotated[list[Id], Meta(max_length=INSTRUMENTS_PER_MESSAGE_MAX)] = msgspec.field(default_factory=list)
     depth: Depth = 10
     period: Period = "1m"
+    muted: bool = False
 
 
 class Unsubscribe(Request, frozen=True, kw_only=True, tag="unsubscribe"):

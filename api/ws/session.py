@@ -15,6 +15,7 @@ from api.backend.queries import (
     Arm,
     Events,
     ExceedsKeyScope,
+    ExchangeIdentity,
     HoldingsOf,
     Identify,
     IsTokenValid,
@@ -354,7 +355,9 @@ class Session:
         message_id = auth.id if auth is not None else None
         try:
             asked_ms = auth.cancel_on_disconnect_ms if auth is not None else None
-            grace_ms = await self._backend.do(Arm(caller.user_id, self._name, asked_ms), NewestEvent(caller.user_id))
+            grace_ms = await self._backend.do(
+                Arm(caller.user_id, self._name, asked_ms), NewestEvent(caller.user_id), ExchangeIdentity()
+            )
         except Refused as refused:
             self._reject_auth(message_id, refused, closing.REFUSED)
             return False
@@ -376,6 +379,8 @@ class Session:
                 packed=True,
                 term=self._services.leadership.term,
                 idle_ping_ms=idle_pings.interval_ms(self, self._context.settings.heartbeat_seconds),
+                exchange_identity=self._backend.ask(ExchangeIdentity()),
+                mutes=True,
             )
         )
         return not self._connection.closing

@@ -20,6 +20,7 @@ from api.sockets import closing
 from api.sockets.connection import BaseConnection
 from api.sockets.encoding import Broadcast, Update
 from api.sockets.feed import SUBSCRIBED_MAX, Feed, FeedKey
+from api.sockets.market import open_muted_feed
 from api.ws import channels
 from api.ws import requests as rq
 from api.ws.codec import Codec
@@ -28,6 +29,7 @@ from qaexchange.bodies.events import NoticeEvent
 SUBSCRIPTIONS_MAX: Final = SUBSCRIBED_MAX
 INITIAL_STATES_MAX: Final = 100  # sent at a time; the rest follow as the client reads
 WITHOUT_FEEDS: Final = ("account", "announcements", "conditional", "logins", "notices", "orders", "risk")
+MUTED: Final = -1  # in place of the depth or period in a feed's key
 _NO_FEEDS: Final[frozenset[Feed]] = frozenset()
 ANY_USER: Final = any_of(*P)
 CHANNELS: Final[dict[str, Allow]] = {
@@ -86,7 +88,10 @@ class Subscriptions:
             request_cost.ORDINARY_SOCKET_ROWS,
             refuses=not caller.may(request_cost.EXEMPT_PERMISSION),
         )
-        meter.count(request_cost.SUBSCRIPTION * len(request.instruments) * len(request.channels))
+        charged = request.instruments
+        if request.muted:  # muting a subscription is free, like ending it
+            charged = [name for name in charged if name not in self._feeds]
+        meter.count(request_cost.SUBSCRIPTION * len(charged) * len(request.channels))
         instruments = [self._backend.ask(ResolveInstrument(name)).instrument_id for name in request.instruments]
         listed = [channel for channel in request.channels if channel not in WITHOUT_FEEDS]
         if listed and not instruments:
@@ -119,7 +124,9 @@ class Subscriptions:
         initial_states: list[Broadcast] = []
         for key, instrument_id in product(keys, named):
             feeds = self._feeds.setdefault(instrument_id, {})
-            if len(initial_states) < INITIAL_STATES_MAX or key[0] == "trades":  # no trade may be missed
+            if request.muted:
+                self._mute(instrument_id, key)
+            elif len(initial_states) < INITIAL_STATES_MAX or key[0] == "trades":  # no trade may be missed
                 if (state := self._open(instrument_id, key).state()) is not None:
                     initial_states.append(state)
             elif (feed := feeds.setdefault(key, None)) is not None:
@@ -135,6 +142,15 @@ class Subscriptions:
         feed = self._market.subscribe(self, instrument_id, key, channels.open_socket_feed)
         self._feeds[instrument_id][key] = feed
         return feed
+
+    def _mute(self, instrument_id: str, key: FeedKey) -> None:
+        """Replace a feed by one without messages, which lasts until its channel is unsubscribed."""
+        feeds = self._feeds[instrument_id]
+        muted = key[0], MUTED
+        feeds[muted] = self._market.subscribe(self, instrument_id, muted, open_muted_feed)
+        feeds.pop(key, None)
+        self._unopened.pop((instrument_id, key), None)
+        self._market.unsubscribe(self, instrument_id, key)
 
     def unsubscribe(self, request: rq.Unsubscribe) -> list[str]:
         """Unsubscribe from the named instruments, or from all. Raises Refused for an unknown instrument."""
