@@ -47,6 +47,7 @@ from consensus.ports import Member, Role
 from consensus.replica import ReplicaConfig
 from node import api_worker, cores, mail
 from node.backup import log_shipping
+from node.backup.divergence import DivergenceCheck
 from node.backup.identity import exchange_of
 from node.backup.scheduler import BackupScheduler
 from node.backup.stream import Backups, Identity, Part
@@ -347,17 +348,29 @@ class Node:
         self._api_handover = ApiHandover(self.replica, partial(api_handover.responds, client_tls.trust(config)))
         self._disk = DiskMonitor(name, config.node_dir(name), config.disk, self.replica, self._member_versions.ask)
         self.replica.disk_room = lambda: self._disk.now.room
+        count_failure = partial(self._supervisor.count, log_shipping.TASK)
+        self._divergence = DivergenceCheck(self.replica, self.machine, hub, self._member_versions.ask, count_failure)
         backups, identity = self._backups(), partial(exchange_of, self.machine)
         self._backup_scheduler = BackupScheduler(
-            name, config, backups, self.replica, self._member_versions.ask, self.replica.time_ns, identity
+            name,
+            config,
+            backups,
+            self.replica,
+            self._member_versions.ask,
+            self.replica.time_ns,
+            identity,
+            self._divergence,
+            has_gaps=lambda: bool(self.history.missing()),
         )
         self._log_shipper = log_shipping.LogShipper(
             name,
             self.replica,
             lambda: self._backup_scheduler.config,
             lambda: backups.busy,
-            partial(self._supervisor.count, log_shipping.TASK),
+            count_failure,
             identity,
+            self._divergence,
+            is_current=lambda: self.replica.status().is_current,
         )
         node_keys = NodeKeys(own_key, self.replica.members, partial(self.replica.members, committed=True))
         recordings = SharedFiles(
@@ -410,7 +423,7 @@ class Node:
             margins_cover_a_day=config.market.margins_cover_a_day,
             holidays=config.holidays,
             disk=lambda: self._disk.now,
-            scheduled_backups=lambda: self._backup_scheduler.now,
+            scheduled_backups=self._backup_scheduler.status,
             workers=api_worker.count(config, name),
             password_threads=cores.password_threads(config, name, api_worker.count(config, name)),
             worker_command=api_worker.command(config, name),
@@ -480,10 +493,10 @@ class Node:
         directory = config.node_dir(name)
         parts: list[Part] = [
             HistoryPart(lambda: self.history.lsm, directory / "history.backup"),
-            ArchivePart(directory / ARCHIVE, directory / "archive.backup"),
+            ArchivePart(directory / ARCHIVE, directory / "archive.backup", self.history.check_archive),
         ]
         identity = Identity(config.id, name, RELEASE)
-        return Backups(self.replica, identity, directory, self.replica.time_ns, parts)
+        return Backups(self.replica, identity, directory, self.replica.time_ns, parts, self._divergence.publish)
 
     async def run(self, stop: trio.Event, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> bool:
         """Run the node until `stop` is set. Raises Fatal or OSError.
@@ -562,7 +575,7 @@ class Node:
                 self.replica, lambda: self.history.overload() is not None, self._member_versions.ask
             ).run,
             "api_handover": self._api_handover.run,
-            "backups": self._make_backups,
+            "backups": self._backup_scheduler.run,
             log_shipping.TASK: self._ship_log,
             "snapshots": self._write_snapshots,
             "config_edits": partial(self._config_edits.run, self.replica),
@@ -682,10 +695,6 @@ class Node:
     async def _collect(self) -> None:
         await self.replica.wait_ready()  # wait until the log has been replayed
         await self._collector.run(lambda: self.replica.status().role != "leader")
-
-    async def _make_backups(self) -> None:
-        await self.replica.wait_ready()
-        await self._backup_scheduler.run()
 
     async def _ship_log(self) -> None:
         await self.replica.wait_ready()

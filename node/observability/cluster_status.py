@@ -192,10 +192,12 @@ class Overview:
 
     @property
     def is_whole(self) -> bool:
-        """True if the cluster commits, and the leader counts every voter."""
+        """True if the cluster commits, the leader counts every voter, and each could connect again."""
         leader = self.leader
         if leader is None or not self.can_commit or self.member_faults:
             return False
+        if any((view.certificate_days_left or 0) < 0 for view in self.views if view.node in self.voters):
+            return False  # its links last only until they next close
         counted = leader.reachable if leader.in_sync is None else leader.in_sync
         return counted == sum(member.voter for member in leader.members)
 
