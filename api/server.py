@@ -26,6 +26,7 @@ from api.http.head import END_OF_HEAD, head_too_large
 from api.http.opening import HandshakeDetector
 from api.http.tls import ClientStream
 from api.http.unavailable import BACKLOG, send_error, service_unavailable
+from api.identity import login_watch
 from api.identity.attempt_limits import AttemptLimiter
 from api.identity.forwarded import ClientAddresses
 from api.identity.names import Names
@@ -80,6 +81,7 @@ def services_for(context: ApiContext) -> Services:
         login_days=context.settings.login_days,
         idle_minutes=context.settings.idle_minutes,
         factor_roles=factor_roles,
+        state=context.machine,
     )
     leadership = Leadership(
         context.node, context.replica, context.settings.stale_seconds_max, hints=not context.settings.forward_to_leader
@@ -173,6 +175,7 @@ async def serve_api(
         supervisor = context.supervisor
         disconnects = partial(context.hub.session_registry.run, context.replica, services.leadership)
         nursery.start_soon(supervisor.run, "cancel_on_disconnect", disconnects)
+        nursery.start_soon(supervisor.run, "logins", partial(login_watch.run, context, services.tokens))
         nursery.start_soon(supervisor.run, "klines", services.market.klines.run)
         nursery.start_soon(supervisor.run, "market_data", services.market.fanout.run)
         nursery.start_soon(server.fast_path.run)

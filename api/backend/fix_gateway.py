@@ -22,6 +22,7 @@ from api.identity import api_keys, logins
 from api.identity.normalization import canonical_name
 from api.identity.principal import Principal, identify, order_number
 from api.limits import request_cost
+from api.limits.dead_credentials import checking_login
 from api.limits.rate import Buckets
 from api.ports import Outcome
 from api.queries import evicted_orders
@@ -64,7 +65,8 @@ class FixGateway:
         token = trim(secret)
         await self._context.replica.read_now()
         if api_keys.is_key(token) or (token.startswith("ey") and token.count(".") == 2):
-            principal = identify(self._services.tokens, self._machine, token, address)
+            with checking_login(self._services.rates, address, token):
+                principal = identify(self._services.tokens, self._machine, token, address)
             user = principal.user
             if name not in ("", user.user_id) and canonical_name(name) != canonical_name(user.username):
                 raise Unauthenticated("the API key or token in Password (554) does not belong to Username (553)")

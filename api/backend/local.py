@@ -225,7 +225,7 @@ class LocalBackend:
         return caller_of(found, query.address)
 
     def _is_good(self, caller: Caller) -> bool:
-        return caller.claims.hold(self._machine.users[caller.user_id])
+        return caller.claims.hold(self._machine.users[caller.user_id]) and not self._tokens.has_lapsed(caller.claims)
 
     def _oversteps(self, query: backend_queries.ExceedsKeyScope) -> bool:
         caller = query.caller

@@ -14,6 +14,7 @@ from api.errors import ApiError, Forbidden, Refused, Unauthenticated
 from api.identity import logins
 from api.identity.principal import Principal
 from api.identity.tickets import Tickets
+from api.limits.dead_credentials import checking_login
 from api.rest.identity import auth
 from api.rest.route import Call, Handler
 from api.rest.trading import account, conditional
@@ -117,10 +118,12 @@ class RestCalls:
         found = _NUMBERED.fullmatch(name)
         if found is not None and password == _NUMBERED_PASSWORD + found["number"]:
             await services.context.replica.read_now()  # a ticket revoked on another node must not work here
-            principal, number = self.identify(found["ticket"], operation.address), int(found["number"])
+            with checking_login(services.rates, operation.address, found["ticket"]):
+                principal, number = self.identify(found["ticket"], operation.address), int(found["number"])
         elif password.count(".") == 2 and trim(password).startswith("ey"):
             await services.context.replica.read_now()
-            principal = self.identify(password, operation.address)
+            with checking_login(services.rates, operation.address, password):
+                principal = self.identify(password, operation.address)
             if name not in (password, trim(password), principal.user.username, principal.user_id):
                 raise Unauthenticated(f"the token does not belong to {name!r}")
         else:

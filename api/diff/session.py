@@ -20,7 +20,16 @@ import trio
 
 from api.backend.access import authorize
 from api.backend.publishing.changes import NOTICES
-from api.backend.queries import Change, IsTokenValid, LogIn, NodeEvents, OtherSessionCount, SessionClaim, UserEvents
+from api.backend.queries import (
+    Change,
+    IsTokenValid,
+    LogIn,
+    MarkInUse,
+    NodeEvents,
+    OtherSessionCount,
+    SessionClaim,
+    UserEvents,
+)
 from api.backend.values import Caller, LoginResult, PrivateEvents
 from api.backend.values import Portfolio as Now
 from api.diff import requests as rq
@@ -45,6 +54,7 @@ from api.errors import (
 from api.http.tls import ClientStream, receive_in_turn
 from api.identity import actions
 from api.identity.tickets import ProgramStart, program_start
+from api.identity.tokens import REPORT_S
 from api.limits import request_cost
 from api.limits.pacing import pace
 from api.sockets import closing
@@ -140,6 +150,8 @@ class Session:
             async with trio.open_nursery() as nursery:
                 self._nursery = nursery
                 connection.outbox.start(nursery)
+                if self._handshake_caller is not None:
+                    nursery.start_soon(self._report_use, self._handshake_caller)
                 if self._trading and self._market is None:
                     connection.send_frame(frame({"aid": "rtn_brokers", "brokers": [self._context.cluster]}))
                 self.tell()
@@ -345,6 +357,7 @@ class Session:
         self._portfolio = Portfolio(key, self._backend, trader, self._start or program_start(pack.password))
         self._orders = Orders(services, trader, key, self._report_order, self.notify_error, self.broken)
         self._account_requests = AccountRequests(self._backend, trader, key, self, self._connection.address)
+        self._nursery.start_soon(self._report_use, trader.caller)
         if trader.caller.key_id:
             self._nursery.start_soon(self._close_on_key_expiry, trader)
         self._backend.listen(SessionClaim(user_id, self._name), self)
@@ -353,6 +366,14 @@ class Session:
         self._notices.add(INFO, 0, f"登录成功: {trader.account_id}")
         self._backend.listen(Change(NOTICES, user_id), self)
         self._shared.scheduler.push_soon(self)
+
+    async def _report_use(self, caller: Caller) -> None:
+        """Keep an access token's login from idling out. The node closes the connection if that login has ended."""
+        if not caller.claims.is_access_token:
+            return
+        while caller is self._handshake_caller or (self._trader is not None and caller is self._trader.caller):
+            self._backend.ask(MarkInUse(caller))
+            await trio.sleep(REPORT_S)
 
     async def _close_on_key_expiry(self, trader: LoginResult) -> None:
         """Close the connection when the API key that it logged in with expires."""

@@ -7,8 +7,7 @@ before that. A key's algorithm is fixed here and never read from the token. Two 
 Verified tokens are cached, but expiry, the user's generation and session revocation are checked on every use.
 
 All tokens of a session carry its id and start time, however often they are refreshed. A session ends after
-`login_days`, or after `idle_minutes` without use. The leader enforces the idle timeout, counting from when it became
-leader.
+`login_days`, or after `idle_minutes` without use. `idle_logins` has the second rule.
 """
 
 from __future__ import annotations
@@ -24,9 +23,12 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 from api.errors import SERVICE_UNAVAILABLE, TOKEN_REVOKED, Unauthenticated, Unavailable
 from api.identity import node_keys
+from api.identity.idle_logins import IdleLogins
 from api.identity.node_keys import NodeKeys
 from api.identity.permissions import role_names
+from node.exchange.identity.credentials import ACTIVE_LOGINS_MAX
 from node.exchange.identity.users import User
+from node.exchange.state import State
 from node.exchange.types import UserStatus
 
 ALGORITHM: Final = "HS256"
@@ -39,7 +41,8 @@ KEY_RETRY_MS: Final = 100
 CLOCK_SKEW_S: Final = 60  # allowed between nodes for nbf and iat; expiry has no grace period
 ANY: Final = -1
 ACTIVE: Final = int(UserStatus.ACTIVE)
-LAST_USE_MAX: Final = 100_000  # sessions whose last use is tracked
+LAST_USE_MAX: Final = ACTIVE_LOGINS_MAX  # a released name
+REPORT_S: Final = 20.0  # how often an open connection reports to `Tokens.hear`; the shortest idle timeout is 60 s
 _CLAIMS: Final = ("iss", "aud", "sub", "iat", "nbf", "exp", "jti", "gen", "roles")
 
 
@@ -141,6 +144,7 @@ class Claims:
     expires_s: int
     grant: Grant = NO_GRANT
     roles: int = ANY  # the user's roles when an API key was presented; a token relies on its generation instead
+    is_access_token: bool = False  # False for a password, an API key and a ticket, whose connections outlive the login
 
     def hold(self, user: User) -> bool:
         """Return True if the token with these claims is still valid: neither the user nor an administrator has revoked
@@ -166,7 +170,7 @@ class Tokens:
     """Issuer and verifier of one cluster's tokens.
 
     `now_s` is the wall clock in seconds. `idle_minutes` 0 disables the idle timeout. Users with one of `factor_roles`
-    must use two-factor authentication.
+    must use two-factor authentication. `state` has the logins that ended by idleness; tickets are verified without it.
     """
 
     def __init__(
@@ -180,6 +184,7 @@ class Tokens:
         login_days: int = 30,
         idle_minutes: int = 0,
         factor_roles: int = 0,
+        state: State | None = None,
     ) -> None:
         self._keys = keys
         self._audience = cluster
@@ -187,8 +192,9 @@ class Tokens:
         self._login_s = login_days * 24 * 3600
         self._idle_s = idle_minutes * 60
         self._factor_roles = factor_roles
-        self._idle_checks_from_s: float | None = None  # None unless this node enforces the idle timeout
-        self._last_used: OrderedDict[str, float] = OrderedDict()  # by session id
+        self._are_access_tokens = state is not None
+        self.idle = IdleLogins(self._idle_s, now_s, state)
+        self._lapsed_users: set[str] = set()  # those with an open connection whose login has ended
         self.now_s = now_s
         self._random_bytes = random_bytes
         self._verified: OrderedDict[str, Claims] = OrderedDict()
@@ -198,8 +204,7 @@ class Tokens:
 
         Idle time counts from this call, because this node did not see the requests that the previous leader served.
         """
-        self._last_used.clear()
-        self._idle_checks_from_s = self.now_s() if enabled else None
+        self.idle.enforce(enabled)
 
     def issue(self, user: User, grant: Grant = NO_GRANT, generation: int = 0) -> tuple[str, int]:
         """Issue an access token, and return it with its expiry time in Unix seconds.
@@ -235,6 +240,7 @@ class Tokens:
             claims["sid"] = grant.login_id
         if grant.key_id:
             claims["key"] = grant.key_id
+        self.idle.use(grant.login_id)
         return self._keys.sign(claims), expires
 
     def verify(self, token: str, users: Mapping[str, User]) -> tuple[User, Claims]:
@@ -259,7 +265,7 @@ class Tokens:
         if user is None or not claims.hold(user):
             raise Unauthenticated("the token was revoked; log in again", TOKEN_REVOKED)
         self._check_idle(claims.grant)
-        self.hear(claims)
+        self.idle.use(claims.grant.login_id)
         return user, claims
 
     def wants_factor(self, user: User, grant: Grant) -> bool:
@@ -282,21 +288,30 @@ class Tokens:
         login_id = claims.grant.login_id
         return f"login {login_id}" if login_id and not claims.grant.key_id else ""
 
+    def has_lapsed(self, claims: Claims) -> bool:
+        """Return True if these are an access token's claims, and its login has ended without being revoked."""
+        if not claims.is_access_token:
+            return False
+        grant = claims.grant
+        is_too_old = grant.since_s + self._login_s <= self.now_s()
+        return is_too_old or not self._keys.knows(claims.kid) or self.idle.has_ended(grant.login_id, grant.since_s)
+
     def hear(self, claims: Claims) -> None:
-        """Record activity in a token's login session, which restarts its idle timeout."""
-        login_id = claims.grant.login_id
-        if self._idle_s and login_id and self._idle_checks_from_s is not None:
-            self._last_used[login_id] = self.now_s()
-            self._last_used.move_to_end(login_id)
-            if len(self._last_used) > LAST_USE_MAX:
-                self._last_used.popitem(last=False)
+        """Note that a connection is still open, which counts as a use of its login, unless that has ended."""
+        if self.has_lapsed(claims):
+            self._lapsed_users.add(claims.user_id)
+        elif claims.kid:
+            self.idle.use(claims.grant.login_id)
+
+    def take_lapsed_users(self) -> set[str]:
+        """Return the users for whom `hear` has found an ended login since the last call."""
+        user_ids = self._lapsed_users
+        self._lapsed_users = set()
+        return user_ids
 
     def _check_idle(self, grant: Grant) -> None:
         """Raise Unauthenticated if the session has been idle for too long."""
-        if not self._idle_s or not grant.login_id or self._idle_checks_from_s is None:
-            return
-        heard_s = max(self._idle_checks_from_s, grant.since_s, self._last_used.get(grant.login_id, 0.0))
-        if self.now_s() - heard_s > self._idle_s:
+        if self.idle.has_ended(grant.login_id, grant.since_s):
             raise Unauthenticated(
                 f"the session has been idle for {self._idle_s // 60} minutes; log in again",
                 zh=f"会话已闲置 {self._idle_s // 60} 分钟，请重新登录",
@@ -334,4 +349,4 @@ class Tokens:
                 "clocks agree"
             )
         grant = Grant(str(claims.get("sid", "")), claims["auth_time"], str(claims.get("key", "")))
-        return Claims(kid, claims["sub"], claims["gen"], claims["exp"], grant)
+        return Claims(kid, claims["sub"], claims["gen"], claims["exp"], grant, is_access_token=self._are_access_tokens)

@@ -6,8 +6,11 @@ A program that keeps sending a revoked key therefore cannot use up the logins of
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from hashlib import blake2b
 
+from api.errors import Unauthenticated
 from api.limits.rate import Rates
 
 
@@ -31,6 +34,16 @@ def charge_login(rates: Rates, address: str, credential: str) -> None:
     if is_repeat:
         rates.address_requests.of(address).owe(-1)
         rates.dead_credentials.take(address)
+
+
+@contextmanager
+def checking_login(rates: Rates, address: str, credential: str) -> Iterator[None]:
+    """Call `charge_login` if the enclosed code rejects the key or token."""
+    try:
+        yield
+    except Unauthenticated:
+        charge_login(rates, address, credential)
+        raise
 
 
 def _bucket_name(address: str, credential: str) -> str:

@@ -17,6 +17,7 @@ from api.errors import Malformed, Refused
 from api.identity.logins import log_in
 from api.identity.permissions import PUBLIC
 from api.identity.tickets import LIFE_HOURS, Tickets
+from api.limits.dead_credentials import checking_login
 from api.queries.products import past_main_contracts
 from api.rest.route import Access, Call, Result, Route, about_node
 from api.schemas.encoding import encode
@@ -76,7 +77,8 @@ async def token(call: Call) -> Result:
     tickets = Tickets(services)
     if body.grant_type == "refresh_token":
         await call.context.replica.read_now()
-        principal = tickets.principal(body.refresh_token, call.origin)
+        with checking_login(services.rates, call.origin, body.refresh_token):
+            principal = tickets.principal(body.refresh_token, call.origin)
         if principal.user.status != ACTIVE:
             raise Refused(rejects.USER_FROZEN, f"user name {principal.user.username!r}", zh=principal.user.username)
     elif body.grant_type == "password":

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any, Final
 
 import trio
@@ -40,6 +41,8 @@ from api.errors import (
     Unauthenticated,
 )
 from api.identity.permissions import role_names
+from api.identity.tokens import REPORT_S
+from api.limits import dead_credentials
 from api.limits.pacing import pace
 from api.services import Services
 from api.sockets import closing
@@ -93,6 +96,7 @@ class Session:
         self._caller: Caller | None = None
         self._name = ""
         self._listening = False  # subscribed to backend topics
+        self._reported_s = 0.0  # when the node last heard that this socket uses its login
         self._auth_extensions = 0
         self._timer: Timer
         self._nursery: trio.Nursery
@@ -163,14 +167,18 @@ class Session:
         """Check the token's expiry and ping the client. Return the time until the next heartbeat."""
         caller, settings = self._caller, self._context.settings
         assert caller is not None
-        left_s = caller.claims.expires_s - self._context.clock.wall_ns() / 1e9
+        now_s = self._context.clock.wall_ns() / 1e9
+        left_s = caller.claims.expires_s - now_s
         if left_s <= 0:
             self._refuse(None, Unauthenticated("the token has expired"))
             self._connection.close(closing.NOT_AUTHENTICATED)
             return None
-        if settings.idle_minutes:
+        if caller.claims.is_access_token and abs(now_s - self._reported_s) >= REPORT_S:
+            self._reported_s = now_s
             self._backend.ask(MarkInUse(caller))
         self._connection.heartbeat(UNANSWERED_PINGS_MAX)
+        if settings.idle_minutes:  # a long heartbeat must not let the login idle out
+            left_s = min(left_s, settings.idle_minutes * 60 / 2)
         return min(settings.heartbeat_seconds, left_s)
 
     @property
@@ -269,7 +277,8 @@ class Session:
             caller = self._backend.ask(identify)
         except ApiError as error:
             # Charge the address, but report the authentication error even if its bucket is empty.
-            services.rates.address_requests.of(self._connection.address).take()
+            with suppress(ApiError):
+                dead_credentials.charge_request(services.rates, self._connection.address, auth.token)
             revoked = error.body.code == TOKEN_REVOKED.code
             why = closing.TOKEN_REVOKED if revoked else closing.NOT_AUTHENTICATED
             self._reject_auth(auth.id, error, closing.REFUSED if isinstance(error, Forbidden) else why)

@@ -780,6 +780,17 @@ class EndLogin(Command, frozen=True, tag=47):
     origin: str = ""
 
 
+class EndIdleLogins(Command, frozen=True, tag=218):
+    """End the access tokens of all logins that began before `before_s` (Unix seconds), except the active ones.
+
+    `active` adds login ids to those exceptions, and `ended` removes some.
+    """
+
+    before_s: int
+    active: list[str]
+    ended: list[str]
+
+
 class CreateKey(Command, frozen=True, tag=48):
     """Create an API key. Its name must be unique among the user's keys."""
 
@@ -1397,6 +1408,7 @@ AnyCommand = (
     | ChangePassword
     | RecordAttempt
     | LiftDelays
+    | EndIdleLogins
     | EndLogin
     | CreateKey
     | EndKey

@@ -634,6 +634,10 @@ class LoginEnded(Event, frozen=True, tag=55):
     login_id: str
 
 
+class IdleLoginsEnded(Event, frozen=True, tag=218):
+    """The response to `EndIdleLogins`."""
+
+
 class KeyCreated(Event, frozen=True, tag=56):
     user_id: str
     key_id: str
@@ -1039,6 +1043,7 @@ AnyEvent = (
     | LotsSettled
     | LockedDayNotified
     | DelaysLifted
+    | IdleLoginsEnded
     | LoginEnded
     | KeyCreated
     | KeyEnded

@@ -59,6 +59,8 @@ class State:
         self.users: dict[str, User] = {}
         self.usernames: dict[str, User] = {}
         self.contacts: dict[str, User] = {}  # phone numbers and e-mail addresses in use
+        self.idle_before_s = 0  # logins that began earlier have ended by idleness, except `active_logins`
+        self.active_logins: dict[str, None] = {}
         self.accounts: dict[str, Account] = {}
         self.account_count = 0  # ids assigned
         self.former = ClosedAccounts()

@@ -72,7 +72,7 @@ SECRETS: Final = (*codec.SECRET_FIELDS, "phone", "email", "real_name")
 # First events of routine order flow and clock ticks. Every other command is audited.
 ROUTINE: Final = frozenset(
     (
-        events.FixSessionAdvanced,
+        events.FixSessionAdvanced, events.IdleLoginsEnded,
         events.OrderAccepted, events.OrderCancelled, events.OrderModified, events.AllCancelled, events.ClockAdvanced,
         events.ConditionalPlaced, events.ConditionalEnded, events.ConditionalModified, events.RequestRepeated,
         events.SnapshotPlayed, events.MomentPlayed, events.LiveSet, events.MissedTradesAdded,
@@ -82,7 +82,7 @@ ROUTINE: Final = frozenset(
 ORDER_FLOW: Final = (
     commands.PlaceOrder, commands.CancelOrder, commands.ModifyOrder, commands.CancelAll, commands.PlaceConditional,
     commands.CancelConditional, commands.ModifyConditional, commands.AdvanceClock, commands.PlaySnapshot,
-    commands.PlayMoment, commands.AttachBracket, commands.SetLive, commands.AddMissedTrades,
+    commands.PlayMoment, commands.AttachBracket, commands.SetLive, commands.AddMissedTrades, commands.EndIdleLogins,
 )  # fmt: skip
 
 _encode_detail: Final = msgspec.json.Encoder().encode

@@ -10,6 +10,7 @@ from api.backend.disconnects import SessionRegistry
 from api.diff.market_data.main_contracts import MainContractTracker
 from api.diff.peek_reader import PeekReader
 from api.diff.push_scheduler import PushScheduler
+from api.identity import login_watch
 from api.mail import Mailer
 from api.shm.publisher import Publisher
 from api.sockets.fanout import Fanout
@@ -66,6 +67,7 @@ TASKS = {
     "key_reload": (Node, "_reload_keys"),
     "klines": (Klines, "run"),
     "live_prices": (LivePrices, "run"),
+    "logins": (login_watch, "run"),
     "long_pauses": (LongPauses, "run"),
     "mail": (Mailer, "run"),
     "market_data": (Fanout, "run"),

@@ -118,7 +118,7 @@ class Hub:
             self.market.observe(index, time_ns, notable)
             self.changes.observe(index, events, notable)
             if revoked := {event.user_id for event in notable if type(event) in REVOKING}:
-                self._revoke(revoked)
+                self.revoke(revoked)
         except Exception:  # this runs inside `apply`, where an error would stop every node of the cluster
             log.exception("failed to publish entry %d completely; closing all sockets", index)
             self._abandon_sockets()
@@ -174,7 +174,8 @@ class Hub:
         for socket in tuple(self.sockets):
             socket.broken()
 
-    def _revoke(self, user_ids: set[str]) -> None:
+    def revoke(self, user_ids: set[str]) -> None:
+        """Make the connections of these users check their credentials, and close if those have ended."""
         for socket in tuple(self.sockets):
             own = getattr(socket, "user_ids", None)  # listeners written for earlier releases lack it
             for user_id in user_ids if own is None else user_ids.intersection(own):

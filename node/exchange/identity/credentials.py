@@ -21,6 +21,8 @@ UNKNOWN_SOURCES: Final = ""  # name of the counter that all unknown sources shar
 LOGINS_MAX: Final = 100  # newest logins listed per user
 LOGINS_ENDED_MAX: Final = 1_000  # revoked logins retained per user
 ENDED_NS: Final = 31 * 24 * 3_600 * 10**9  # retention of revoked logins; no token lives longer
+ACTIVE_LOGINS_MAX: Final = 100_000  # of all users, while an idle timeout applies
+LOGINS_PER_COMMAND_MAX: Final = 1_000
 CLIENT_MAX: Final = 200  # characters of the client name
 
 KEYS_MAX: Final = 50  # per user

@@ -7,8 +7,17 @@ from __future__ import annotations
 from typing import Final
 
 from node.exchange import rejects
-from node.exchange.commands import Command, CreateKey, EndKey, EndLogin, LiftDelays, RecordAttempt
-from node.exchange.events import DelaysLifted, Event, KeyCreated, KeyEnded, LoginEnded, LoginRecorded, NewPlaceSeen
+from node.exchange.commands import Command, CreateKey, EndIdleLogins, EndKey, EndLogin, LiftDelays, RecordAttempt
+from node.exchange.events import (
+    DelaysLifted,
+    Event,
+    IdleLoginsEnded,
+    KeyCreated,
+    KeyEnded,
+    LoginEnded,
+    LoginRecorded,
+    NewPlaceSeen,
+)
 from node.exchange.identity import credentials
 from node.exchange.identity.credentials import ApiKey, Login
 from node.exchange.identity.users import User
@@ -123,6 +132,23 @@ def end_login(state: State, command: EndLogin, raw: bytes, events: list[Event]) 
     events.append(LoginEnded(user.user_id, login_id))
 
 
+def end_idle_logins(state: State, command: EndIdleLogins, raw: bytes, events: list[Event]) -> None:
+    check_known(state, command, state.rules.ends_idle_logins)
+    for field, count, most in (
+        ("logins", len(command.active) + len(command.ended), credentials.LOGINS_PER_COMMAND_MAX),
+        ("active", len(command.active), credentials.ACTIVE_LOGINS_MAX - len(state.active_logins)),
+    ):
+        if count > most:
+            raise Refused(rejects.BAD_USER_PARAMETERS, state.rules.words.outside(field, count, 0, most))
+    if not all(is_label(login_id) for login_id in command.active):
+        raise Refused(rejects.LOGIN_NOT_FOUND, Message("login_id_invalid", most=TEXT_MAX))
+    for login_id in command.ended:
+        state.active_logins.pop(login_id, None)
+    state.active_logins.update(dict.fromkeys(command.active))
+    state.idle_before_s = command.before_s
+    events.append(IdleLoginsEnded())
+
+
 def create_key(state: State, command: CreateKey, raw: bytes, events: list[Event]) -> None:
     check_level(state, command)
     user = existing_user(state, command.user_id)
@@ -167,6 +193,7 @@ HANDLERS: Final[Handlers] = {
     RecordAttempt: record_attempt,
     LiftDelays: lift_delays,
     EndLogin: end_login,
+    EndIdleLogins: end_idle_logins,
     CreateKey: create_key,
     EndKey: end_key,
 }

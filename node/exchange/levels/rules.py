@@ -192,6 +192,7 @@ class Rules(NamedTuple):
     passes_locks: bool = False  # a liquidation closes other positions while one is locked at a price limit
     accepts_paid_calls: bool = False  # only an account at the liquidation level gets a liquidation's first order
     corrects_after_busts: bool = False  # busted trades do not make a settlement price final
+    ends_idle_logins: bool = False  # EndIdleLogins
     removes_prices: bool = False  # RemoveSettlementPrice
     ignores_delisted_volume: bool = False  # trades of earlier days in a delisted month do not keep a holiday open
     opening_needs_role: bool = False  # a user without a trading role can only close positions
@@ -489,6 +490,7 @@ THIRTEEN: Final = TWELVE._replace(
         "a liquidation that has placed no order ends below the liquidation level (a paid margin call was liquidated)",
         "settlement lists an account for liquidation at the configured level (it did so from 100% at the latest)",
         "a settlement price can be corrected once the trades since then are busted (any trade made it final)",
+        "a login that has ended by idleness stays ended (it worked again after a failover)",
         "a settlement price that was set by hand can be removed (it could only be replaced)",
         "an untraded day that becomes a holiday moves on (the old volume of a delisted month prevented that)",
         "an exchange that was rolled back gets a new identity (a restore returned the abandoned history)",
@@ -496,6 +498,7 @@ THIRTEEN: Final = TWELVE._replace(
     accepts_paid_calls=True,
     corrects_after_busts=True,
     removes_prices=True,
+    ends_idle_logins=True,
     ignores_delisted_volume=True,
     opening_needs_role=True,
     forgets_entrants=True,

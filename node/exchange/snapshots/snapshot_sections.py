@@ -354,4 +354,10 @@ SECTIONS: Final = (
         lambda machine: machine.ids.spared.items(),
         lambda machine, pairs: machine.ids.spared.update(pairs),
     ),
+    collection(
+        "active_logins",
+        "login_ids",
+        lambda machine: machine.active_logins,
+        lambda machine, ids: machine.active_logins.update(dict.fromkeys(ids)),
+    ),
 )

@@ -43,12 +43,14 @@ SECTIONS_SINCE: Final[Mapping[str, int]] = {
     **dict.fromkeys(("starved", "stop_retries"), 8),
     "private_books": 9,
     "product_changes": 10,
+    "active_logins": 13,
 }
 COLUMNS_SINCE: Final[Mapping[tuple[str, str], Since]] = {  # by section and column
     ("state", "account_count"): Since(4, 0),  # derived from the account ids at earlier levels
     ("state", "busted"): Since(7, []),
     ("state", "busted_day"): Since(7, 0),
     ("state", "created_at_level"): Since(8, 0),
+    ("state", "idle_before_s"): Since(13, 0),
     ("instruments", "band_rate"): Since(4, 0),
     ("accounts", "retired"): Since(7, False),
     ("accounts", "has_all_orders"): Since(8, False),

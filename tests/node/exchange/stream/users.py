@@ -13,6 +13,7 @@ ABOUT_USERS = (
     commands.OpenFixSession, commands.AdvanceFixSession,
     commands.RegisterUser, commands.SetPassword, commands.RevokeTokens, commands.SetRoles, commands.SetUserStatus,
     commands.SetProfile, commands.RecordLogin, commands.RecordAccess, commands.ArmSession, commands.LoseSession,
+    commands.EndIdleLogins,
     commands.CreateUser, commands.ChangePassword, commands.RecordAttempt, commands.LiftDelays, commands.EndLogin,
     commands.CreateKey, commands.EndKey, commands.SetFactor, commands.EndFactor, commands.UseCode,
     commands.AllowReset, commands.ChangeEmail, commands.ResetPassword, commands.ChangePasswordEndKeys,
@@ -62,6 +63,7 @@ def about_users(rng: random.Random, machine: Machine, kind: type) -> commands.Co
 
 
 WHO_COMES_IN = (
+    commands.EndIdleLogins,
     commands.CreateUser, commands.ChangePassword, commands.RecordAttempt, commands.LiftDelays, commands.EndLogin,
     commands.CreateKey, commands.EndKey, commands.SetFactor, commands.EndFactor, commands.UseCode,
     commands.AllowReset, commands.ChangeEmail, commands.ResetPassword, commands.ChangePasswordEndKeys,
@@ -87,6 +89,8 @@ def who_comes_in(rng: random.Random, machine: Machine, kind: type, user_id: str,
         )
     if kind is commands.LiftDelays:
         return commands.LiftDelays(user_id)
+    if kind is commands.EndIdleLogins:
+        return commands.EndIdleLogins(machine.real_ns // 10**9, [some, *user.logins], list(machine.active_logins)[:1])
     if kind is commands.EndLogin:
         return commands.EndLogin(user_id, rng.choice((some, *user.logins)))
     if kind is commands.EndKey:
