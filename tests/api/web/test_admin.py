@@ -191,3 +191,29 @@ def test_the_cluster_page_graphs_a_failover_and_gives_it_one_duration(open_page:
     with starting_node(old, old_url):
         expect(page.locator(".member.dead")).to_have_text([re.compile("starting")])
     market.cluster.start(old)
+
+
+def test_the_console_neither_undoes_nor_silently_repeats_a_colleague(open_page: OpenPage, market: Market) -> None:
+    admin = market.admin()
+    call(admin, "POST", "/admin/users", username="colleague", password=PASSWORD, roles=["Admin"])
+    colleague, (_, _, account) = market.login("colleague"), market.trader()
+    call(colleague, "POST", "/admin/deposit", account_id=account, amount=500, request_id="slip-77")
+    page = open_page(f"admin/accounts/{account}?view=manage", admin)
+    deposit = page.locator("form", has=page.get_by_role("button", name="Deposit"))
+    deposit.get_by_label("Amount").fill("500")
+    deposit.get_by_label("Reference").fill("slip-77")
+    deposit.get_by_role("button").click()
+    expect(deposit.locator("output")).to_contain_text("colleague has already booked")
+
+    go(page, "admin/risk")
+    page.locator("[name=elevated_percent]").fill("55")
+    call(colleague, "PUT", "/admin/risk/parameters", high_percent=85)
+    page.locator("[name=elevated_percent]").press("Enter")
+    page.get_by_role("dialog").get_by_role("button", name="Confirm").click()
+    expect(page.locator("[name=high_percent]")).to_have_value("85")
+    assert call(admin, "GET", "/admin/risk/parameters")["elevated_percent"] == 55
+
+    call(colleague, "POST", "/admin/settlement/set-price", instrument_id=COPPER, settlement_price=70_010)
+    go(page, "admin/settlement")
+    page.get_by_role("button", name="Remove").click()
+    expect(page.get_by_role("button", name="Remove")).to_have_count(0)

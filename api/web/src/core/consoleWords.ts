@@ -160,6 +160,14 @@ const TEXTS = {
   newSlips: ['为未登录的 {0} 人生成新密码', 'New passwords for the {0} who are not logged in'],
   confirmNewSlips: ['为 {0} 生成新密码？原密码将失效。', 'Set a new password for {0}? The old one stops working.'],
   people: ['{0} 人', '{0} people'],
+  removePrice: ['清除', 'Remove'],
+  pricesAreForNextDay: [
+    '{0} 已于今日自动结算。此处的价格适用于 {1}。',
+    '{0} was settled automatically today. These prices apply to {1}.',
+  ],
+  cashReference: ['凭证号', 'Reference'],
+  cashReferenceHint: ['例如银行回单号，用于发现重复入账', 'Such as a bank slip number, to catch a double booking'],
+  alreadyBooked: ['此前已入账，本次未作更改', 'Already booked; nothing was changed now'],
   removeEntrant: ['移除', 'Remove'],
   confirmRemove: [
     '移除 {0}？其比赛账户将被平仓并注销。',

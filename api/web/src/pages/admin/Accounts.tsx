@@ -84,13 +84,13 @@ function One({ id }: { id: string }) {
   const send =
     (method: string, path: string, more: object = {}) =>
     async (values: Values) => {
-      await call(method, path, { ...values, ...more })
+      const done = await call<{ warning?: string; repeated?: boolean }>(method, path, { ...values, ...more })
       refetch()
+      const isRepeat = done.repeated && values.request_id // without a reference, only our own retry repeats
+      return [t(isRepeat ? 'alreadyBooked' : 'done'), done.warning].filter(Boolean).join('; ')
     }
-  const funds = (path: string) => async (values: Values) => {
-    await call('POST', path, { ...values, account_id: id, request_id: newId() })
-    refetch()
-  }
+  const funds = (path: string) => (values: Values) =>
+    send('POST', path, { account_id: id, request_id: values.request_id ?? newId() })(values)
   const view = route.value.query.get('view') ?? 'positions'
   const views = [
     ['positions', t('positions')],
@@ -101,6 +101,7 @@ function One({ id }: { id: string }) {
   const moves = [
     { name: 'amount', label: 'amount', type: 'number' },
     { name: 'remark', label: 'remark', optional: true },
+    { name: 'request_id', label: 'cashReference', optional: true, hint: t('cashReferenceHint') },
   ] as const
   return (
     <Page title="accounts" about={`${ownerOf(one)} · ${one.account_name} · ${id}`}>
@@ -175,7 +176,7 @@ function One({ id }: { id: string }) {
           <Panel title="limits">
             <Form
               action="update"
-              send={send('PUT', `/admin/accounts/${id}/limits`)}
+              send={send('PUT', `/admin/accounts/${id}/limits`, { order_turnover: one.limits.order_turnover ?? undefined })}
               fields={[
                 {
                   name: 'orders_alive',

@@ -17,6 +17,7 @@ import { EntrantPairs, usePairs } from '../contests/Pairs'
 import { Projector } from '../contests/Projector'
 import { Report } from '../contests/Report'
 import { openMarket, settle, useInstruments } from './marketControl'
+import { changedValues } from './changedValues'
 
 const DEFAULT_CAPITAL = '1,000,000'
 
@@ -252,8 +253,10 @@ function Controls({ contest, changed }: { contest: Contest; changed: () => void 
 
 function Settings({ contest, changed }: { contest: Contest; changed: () => void }) {
   const path = `/admin/contests/${contest.contest_id}`
+  const fields: Field[] = [{ name: 'name', label: 'contestName', value: contest.name }, ...changeable(contest)]
   const update = async (values: Values) => {
-    await call('PUT', path, terms(values))
+    const shown = Object.fromEntries(fields.map((one) => [one.name, one.value ?? undefined]))
+    await call('PUT', path, changedValues(terms(values), terms(shown)))
     changed()
   }
   const remove = async () => {
@@ -267,7 +270,7 @@ function Settings({ contest, changed }: { contest: Contest; changed: () => void 
           <Form
             action="update"
             send={update}
-            fields={[{ name: 'name', label: 'contestName', value: contest.name }, ...changeable(contest)]}
+            fields={fields}
           />
         </Panel>
       )}

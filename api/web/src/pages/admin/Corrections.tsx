@@ -75,6 +75,7 @@ const KINDS: Kind[] = [
       ACCOUNT,
       { name: 'amount', label: 'amount', type: 'number' },
       { name: 'corrects', label: 'correctsEntry', type: 'number', optional: true },
+      { name: 'request_id', label: 'cashReference', optional: true },
     ],
     show: (r: CashAdjusted) => (
       <Pairs
@@ -231,15 +232,21 @@ export default function Corrections() {
   )
 }
 
+interface Outcome {
+  repeated: boolean
+  warning?: string
+}
+
 /** The form and its preview. Editing the form discards the preview, so only what was previewed can be confirmed. */
 function Correction({ kind }: { kind: Kind }) {
-  const [shown, setShown] = useState<{ body: Values; result: { repeated: boolean }; done: boolean }>()
+  const [shown, setShown] = useState<{ body: Values; result: Outcome; done: boolean; hasReference: boolean }>()
   const send = (body: Values) =>
-    call<{ repeated: boolean }>('POST', `/admin/corrections/${kind.path}`, kind.body?.(body) ?? body)
+    call<Outcome>('POST', `/admin/corrections/${kind.path}`, kind.body?.(body) ?? body)
   const preview = async (values: Values) => {
     setShown(undefined)
     setShown({
-      body: { ...values, request_id: newId() },
+      body: { request_id: newId(), ...values },
+      hasReference: Boolean(values.request_id),
       result: await send({ ...values, dry_run: true }),
       done: false,
     })
@@ -247,6 +254,7 @@ function Correction({ kind }: { kind: Kind }) {
   }
   const confirm = async () => {
     const result = await send(shown!.body)
+    if (result.repeated && shown!.hasReference) return t('alreadyBooked')
     setShown({ ...shown!, result: result.repeated ? shown!.result : result, done: true })
   }
   return (
@@ -267,6 +275,7 @@ function Correction({ kind }: { kind: Kind }) {
       {shown && (
         <Panel title={shown.done ? 'done' : 'preview'} wide>
           {kind.show(shown.result as never)}
+          {shown.result.warning && <p class="high" role="alert">{shown.result.warning}</p>}
           {shown.done ? (
             <p role="status">{t('corrected')}</p>
           ) : (

@@ -10,6 +10,7 @@ import { Choice, Page, Pairs, Panel } from '../../parts/Layout'
 import { List } from '../../parts/List'
 import { useChangeConfirmation } from '../../parts/Previews'
 import { runAction } from '../../core/results'
+import { changedValues } from './changedValues'
 
 const LEVELS = ['normal', 'elevated', 'high', 'critical', 'liquidation'] as const
 const PERCENTS = [
@@ -148,8 +149,9 @@ export default function Risk() {
                 (name) => ({ name, label: NAMES[name], type: 'number', value: rules[name], hint: '%' }) as const,
               )}
               send={async (values: Values) => {
-                if (!(await confirmChange('/admin/risk/parameters', values))) return t('nothingChanged')
-                await call('PUT', '/admin/risk/parameters', values)
+                const changes = changedValues(values, rules)
+                if (!(await confirmChange('/admin/risk/parameters', changes))) return t('nothingChanged')
+                await call('PUT', '/admin/risk/parameters', changes)
                 refetch()
                 return t('done')
               }}

@@ -1,5 +1,5 @@
 /** Daily settlement: prices, execution, progress and history. */
-import { useEffect, useState } from 'preact/hooks'
+import { useEffect, useLayoutEffect, useState } from 'preact/hooks'
 import type { Settlement as Settled, SettlementPrices, TradingDay } from '../../core/api'
 import { useQuery } from '../../core/queries'
 import { money, price, trend, signed } from '../../core/format'
@@ -32,11 +32,18 @@ export default function Settlement() {
   const [message, setMessage] = useState('')
   const [typed, setTyped] = useState<Record<string, string>>({}) // prices that are typed but not saved, by instrument
   const type = (instrument_id: string, text: string) => setTyped((all) => ({ ...all, [instrument_id]: text }))
+  const trading_day = now?.trading_day
+  useLayoutEffect(() => setTyped({}), [trading_day]) // they were meant for the day that has been settled
+  const remove = (instrument_id: string) =>
+    call('POST', '/admin/settlement/remove-price', { instrument_id, trading_day }).then(
+      () => refetch(),
+      (failure: Error) => setMessage(failure.message),
+    )
   const set = async (instrument_id: string, text: string) => {
     const wanted = parseNumber(text)
     if (wanted === undefined) return text && setMessage(t('notANumber', instrument_id, text))
     try {
-      await call('POST', '/admin/settlement/set-price', { instrument_id, settlement_price: wanted })
+      await call('POST', '/admin/settlement/set-price', { instrument_id, settlement_price: wanted, trading_day })
       type(instrument_id, '')
       setMessage(`${instrument_id}: ${wanted}`)
       refetch()
@@ -58,6 +65,7 @@ export default function Settlement() {
   return (
     <Page title="settlement" about={`${t('tradingDay')} ${now?.trading_day ?? '–'}`}>
       <OverdueSettlement />
+      {session?.settled_automatically && <p class="high">{t('pricesAreForNextDay', session.settled_automatically, session.trading_day!)}</p>}
       {running && progress && (
         <>
           <progress
@@ -114,6 +122,7 @@ export default function Settlement() {
               placeholder={String(one.settlement_price ?? one.default_price ?? '')}
             />{' '}
             <button class="quiet">{t('save')}</button>
+            {one.settlement_price !== null && <button type="button" class="quiet" onClick={() => void remove(one.instrument_id)}>{t('removePrice')}</button>}
           </form>
         )}
       />
