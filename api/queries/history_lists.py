@@ -19,7 +19,7 @@ from api.queries.busts import mark_busted
 from api.queries.history_pages import FETCHING_RETRY_MS, Match, Row, match, page, plain, rows_of, run_select
 from api.render import audit as audit_views
 from api.render import objects as render
-from api.schemas.trading import PastQuery
+from api.schemas.trading import PageQuery, PastQuery
 from node.exchange.events import AccountSettled, ExpiryClosed
 from node.exchange.funds.ledger import Account
 from node.exchange.queries import retained_expiries, statements
@@ -159,6 +159,19 @@ async def transactions(context: ApiContext, query: PastQuery, account_id: str, k
     where = [match("kind", kind.upper())] if kind else []
     scope = {"funds": [account_id] if account_id else None}
     return await page(context, scope, query, "records", "funds", where, _transaction)
+
+
+async def own_transactions(
+    context: ApiContext, query: PageQuery, account_id: str, *, only_banks: bool
+) -> dict[str, Any]:
+    """Return a page of one account's fund movements, with the fields of the list that is served from memory."""
+    where = [match("bank", "", negated=True)] if only_banks else []
+    asked = PastQuery(**msgspec.structs.asdict(query))
+    found = await page(context, {"funds": [account_id]}, asked, "records", "funds", where, _transaction)
+    del found["next_cursor"]
+    for record in found["records"]:
+        del record["transaction_id"], record["requested_by"]
+    return found
 
 
 def _transaction(row: Row) -> dict[str, Any]:

@@ -142,12 +142,17 @@ async def run_series(context: ApiContext, request: dict[str, Any], scope: Scope,
 
 
 async def by_account(context: ApiContext, sql: str, scope: Scope) -> dict[str, Row]:
-    """Run a SELECT that returns one row per account, and return the rows by account id. Raises ApiError.
+    """Run a SELECT that returns one row per account, and return the rows by account id. Raises ApiError."""
+    return {row["account_id"]: row for row in await select_all(context, sql, scope)}
+
+
+async def select_all(context: ApiContext, sql: str, scope: Scope) -> list[Row]:
+    """Return all rows of a SELECT about all accounts. Raises ApiError.
 
     The higher row limit of exports applies, because the user has no way to ask for fewer rows.
     """
     answer = _require_complete(await run_query(context, _request(sql), scope, "json", routine=True), "export_rows_max")
-    return {row["account_id"]: row async for piece in _decoded(answer) for row in piece}
+    return [row async for piece in _decoded(answer) for row in piece]
 
 
 def _request(sql: str) -> bytes:

@@ -28,10 +28,9 @@ _LIMIT: Final = f"ORDER BY log_index, seq LIMIT {ROWS_MAX + 1}"
 async def of_day(context: ApiContext, account_id: str, day: int) -> Details:
     """Return the details of an account's statement for a settled day. Raises ApiError."""
     instruments = context.machine.instruments
-    funds, fees, positions, corrections = [
+    fees, positions, corrections = [
         await _rows(context, table, account_id, where)
         for table, where in (
-            ("funds", f"trading_day = {day}"),
             ("order_fees", f"trading_day = {day}"),
             ("positions", f"trading_day = {day} AND NOT expired"),
             ("corrections", f"kind = 'SETTLEMENT_PRICE' AND corrected_day = {day} AND margin_change <> 0"),
@@ -41,6 +40,7 @@ async def of_day(context: ApiContext, account_id: str, day: int) -> Details:
     fills = await select(context, sql, {"fills": [account_id], "market_corrections": None}, fixed=True)
     sql = f"SELECT MAX(trading_day) AS day FROM settlements WHERE trading_day < {day}"  # noqa: S608
     eve = (await select(context, sql, {"settlements": None}, fixed=True))[0]["day"] or 0
+    funds = await _funds(context, account_id, eve, day)
     names = {row["instrument_id"] for row in (*positions, *fills)}
     previous, prices = await _prices(context, eve, names), await _prices(context, day, names)
     if not gaps(context):  # so a contract without an earlier price had its first day
@@ -55,6 +55,20 @@ async def of_day(context: ApiContext, account_id: str, day: int) -> Details:
     ]
     closed = list(_closed(instruments, fills, carried, previous))
     return Details(funds, fees, fills, closed, lots, is_complete=not gaps(context))
+
+
+async def _funds(context: ApiContext, account_id: str, eve: int, day: int) -> list[Row]:
+    """Return the fund movements since the previous statement. Their own trading day may have become a holiday."""
+    statements = await _rows(context, "statements", account_id, f"trading_day >= {eve} AND trading_day <= {day}")
+    where = f"trading_day = {day}"  # if the history lacks a statement
+    if statements and statements[-1]["trading_day"] == day:
+        until = "log_index <= {log_index} AND (log_index < {log_index} OR seq < {seq})".format_map(statements[-1])
+        if len(statements) > 1:
+            since = "log_index >= {log_index} AND (log_index > {log_index} OR seq > {seq})".format_map(statements[-2])
+            where = f"{since} AND {until}"
+        elif not statements[-1]["pre_balance"]:  # the account's first day
+            where = until
+    return await _rows(context, "funds", account_id, where)
 
 
 async def _rows(context: ApiContext, table: str, account_id: str, where: str) -> list[Row]:

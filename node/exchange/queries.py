@@ -386,7 +386,9 @@ class EquityCurve(NamedTuple):
     drawdown_rate: int | None
 
 
-def equity_curve(account: Account, earlier: Iterable[AccountSettled] = ()) -> EquityCurve:
+def equity_curve(
+    account: Account, earlier: Iterable[AccountSettled] = (), revalued: returns.Revaluations | None = None
+) -> EquityCurve:
     """Build an account's equity curve from its daily settlement statements. O(statements + cash flows).
 
     `earlier` supplies the older statements that are no longer in memory. Without any statements, the curve has only the
@@ -395,7 +397,7 @@ def equity_curve(account: Account, earlier: Iterable[AccountSettled] = ()) -> Eq
     days = [*earlier, *statements(account)]
     points: list[EquityPoint] = []
     total = highest = drawdown = profit_days = loss_days = 0
-    growths = returns.of_days(account, days)[:-1]  # drop the unsettled current day
+    growths = returns.of_days(account, days, revalued)[:-1]  # drop the unsettled current day
     worth, peak, drawdown_rate = ONE, ONE, 0
     for day, growth in zip(days, growths, strict=True):
         profit = day.close_profit + day.position_profit - day.commission

@@ -34,7 +34,7 @@ from node.runtime.logs import fields
 from storage.archive import File
 from storage.engine.view import View
 from storage.errors import StorageError
-from storage.history import BY_NAME
+from storage.history import BY_NAME, MARKET_CORRECTIONS
 from storage.keys import after
 from storage.queries import jobs
 from storage.queries.jobs import Export, Header, Job, RowRange
@@ -219,7 +219,7 @@ class QueryPool:
             await self._history.reached(self._machine.index)
             # Cancelling kills the worker with its cache. A new one costs more than a query that the server wrote.
             time_limit.shield = routine
-            header, body, index, gaps = await self._answer_or_retry(request, scope, form)
+            header, body, index, gaps = await self._answer_or_retry(request, scope, form, routine)
             return QueryOutput(
                 columns=header.columns,
                 dtypes=header.dtypes,
@@ -271,24 +271,24 @@ class QueryPool:
             await process.kill()
 
     async def _answer_or_retry(
-        self, request: bytes, scope: Scope, form: Form
+        self, request: bytes, scope: Scope, form: Form, routine: bool
     ) -> tuple[Header, list[bytes], int, list[tuple[int, int]]]:
         """Run a query. Retry it once if one of its files was deleted meanwhile or turned out to be damaged."""
         archive = self._history.archive
         await trio.to_thread.run_sync(archive.refresh)
         pruned = archive.pruned()
         try:
-            return await self._answer(request, scope, form)
+            return await self._answer(request, scope, form, routine)
         except (QueryDamageError, QueryRefused) as error:
             await trio.to_thread.run_sync(archive.refresh)
             if archive.pruned() == pruned:
                 if not isinstance(error, QueryDamageError):
                     raise
                 await trio.to_thread.run_sync(self._history.repair, error.path)  # the result then reports the gap
-        return await self._answer(request, scope, form)
+        return await self._answer(request, scope, form, routine)
 
     async def _answer(
-        self, request: bytes, scope: Scope, form: Form
+        self, request: bytes, scope: Scope, form: Form, routine: bool
     ) -> tuple[Header, list[bytes], int, list[tuple[int, int]]]:
         limits, exported = self.limits, form not in ("rows", "page", "series")
         rows = limits.export_rows_max if exported else limits.rows_max
@@ -308,10 +308,11 @@ class QueryPool:
                 bytes_max=bytes_max,
                 directory=str(self._history.directory),
                 tables=[part.info for part in view.tables],
-                archived=self._history.archive.files([table.name for table in tables]),
+                archived=self._history.archive.files([table.name for table in _tables_sent(request, not routine)]),
                 names={} if form == "page" else _names(self._machine, request),
                 pruned=self._history.archive.pruned(),
                 removals=[] if form == "page" else _removals(self._machine),
+                notes_corrections=not routine,
             )
             question = await trio.to_thread.run_sync(_encode_job, job, view)
             header, body = await self._ask_process(question, bytes_max)
@@ -439,7 +440,7 @@ def _encode_job(job: Job, view: View) -> list[bytes]:
     This is slow, so call it in a thread.
     """
     pieces = [jobs.frame(jobs.encode(job))]
-    for table in sorted(_tables_named(job.request), key=lambda table: table.number):
+    for table in sorted(_tables_sent(job.request, job.notes_corrections), key=lambda table: table.number):
         rows = []
         for row in view.memory_scan(table.prefix(), after(table.prefix())):
             rows.append(row)
@@ -454,6 +455,14 @@ def _encode_job(job: Job, view: View) -> list[bytes]:
 def _unescaped(request: bytes) -> bytes:
     """Decode a request's JSON escapes, because one next to a name (such as \\n) would hide the name."""
     return ESCAPE.sub(lambda found: chr(int(found[1], 16)).encode() if found[1] else b" ", request)
+
+
+def _tables_sent(request: bytes, notes_corrections: bool) -> list[Any]:
+    """Return the tables that a worker needs for a query and its notes."""
+    tables = _tables_named(request)
+    if notes_corrections and MARKET_CORRECTIONS not in tables:
+        tables.append(MARKET_CORRECTIONS)
+    return tables
 
 
 def _tables_named(request: bytes) -> list[Any]:

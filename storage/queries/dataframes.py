@@ -283,6 +283,7 @@ class HistoryFrames:
         """
         self.names = NameResolver(names or {})
         self.omissions = Omissions()
+        self.scans: list[TableScan] = []  # that the query has made so far
         self.has_pruned_days = bool(pruned)
         self._pruned = pruned or {}
         self._removals = removals
@@ -324,6 +325,7 @@ class HistoryFrames:
 
         The segments are not filtered by permission: the caller must still apply `scan.only` and `scan.settled`.
         """
+        self.scans.append(scan)
         found: list[Segment] = []
         for table in tables_of(scan.name):
             self.omissions.note_pruned(table, self._pruned.get(table.name, ()), scan.days)

@@ -77,6 +77,7 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
     export: Export | None = None
     piece: RowRange | None = None
     removals: list[Removal] = []
+    notes_corrections: bool = False  # a user wrote the query; the server's own queries apply the corrections
 
 
 class Header(msgspec.Struct, frozen=True, kw_only=True):

@@ -22,6 +22,7 @@ ORDERS: Final = actions.VIEW_ALL_ORDERS
 MARKET: Final = any_of(P.VIEW_MONITORING, P.VIEW_RISK)
 FUNDS: Final = any_of(P.VIEW_ALL_ACCOUNTS)
 TRADING: Final = (int(Phase.AUCTION_ORDER), int(Phase.AUCTION_NO_CANCEL), int(Phase.CONTINUOUS))
+NO_TRADES: Final = {"open": None, "high": None, "low": None, "volume": 0, "average_price": None, "turnover": 0}
 
 
 class TradesQuery(trading_schemas.PastQuery, frozen=True, kw_only=True):
@@ -144,21 +145,26 @@ async def statistics(call: Call) -> Result:
     rows = []
     totals = dict.fromkeys(("total_orders", "total_bids", "total_asks", "total_volume", "total_open_interest"), 0)
     turnover = 0
-    for instrument in call.context.machine.instruments.values():
+    machine = call.context.machine
+    for instrument in machine.instruments.values():
+        figures = render.day_body(instrument)
+        if instrument.has_traded_on(machine.trading_day):
+            turnover += instrument.day_turnover_units
+            totals["total_volume"] += instrument.day_volume
+        else:  # a delisted month still has the figures of its last day
+            figures |= NO_TRADES
         sides = instrument.book_sides()
         counts = [sum(side.count for side in sides if side.direction == direction) for direction in (1, -1)]
-        turnover += instrument.day_turnover_units
         totals["total_bids"] += counts[0]
         totals["total_asks"] += counts[1]
         totals["total_orders"] += sum(counts)
-        totals["total_volume"] += instrument.day_volume
         totals["total_open_interest"] += instrument.open_interest
         rows.append(
             {
                 "instrument_id": instrument.instrument_id,
                 "bid_orders": counts[0],
                 "ask_orders": counts[1],
-                **render.day_body(instrument),
+                **figures,
             }
         )
     day = render.day(call.context.machine.trading_day)

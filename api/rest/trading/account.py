@@ -9,7 +9,7 @@ from api.errors import RECORD_NOT_FOUND, NotServed
 from api.identity import actions
 from api.identity.permissions import P, any_of
 from api.limits import request_cost
-from api.queries import evicted_orders, history_lists, statement_details
+from api.queries import evicted_orders, flow_values, history_lists, statement_details
 from api.queries import state as queries_state
 from api.queries.history_pages import gap_header, gaps
 from api.render import objects as render
@@ -20,8 +20,9 @@ from api.schemas import trading as trading_schemas
 from api.schemas.trading import day_number
 from node.exchange import queries
 from node.exchange.events import AccountSettled
-from node.exchange.funds.cash_flows import Flow, flows
+from node.exchange.funds.cash_flows import flows
 from node.exchange.funds.ledger import Account
+from node.exchange.types import FUNDS_FLOWS_KEPT
 
 VIEW: Final = actions.VIEW_ACCOUNT
 OPEN: Final = any_of(P.TRADE, P.OPEN_ACCOUNT)
@@ -118,10 +119,15 @@ async def qifi_document(call: Call) -> Result:
 
 
 async def equity_curve(call: Call) -> Result:
-    """Get an account's equity curve over its last 180 settled days, with statistics."""
+    """Get an account's equity curve over its last 180 settled days, with statistics.
+
+    Returns are time-weighted. Deposits and withdrawals before the account's newest 200 count from the start of their
+    day.
+    """
     found = _viewed(call)
+    revalued = await flow_values.of_account(call.context, found)
     earlier = await history_lists.evicted_statements(call.context, found)
-    return Result(render.equity_curve_body(found, queries.equity_curve(found, earlier)))
+    return Result(render.equity_curve_body(found, queries.equity_curve(found, earlier, revalued)))
 
 
 async def statement(call: Call) -> Result:
@@ -181,16 +187,22 @@ async def margin(call: Call) -> Result:
 
 async def transactions(call: Call) -> Result:
     """List an account's deposits and withdrawals, newest first."""
-    return _flows(call, flows(_viewed(call)))
+    return await _flows(call, only_banks=False)
 
 
 async def transfers(call: Call) -> Result:
     """List an account's bank transfers, newest first."""
-    return _flows(call, [flow for flow in flows(_viewed(call)) if flow.moved.bank])
+    return await _flows(call, only_banks=True)
 
 
-def _flows(call: Call, found: list[Flow]) -> Result:
+async def _flows(call: Call, *, only_banks: bool) -> Result:
     query: trading_schemas.PageQuery = call.query
+    viewed = _viewed(call)
+    kept = flows(viewed)
+    if len(kept) == FUNDS_FLOWS_KEPT and query.start_ns <= kept[0].time_ns:  # memory may lack older ones
+        page = await history_lists.own_transactions(call.context, query, viewed.account_id, only_banks=only_banks)
+        return Result(page, headers=gaps(call.context))
+    found = [flow for flow in kept if flow.moved.bank or not only_banks]
     inside = [flow for flow in reversed(found) if query.start_ns <= flow.time_ns <= query.end_ns]
     return Result(queries_state.paged("records", inside, query.page, query.page_size, render.flow_body))
 

@@ -15,55 +15,16 @@ from api.context import ApiContext
 from api.identity.permissions import P, any_of
 from api.limits.chunking import chunks
 from api.ports import SettledScope
+from api.queries import flow_values, settled_returns
 from api.queries.all_accounts import BATCH_SIZE
 from api.queries.busts import without_busts
 from api.queries.history_pages import Row, by_account, gaps, select
+from api.queries.settled_returns import CORRECTED
 from api.render import objects as render
 from api.rest.route import Call, Result, Route, read
 from api.rest.trading.statistics import TimesQuery, within
 from node.exchange.funds.ledger import Account
-from node.exchange.funds.returns import ONE, of_open_day
-
-# The daily statements, with later corrections of their settlement prices applied.
-_CORRECTED: Final = """changes AS (
-        SELECT account_id, corrected_day AS trading_day, SUM(profit_change) AS change FROM corrections
-        WHERE kind = 'SETTLEMENT_PRICE' GROUP BY account_id, corrected_day),
-    corrected AS (
-        SELECT account_id, trading_day, log_index, seq, timestamp, pre_balance, deposit, withdraw,
-            balance + COALESCE(change, 0) AS balance,
-            close_profit + position_profit - fee + COALESCE(change, 0) AS profit
-        FROM statements LEFT JOIN changes USING (account_id, trading_day))"""
-
-# The SQL version of `node.exchange.funds.returns`, over the whole history. On a day with deposits or withdrawals,
-# capital grows from `base` to `balance - flow` in each step between two of them; a row with log index 0 starts the day.
-# Flows before the first trading day belong to that day.
-_GROWTH: Final = f"""WITH
-    {_CORRECTED},
-    balances AS (
-        SELECT account_id, trading_day, log_index, seq, 0 AS timestamp, balance,
-            CASE WHEN kind IN ('DEPOSIT', 'BANK_IN') THEN amount ELSE -amount END AS flow FROM funds
-        UNION ALL
-        SELECT account_id, trading_day, 0 AS log_index, 0 AS seq, 0 AS timestamp, pre_balance AS balance, 0 AS flow
-        FROM corrected WHERE deposit > 0 OR withdraw > 0
-        UNION ALL
-        SELECT account_id, trading_day, log_index, seq, timestamp, balance, 0 AS flow
-        FROM corrected WHERE deposit > 0 OR withdraw > 0),
-    dated AS (
-        SELECT *, CASE WHEN trading_day > 0 THEN trading_day
-            ELSE MIN(CASE WHEN trading_day > 0 THEN trading_day END) OVER () END AS day FROM balances),
-    steps AS (
-        SELECT *, LAG(balance) OVER (PARTITION BY account_id, day ORDER BY log_index, seq) AS base FROM dated),
-    days AS (
-        SELECT account_id, MAX(timestamp) AS timestamp, SUM(CASE WHEN base > 0 THEN 1 ELSE 0 END) AS steps,
-            SUM(CASE WHEN base > 0
-                THEN LN(GREATEST(CAST(balance - flow AS DOUBLE), 0) / CAST(base AS DOUBLE)) ELSE 0 END) AS grown
-        FROM steps GROUP BY account_id, day
-        UNION ALL
-        SELECT account_id, timestamp, 1 AS steps,
-            LN(GREATEST(CAST(balance AS DOUBLE), 0) / CAST(pre_balance AS DOUBLE)) AS grown
-        FROM corrected WHERE deposit = 0 AND withdraw = 0 AND pre_balance > 0)
-    SELECT account_id, EXP(SUM(grown)) AS growth FROM days WHERE steps > 0 AND timestamp > 0"""
-
+from node.exchange.funds.returns import ONE, Revaluations, of_open_day
 
 VIEW: Final = any_of(P.VIEW_STATISTICS, P.VIEW_MARKET_DATA)
 
@@ -77,7 +38,8 @@ class RankingQuery(TimesQuery, frozen=True, kw_only=True):
 async def rankings(call: Call) -> Result:
     """Rank accounts by profit, return, volume or number of trades in a time range. Profits are net of fees.
 
-    `pnl_ratio` is the time-weighted return, so deposits and withdrawals do not affect it.
+    `pnl_ratio` is the time-weighted return, so deposits and withdrawals do not affect it. `commission` includes the
+    order fees of settled days.
 
     Unless you may see all accounts, other users' figures cover the whole trading days that were settled in the range.
     """
@@ -97,14 +59,17 @@ async def rankings(call: Call) -> Result:
         traded |= await _traded(context, inside, statements.own)
     settled = await by_account(
         context,
-        f"WITH {_CORRECTED} SELECT account_id, SUM(profit) AS profit FROM corrected WHERE {inside} GROUP BY account_id",
+        f"WITH {CORRECTED} SELECT account_id, SUM(profit) AS profit FROM corrected WHERE {inside} GROUP BY account_id",
         {"statements": statements, "corrections": None},
     )
-    grown = await by_account(
+    order_fees = await by_account(
         context,
-        f"{_GROWTH} AND {inside} GROUP BY account_id",
-        {"statements": statements, "corrections": None, "funds": None},
+        f"SELECT account_id, SUM(fee) AS fee FROM order_fees WHERE {inside} GROUP BY account_id",
+        {"order_fees": statements},
     )
+    revalued = await flow_values.by_day(context)
+    grown = await settled_returns.growths(context, inside, revalued, statements)
+    revalued_today = revalued.get(machine.trading_day)
     now = query.end_ns >= machine.time_ns
     sees_names = call.principal.may(P.VIEW_USERS)
     total = 0
@@ -126,10 +91,10 @@ async def rankings(call: Call) -> Result:
                     "account_id": account_id,
                     "balance": render.money(account.balance() if is_live else account.pre_balance),
                     "pnl": profit,
-                    "pnl_ratio": _return(grown.get(account_id), account if now and is_live else None),
+                    "pnl_ratio": _return(grown.get(account_id), account if now and is_live else None, revalued_today),
                     "trade_count": row.get("trades", 0),
                     "volume": row.get("volume", 0),
-                    "commission": row.get("fee", 0),
+                    "commission": row.get("fee", 0) + order_fees.get(account_id, {}).get("fee", 0),
                     "username": account.user.username if sees_names else None,
                     "real_name": (account.user.real_name or None) if sees_names else None,
                 }
@@ -169,15 +134,15 @@ async def _settled_days(context: ApiContext, query: TimesQuery, last_settled: in
     return f"trading_day > {days['day_before']} AND trading_day <= {days['last_day']}"
 
 
-def _return(settled: Row | None, account: Account | None) -> Any:
+def _return(settled: float | None, account: Account | None, revalued: Revaluations | None) -> Any:
     """Return an account's compound return over the settled days, including the current day if `account` is given.
 
     Return None if the account had no capital.
     """
-    today = of_open_day(account) if account is not None else None
+    today = of_open_day(account, revalued) if account is not None else None
     if settled is None:
         return None if today is None else render.earned(today - ONE)
-    return render.earned(round(Decimal(float(settled["growth"])) * (ONE if today is None else today)) - ONE)
+    return render.earned(round(Decimal(settled) * (ONE if today is None else today)) - ONE)
 
 
 ROUTES: Final[tuple[Route, ...]] = (read("/api/data/statistics/rankings", VIEW, rankings, query=RankingQuery),)

@@ -57,6 +57,15 @@ _SUMS: Final = """SUM(trades) AS trades, SUM(volume) AS volume, SUM(turnover) AS
     SUM(CASE WHEN is_long THEN opened ELSE 0 END) AS long_change,
     SUM(CASE WHEN is_long THEN 0 ELSE opened END) AS short_change,
     MAX(earned) AS best, MIN(earned) AS worst"""
+# If a busted trade's lots had been closed, those closes take the next lots instead, which changes their profit.
+_RECOSTED: Final = """(
+    SELECT * FROM (SELECT * FROM corrections WHERE kind = 'TRADE_BUST' AND profit_change <> 0) AS busts
+    SEMI JOIN (SELECT account_id, instrument_id, trade_id FROM fills WHERE "offset" = 'OPEN') AS opened
+    USING (account_id, instrument_id, trade_id))"""
+_RECOSTED_NOTE: Final = (
+    "busted trades changed the cost of lots that were already closed; the profit totals include this, "
+    "but wins and losses count each close as first booked"
+)
 
 
 class TimesQuery(ReadQuery, frozen=True, kw_only=True):
@@ -99,7 +108,7 @@ async def trades(call: Call) -> Result:
     """
     query: TradeStatisticsQuery = call.query
     accounts = _scope(call, query.account_id)["fills"]
-    scope = {"fills": accounts, "positions": accounts, "market_corrections": None}
+    scope = {"fills": accounts, "positions": accounts, "corrections": accounts, "market_corrections": None}
     where = [within(query)]
     instrument_id = ""
     if query.instrument_id:
@@ -113,6 +122,16 @@ async def trades(call: Call) -> Result:
         "GROUP BY trading_day, hour, instrument_id ORDER BY trading_day, hour, instrument_id",
         scope,
     )
+    recosted = []
+    if call.context.machine.busted_day:  # 0: no trade was ever busted
+        recosted = await select(
+            call.context,
+            f"SELECT trading_day, {hour} AS hour, instrument_id, SUM(profit_change) AS profit, 0 AS best, 0 AS worst "
+            f"FROM {_RECOSTED} AS recosted WHERE {' AND '.join(where)} GROUP BY trading_day, hour, instrument_id",
+            scope,
+        )
+    rows += [_nothing() | row for row in recosted]
+    notes = [_RECOSTED_NOTE] if recosted else []
     total = _nothing()
     await render_in_chunks(rows, partial(_add, total))
     wins, losses = total["wins"], total["losses"]
@@ -134,7 +153,7 @@ async def trades(call: Call) -> Result:
             "by_period": await _grouped(rows, "period", lambda row: _period(row, query.group_by)),
             "by_instrument": await _grouped(rows, "instrument_id", lambda row: row["instrument_id"]),
             "order_fees": await _order_fees(call, instrument_id),
-            "notes": omission_notes(),
+            "notes": omission_notes() + notes,
         },
         headers=gaps(call.context),
     )
@@ -229,6 +248,7 @@ async def pnl(call: Call) -> Result:
         call.context,
         "SELECT instrument_id, SUM(profit) AS profit, SUM(fee) AS fee FROM ("
         "SELECT instrument_id, close_profit AS profit, fee FROM fills UNION ALL "
+        "SELECT instrument_id, 0 AS profit, fee FROM order_fees UNION ALL "
         "SELECT instrument_id, profit_change AS profit, fee_change AS fee FROM corrections WHERE kind = 'TRADE_BUST'"
         ") AS booked GROUP BY instrument_id",
         scope,
@@ -317,7 +337,10 @@ async def risk(call: Call) -> Result:
 
 
 async def position_analysis(call: Call) -> Result:
-    """Analyze an account's positions: each one's share of the margin, and the concentration by exchange."""
+    """Analyze an account's positions: each one's share of the margin, and the concentration by exchange.
+
+    The total and the concentration have the margin that is charged. Each position has its own, before any offsetting.
+    """
     machine = call.context.machine
     found = call.principal.account_of(machine, call.path["account_id"], P.VIEW_ALL_POSITIONS)
     request_cost.count(request_cost.POSITION * len(found.positions))
@@ -336,7 +359,7 @@ async def position_analysis(call: Call) -> Result:
         paid = side.open_cost_ticks * instrument.tick_value
         value += worth
         profit += side.float_profit
-        exchanges[instrument.exchange] = exchanges.get(instrument.exchange, 0) + side.margin
+        exchanges[instrument.exchange] = 0
         rows.append(
             {
                 "instrument_id": instrument.instrument_id,
@@ -351,10 +374,13 @@ async def position_analysis(call: Call) -> Result:
                 "weight": render.ratio(side.margin, margin),
             }
         )
+    charged = {one.product: one.product_units for one in queries.margin_figures(found) if one.product_units}
+    for product, units in charged.items():
+        exchanges[product.partition(".")[0]] += units
     return Result(
         {
             "account_id": found.account_id,
-            "total_margin": render.money(margin),
+            "total_margin": render.money(found.margin),
             "total_value": render.money(value),
             "total_pnl": render.money(profit),
             "risk_ratio": render.risk_ratio(found.margin, found.balance()),
@@ -364,7 +390,7 @@ async def position_analysis(call: Call) -> Result:
                     "category": "exchange",
                     "name": name,
                     "margin": render.money(used),
-                    "weight": render.ratio(used, margin),
+                    "weight": render.ratio(used, found.margin),
                 }
                 for name, used in exchanges.items()
             ],

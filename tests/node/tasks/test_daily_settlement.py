@@ -139,3 +139,11 @@ def test_invalid_time_is_rejected(tmp_path, value):
     nodes = '[[nodes]]\nname = "n1"\nraft = "127.0.0.1:1"\napi = "127.0.0.1:2"\n'
     with pytest.raises(ConfigError, match=r'market\.settle_at = .*must be a time like "15:30"'):
         config_of(tmp_path / "cluster.toml", f'[cluster]\nid = "t"\n{nodes}[market]\nsettle_at = {value}\n', {})
+
+
+async def test_a_settlement_is_automatic_only_from_its_configured_time():
+    task = Exchange("05T10:00").task
+    assert task.is_automatic(TUESDAY, at("05T15:30"))
+    assert not task.is_automatic(TUESDAY, at("05T15:29"))
+    assert not task.is_automatic(WEDNESDAY, at("05T15:31"))
+    assert not Exchange("05T10:00", settle_at="").task.is_automatic(TUESDAY, at("05T23:00"))

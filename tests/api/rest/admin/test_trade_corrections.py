@@ -11,7 +11,7 @@ from api.ports import QueryRefused
 from api.queries import history_lists
 from api.schemas.trade_corrections import BustTrade as BustBody
 from node.exchange import invariants
-from node.exchange.commands import AdvanceClock, PlaceOrder
+from node.exchange.commands import AdvanceClock, CoverDebt, Deposit, PlaceOrder, SetFund, SettleDay
 from node.exchange.types import Role
 from node.history.query_pool import QueryPool
 from tests.api.diff.client import Client
@@ -229,3 +229,47 @@ async def test_diff_marks_a_busted_trade_and_qifi_lists_only_those_that_count_to
     await settle(node, 7_000)
     await trade(node, office.hers, office.his, 1, 7_000)
     assert await in_qifi() == [1]
+
+
+@pytest.mark.integration
+async def test_a_query_notes_the_corrections_of_its_tables_and_days(node, office):
+    async def noted(source):
+        body = {"query_type": {"Sql": {"query": f"SELECT * FROM {source}"}}}
+        return [note.partition(":")[0] for note in (await data(office.post("/api/data/query", json=body)))["notes"]]
+
+    await trade(node, office.hers, office.his, 1, 7_000)
+    day = node.machine.trading_day
+    await node.apply(SettleDay(day))
+    await data(office.post(BUST, json=bust(await trade(node, office.hers, office.his, 1, 7_100))))
+    assert await noted("fills") == ["fills"]
+    assert await noted(f"fills WHERE trading_day = {day}") == await noted("statements") == await noted("ticks") == []
+    prices = [{"instrument_id": COPPER, "settlement_price": 70_100}]
+    await data(office.post(SETTLEMENT, json={"prices": prices, "reason": "a typo"}))
+    assert await noted("statements") == ["statements"]
+    assert "busted" in (await office.get("/api/data/export?table=trades")).headers["X-Notes"]
+    assert (await data(office.get(f"/api/data/statistics/pnl?account_id={office.hers}")))["notes"] == []
+
+
+@pytest.mark.integration
+async def test_a_bust_warns_that_a_debtor_keeps_the_funds_payment(node, office):
+    _, debtor = await node.add_trader("eve", cash=40_000)
+    await trade(node, debtor, office.his, 1, 7_600)
+    wrong = await trade(node, office.his, debtor, 1, 6_400, offset=2)
+    assert "warning" not in await data(office.post(BUST, json=bust(wrong, dry_run=True)))
+    await node.apply(SetFund(100_000 * YUAN), CoverDebt(debtor))
+    for dry_run in (True, False):
+        assert "keeps the 20035 yuan" in (await data(office.post(BUST, json=bust(wrong, dry_run=dry_run))))["warning"]
+
+
+@pytest.mark.integration
+async def test_a_return_ignores_a_busted_price_after_the_trades_are_pruned(node, office):
+    await trade(node, office.hers, office.his, 100, 7_000)
+    wrong = await trade(node, office.hers, office.his, 1, 6_300)
+    await node.apply(Deposit(office.hers, 10_000_000 * YUAN))
+    await data(office.post(BUST, json=bust(wrong)))
+    day = node.machine.trading_day
+    await node.apply(SettleDay(day))
+    node.applied.history.archive.prune([("trades", day)])
+    assert await sql(office, "SELECT * FROM trades") == []
+    curve = await data(office.get(f"/api/account/{office.hers}/equity-curve"))
+    assert str(curve["statistics"]["total_profit_rate"]) == "-0.0002"  # fees of 1,750 on 10,000,000

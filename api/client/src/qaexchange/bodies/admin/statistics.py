@@ -121,7 +121,7 @@ class HeldSide(msgspec.Struct):
     margin: Decimal
     pnl: Decimal
     pnl_ratio: Decimal | None  # the profit as a fraction of the lots' opening value
-    weight: Decimal | None  # its fraction of the account's margin
+    weight: Decimal | None  # its fraction of the margins of all sides, before any offsetting
 
 
 class Concentration(msgspec.Struct):

@@ -1,0 +1,125 @@
+"""Two administrators neither undo nor repeat each other's changes without a warning."""
+
+# ruff: noqa: F811 (fixtures)
+
+from __future__ import annotations
+
+from decimal import Decimal
+
+import pytest
+import trio
+
+from node.exchange.commands import Deposit, SetCalendar
+from node.exchange.types import Phase, Role
+from tests.api.exchange import COPPER, YUAN, client
+from tests.api.rest.admin.test_previews import data
+from tests.api.rest.admin.test_trade_corrections import node, office  # noqa: F401 (fixtures)
+from tests.node.cli.admin.test_settle import Terminal
+from tests.node.cli.test_client_commands import typed  # noqa: F401 (a fixture)
+
+
+@pytest.fixture
+async def second(node):
+    admin, _ = await node.add_trader("second", role=Role.ADMIN, cash=0)
+    async with client(node, admin) as http:
+        http.user_id = admin
+        yield http
+
+
+@pytest.fixture
+def at_once(node, office, second, monkeypatch):
+    """Return a function that sends one request for each administrator, while commits are slow."""
+    submit = node.replica.submit
+
+    async def slowly(commands):
+        await trio.sleep(0.05)
+        return await submit(commands)
+
+    async def send(method, path, *bodies):
+        answers = []
+
+        async def ask(http, body):
+            answers.append(await data(http.request(method, path, json=body)))
+
+        async with trio.open_nursery() as nursery:
+            for http, body in zip((office, second), bodies, strict=True):
+                nursery.start_soon(ask, http, body)
+        return answers
+
+    monkeypatch.setattr(node.replica, "submit", slowly)
+    return send
+
+
+@pytest.mark.integration
+async def test_simultaneous_changes_of_different_fields_both_survive(node, office, at_once):
+    machine = node.machine
+    await at_once("PUT", "/admin/risk/parameters", {"elevated_percent": 41}, {"orders_alive_max": 501})
+    assert (machine.risk.elevated_percent, machine.risk.orders_alive_max) == (41, 501)
+
+    for lots, path in enumerate((f"/admin/instrument/{COPPER}", "/admin/products/cu"), 77):
+        await at_once("PUT", path, {"volume_max": lots}, {"position_limit": lots})
+        terms = machine.instruments[COPPER].terms
+        assert terms.volume_max == terms.position_limit == lots
+
+    await at_once("PUT", "/admin/generator/profile/cu", {"spread": 3}, {"volatility": 0.007})
+    profile = (await data(office.get("/admin/generator")))["products"][0]["profile"]
+    assert (profile["spread"], profile["volatility"]) == (3, Decimal("0.007"))
+
+    contest = (await data(office.post("/admin/contests", json={"name": "cup", "capital": 1_000})))["contest_id"]
+    await at_once("PUT", f"/admin/contests/{contest}", {"name": "final"}, {"instruments": [COPPER]})
+    (shown,) = (await data(office.get("/api/contests")))["contests"]
+    assert (shown["name"], shown["instruments"]) == ("final", [COPPER])
+
+    await node.apply(SetCalendar("day", "SHFE", [(9 * 3_600, 15 * 3_600, Phase.CONTINUOUS)], []))
+    await at_once("POST", "/admin/holidays", {"holidays": ["2027-03-01"]}, {"holidays": ["2027-11-01"]})
+    assert list(machine.calendars["day"].holidays) == [20270301, 20271101]
+
+
+async def test_only_the_same_key_kind_account_and_amount_get_a_warning(node, office, second):
+    cases = [
+        ("/admin/deposit", {}, True),
+        ("/admin/deposit", {"remark": "other words"}, True),
+        ("/api/account/deposit", {}, True),
+        ("/admin/corrections/cash", {"reason": "missing", "dry_run": True}, True),
+        ("/admin/deposit", {"amount": 501}, False),
+        ("/admin/deposit", {"account_id": office.his}, False),
+        ("/admin/deposit", {"request_id": "another"}, False),
+        ("/admin/withdraw", {}, False),
+    ]
+    for number, (path, changes, warns) in enumerate(cases):
+        key = f"slip-{number}"
+        await node.apply(Deposit(office.hers, 500 * YUAN, key, by=second.user_id))  # as if on an earlier leader
+        body = {"account_id": office.hers, "amount": 500, "request_id": key}
+        assert ("warning" in await data(office.post(path, json=body | changes))) == warns, (path, changes)
+        assert "warning" not in await data(second.post("/admin/deposit", json=body))  # a retry of the first booking
+
+
+async def test_simultaneous_copies_get_a_warning(office, at_once):
+    body = {"account_id": office.hers, "amount": -9, "reason": "in error", "request_id": "undo-7"}
+    assert any("warning" in one for one in await at_once("POST", "/admin/corrections/cash", body, body))
+
+
+async def test_a_freeze_or_a_limit_that_lifts_another_says_so(office):
+    async def freeze(kind, **more):
+        body = {"freeze_type": kind, "reason": "court order", **more}
+        return (await data(office.post(f"/admin/accounts/{office.hers}/freeze", json=body))).get("warning")
+
+    async def limit(**limits):
+        return (await data(office.put(f"/admin/accounts/{office.hers}/limits", json=limits))).get("warning")
+
+    assert await freeze("withdraw") is None
+    assert "can withdraw again" in await freeze("trading")
+    assert await freeze("full", allow_close=False) is None
+    assert "can close positions again" in await freeze("full", allow_close=True)
+    assert await limit(order_volume=5) is None
+    assert await limit(order_volume=6, order_turnover=900) is None
+    assert (await limit(order_volume=6, orders_alive=3)).endswith("removed order_turnover (was 900)")
+
+
+async def test_the_command_line_shows_the_warning(node, office, second, typed, monkeypatch, caplog):
+    monkeypatch.setenv("QAEXCHANGE_TOKEN", node.token(second.user_id))
+    await data(office.post("/admin/deposit", json={"account_id": office.hers, "amount": 5, "request_id": "slip"}))
+    line = f"correct cash {office.hers} --amount 5 --reason missing --id slip"
+    await typed(line, stdin=Terminal, piped="n\n", status=1, says="root has already booked")
+    await typed(f"account deposit 5 --for {office.hers} --id slip")
+    assert "root has already booked" in caplog.text
