@@ -1062,6 +1062,7 @@ class Core:
             snapshot_time_ns=newest.header.time_ns if newest is not None else 0,
             clock_off_ms=clocks_off_ms[self._config.node],
             log_ahead_ms=max(0, self._applied_time_ns - self.clocks.time_ns()) / 1e6,
+            leader_commit_index=self.transport.following.commit_index if self.transport.following else 0,
             leaderless_ms=(now - self._led_at) * 1000,
             snapshot_entries=self._config.snapshot_entries,
             stalled=self.health.stall(self.raft.raftCommitIndex) if leading else None,

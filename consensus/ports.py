@@ -265,6 +265,7 @@ class ReplicaStatus:
     reached_apis: Mapping[str, Mapping[str, bool]] = field(default_factory=dict)
     usual_sync_ms: float = 0.0  # the shortest of the latest WAL syncs
     snapshot_running_ms: float = 0.0  # how long this node has been writing its current snapshot
+    leader_commit_index: int = 0  # as the leader last reported it; `commit_index` ends with this node's own log
     rolled_back: tuple[str, ...] = ()  # leader only: the voters that have lost entries which they had acknowledged
     is_current: bool = False  # a member that led a majority, or had applied its leader's commits, seconds ago
 

@@ -152,7 +152,7 @@ class Publisher:
 
     def _check_progress(self) -> None:
         status = self._services.context.replica.status()
-        self._committed.append(status.commit_index)
+        self._committed.append(max(status.commit_index, status.leader_commit_index))
         hears_leader = status.leader is not None and status.leaderless_ms < STALE_S * 1000
         self._is_current = hears_leader and status.applied_index >= self._committed[0]
 
