@@ -27,7 +27,7 @@ from tests.node.exchange.stream import run
 SINCE_LEVEL_7 = {
     "plain_text", "import_removals_full", "bust_closing_first",
     "stop_after_liquidation", "stop_queued_at_limit", "stop_while_halted", "stop_without_counterparty",
-    "stop_lots_reserved",
+    "stop_lots_reserved", "correction_before_busts", "user_lacks_trading_role",
     "exchange_has_real_time", "moment_not_next", "no_playback", "recording_in_the_past", "snapshot_invalid",
     "snapshot_not_next", "snapshot_in_recording", "recording_in_round",
     "contest_account_fixed", "contest_account_retired", "contest_capital_range", "contest_end_early",

@@ -201,7 +201,7 @@ async def test_rest(node, answers):
                 found = await status(request, caller.token, is_dry=can_be_dry and caller.may(action))
                 assert found in (200, 400, 403, 404), (caller.name, request)
                 answers.check("REST", caller, request, found == 403)
-    assert answers.wrong == []
+    assert not answers.wrong, "\n".join(answers.wrong)
 
 
 def websocket_message(request, caller):
@@ -238,7 +238,7 @@ async def test_websocket(node, answers):
                     received += await socket.connection.recv(decode=True)
                 assert "BAD_REQUEST" not in received, request
                 answers.check("/ws", caller, request, f'"code":{DENIED}' in received)
-    assert answers.wrong == []
+    assert not answers.wrong, "\n".join(answers.wrong)
 
 
 def diff_fields(aid):
@@ -274,7 +274,7 @@ async def test_diff(node, answers, monkeypatch):
                     await terminal.notified("never")
                 codes = [notice["code"] for key, notice in terminal.at("notify").items() if key not in earlier]
                 answers.check("DIFF", caller, aid, DENIED in codes)
-    assert answers.wrong == []
+    assert not answers.wrong, "\n".join(answers.wrong)
 
 
 def fix_fields(kind, peer):
@@ -314,7 +314,7 @@ async def test_fix(node, answers, monkeypatch):
             answers.check("FIX", caller, kind, "permission" in texts)
         for peer in peers.values():
             await peer.stream.aclose()
-    assert answers.wrong == []
+    assert not answers.wrong, "\n".join(answers.wrong)
 
 
 async def ctp_log_in(program, caller):
@@ -369,4 +369,4 @@ async def test_ctp(tmp_path, answers, monkeypatch):
             assert types_in("CTP") == {name for session in sessions for name in session.handlers}
             for request in sorted(TABLE["CTP"], key="ReqUserLogout".__eq__):
                 answers.check("CTP", caller, request, CTP_DENIED in await ctp_errors(program, request, stop))
-    assert answers.wrong == []
+    assert not answers.wrong, "\n".join(answers.wrong)

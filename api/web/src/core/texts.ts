@@ -16,6 +16,7 @@ export const TEXTS = {
   statements: ['结算单', 'Statements'],
   costs: ['费用与保证金', 'Fees and margin'],
   rankings: ['排行', 'Rankings'],
+  aboutRankings: ['其他用户的数据只含已结算的交易日。', 'The figures of other users cover only settled trading days.'],
   firstDay: ['起始日期', 'First day'],
   finalDay: ['截止日期', 'Last day'],
   contest: ['比赛', 'Contest'],

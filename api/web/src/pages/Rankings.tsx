@@ -51,6 +51,7 @@ export default function Rankings() {
         />
       }
     >
+      {!hasPermission('ViewAllAccounts') && <p class="dim">{t('aboutRankings')}</p>}
       <List
         name="rankings"
         rows={data?.rankings}

@@ -278,7 +278,7 @@ async def test_the_audit_trail_records_actor_action_and_address(node: Node, admi
         assert [command["command"] for command in entry["commands"]] == ["FreezeAccount"]
         assert entry["commands"][0]["fields"]["origin"] == "127.0.0.1" and entry["state_hash"]
         failed = await data(office, "/admin/audit/logs?result=FAILED")
-        assert [one["code"] for one in failed["logs"]] == [9001, 9006]
+        assert [one["code"] for one in failed["logs"]] == [9001, None, 9006]  # the wrong password has no code
 
 
 async def test_a_truncated_text_does_not_break_the_audit_trail(node: Node, admin: str) -> None:
