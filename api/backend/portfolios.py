@@ -15,12 +15,13 @@ from api.context import ApiContext
 from api.identity.principal import order_number
 from api.limits import request_cost
 from api.render import objects as render
+from api.render.qifi import charged_margins
 from node.exchange.admin.trade_bust import trade_key
 from node.exchange.contracts.listing import ENDED
 from node.exchange.execution.orders import Order
 from node.exchange.funds.cash_flows import newest_first
 from node.exchange.funds.ledger import Account
-from node.exchange.funds.positions import SUM, Position
+from node.exchange.funds.positions import Position
 from node.exchange.machine import Machine
 from node.exchange.queries import Lots, account_figures, lots, retained_expiries, statements
 from node.market.tape import Fill
@@ -148,14 +149,13 @@ def _fill(machine: Machine, account: Account, contract_of: ContractOf, fill: Fil
 
 
 def _holding(contract_of: ContractOf, position: Position) -> Holding:
-    instrument, long, short, shared = position.instrument, position.long, position.short, position.product
+    instrument, long, short = position.instrument, position.long, position.short
     return Holding(
         contract_of(instrument.instrument_id),
         instrument.last_ticks,
         lots(long),
         lots(short),
-        long.margin if shared.rule == SUM or shared.long >= shared.short else 0,
-        short.margin if shared.rule == SUM or shared.long < shared.short else 0,
+        *charged_margins(position),
     )
 
 

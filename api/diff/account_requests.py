@@ -17,7 +17,7 @@ from api.diff import requests as rq
 from api.diff.codec import frame
 from api.diff.conditional_orders import place, render_conditional
 from api.diff.errors import malformed
-from api.diff.orders import check_user, units_of
+from api.diff.orders import check_account, check_user, units_of
 from api.diff.statement import text
 from api.errors import ApiError, Malformed
 from api.identity import actions
@@ -64,6 +64,8 @@ class AccountRequests:
 
         The result appears in the account's transfers, or as a notice if the transfer is rejected.
         """
+        if str(pack.future_account).startswith("ACC_"):  # clients also fill this field with placeholders
+            check_account(self._key, self._account_id, pack.future_account, "future_account")
         units = Decimal(str(pack.amount)) * MONEY_SCALE
         if not units.is_finite() or abs(units) > trading_schemas.UNITS_MAX or units != int(units):
             raise malformed(
@@ -148,6 +150,7 @@ class AccountRequests:
     def place(self, pack: rq.InsertConditionOrder) -> None:
         """Place a conditional order. Raises ApiError."""
         check_user(self._key, pack.user_id)
+        check_account(self._key, self._account_id, pack.account_id)
         order = place(self._backend, self._account_id, pack)
         self._do(
             backend_queries.PlaceConditional(self._caller, self._address, order), "条件单被拒绝", self.conditionals
@@ -156,6 +159,7 @@ class AccountRequests:
     def cancel(self, pack: rq.CancelOrder) -> None:
         """Cancel a conditional order in the background. Raises Malformed if no such order is pending."""
         check_user(self._key, pack.user_id)
+        check_account(self._key, self._account_id, pack.account_id)
         kept = self._backend.ask(ConditionalsOf(self._account_id, pack.order_id))
         if not kept:
             raise malformed(f"order_id {pack.order_id!r} 不是未触发的条件单")

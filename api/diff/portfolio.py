@@ -328,9 +328,7 @@ class Portfolio:
         so that the positions' margins add up to the account's.
         """
         body = qifi.sides_body(self.key, held.contract, held.figures())
-        body["margin_long"], body["margin_short"] = money(held.margin_long), money(held.margin_short)
-        body["margin"] = money(held.margin_long + held.margin_short)
-        return body
+        return body | qifi.margins_body(held.margin_long, held.margin_short)
 
     def _funds_now(self, now: Now) -> dict[str, Any]:
         body = qifi.funds_body(self.key, now.figures)

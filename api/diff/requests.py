@@ -39,6 +39,7 @@ class InsertOrder(Pack, frozen=True, kw_only=True):
     time_condition: Text = "GFD"
     volume_condition: Text = "ANY"
     # Any type is read, so that a bad value finishes the order like any other rejection.
+    account_id: Any = None  # sent by clients of qaexchange-rs
     min_volume: Any = None
     hedge_flag: Any = None
     contingent_condition: Any = None
@@ -47,6 +48,7 @@ class InsertOrder(Pack, frozen=True, kw_only=True):
 class CancelOrder(Pack, frozen=True, kw_only=True):
     order_id: Text
     user_id: Text = ""
+    account_id: Any = None
 
 
 class SubscribeQuote(Pack, frozen=True, kw_only=True):
@@ -82,6 +84,7 @@ class Transfer(Pack, frozen=True, kw_only=True):
     bank_id: Text
     amount: Number
     currency: Text = "CNY"
+    future_account: Any = None
 
 
 class ChangePassword(Pack, frozen=True, kw_only=True):
@@ -118,6 +121,7 @@ class InsertConditionOrder(Pack, frozen=True, kw_only=True):
     time_condition_type: Text = "GFD"
     GTD_date: int | Text = 0
     user_id: Text = ""
+    account_id: Any = None
     is_cancel_origin_close_order: bool | None = None
     is_cancel_ori_close_order: bool | None = None  # another spelling of the same flag
 

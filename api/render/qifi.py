@@ -16,12 +16,13 @@ import msgspec
 from api.limits import request_cost
 from api.limits.chunking import render_in_chunks
 from api.render import objects as render
+from api.render import quantaxis
 from api.render.objects import average, money, price
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.execution.orders import Order
 from node.exchange.funds.cash_flows import Flow, flows
 from node.exchange.funds.ledger import Account
-from node.exchange.funds.positions import Position
+from node.exchange.funds.positions import SUM, Position
 from node.exchange.machine import Machine
 from node.exchange.queries import AccountFigures, PositionFigures, SideFigures, account_figures, position_figures
 from node.exchange.types import FundsKind, OrderState, PriceType
@@ -56,13 +57,15 @@ async def document(
     encode: Callable[[Any], bytes] | None = None,
     evicted: Sequence[render.OrderView] = (),
     began_ns: int = 0,
+    for_quantaxis: bool = False,
 ) -> dict[str, Any]:
     """Return an account's current state in QIFI, the account format of the QUANTAXIS tools.
 
     `orders` has every open order and the newest `orders_max` finished ones, and `transfers` the newest bank transfers.
     `trades` has the trades in memory that were made after `began_ns`, except busted ones, which QIFI cannot mark. With
     `encode`, each order and trade is already encoded as JSON. Raises ApiError (429) if the caller's rate limit is
-    exceeded. `evicted` has finished orders that are no longer in memory.
+    exceeded. `evicted` has finished orders that are no longer in memory. `for_quantaxis` selects the dialect of
+    `api.render.quantaxis`.
     """
     rows = (
         len(evicted) + len(account.live) + min(len(account.finished), orders_max) + len(tape.fills(account.account_id))
@@ -108,6 +111,9 @@ async def document(
         "ping_gap": PING_GAP_SECONDS,
         "eventmq_ip": "",
     }
+    if for_quantaxis:
+        quantaxis.rewrite(machine, whole)
+        orders = [order for order in orders if not order.left]
 
     def enter(part: str, key: str, body: dict[str, Any]) -> None:
         whole[part][key] = body if encode is None else msgspec.Raw(encode(body))
@@ -162,7 +168,24 @@ def position_body(account: Account, position: Position) -> dict[str, Any]:
 
     The volume includes lots that are reserved by closing orders.
     """
-    return sides_body(account.account_id, position.instrument, position_figures(position))
+    body = sides_body(account.account_id, position.instrument, position_figures(position))
+    return body | margins_body(*charged_margins(position))
+
+
+def charged_margins(position: Position) -> tuple[int, int]:
+    """Return the long and short margin that the account pays for a position. Some products charge only their larger
+    side.
+    """
+    product = position.product
+    if product.rule == SUM:
+        return position.long.margin, position.short.margin
+    if product.long >= product.short:
+        return position.long.margin, 0
+    return 0, position.short.margin
+
+
+def margins_body(long: int, short: int) -> dict[str, Any]:
+    return {"margin_long": money(long), "margin_short": money(short), "margin": money(long + short)}
 
 
 def sides_body(user_id: str, instrument: render.Listed, figures: PositionFigures) -> dict[str, Any]:

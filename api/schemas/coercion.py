@@ -1,5 +1,5 @@
 """Lenient parsing of requests. It accepts `buy` for BUY, 60 for the bar period `1m`, a date in place of a nanosecond
-timestamp, and a large integer written as a string.
+timestamp, 10.0 for the integer 10, and a large integer written as a string.
 
 It runs only after strict decoding has failed, so ordinary requests pay nothing. The error for an unknown enum value
 lists the allowed ones.
@@ -7,6 +7,7 @@ lists the allowed ones.
 
 from __future__ import annotations
 
+from decimal import Decimal
 from functools import lru_cache
 from typing import Any, Final
 
@@ -16,6 +17,7 @@ from api.schemas import big_integers
 from storage.times import time_ns
 
 PERIODS: Final = {"3s": 3, "1m": 60, "5m": 300, "15m": 900, "30m": 1_800, "60m": 3_600, "1d": 86_400}
+EXACT_MAX: Final = 2**53  # a larger float may have been rounded by its sender
 _BY_SECONDS: Final = {str(seconds): name for name, seconds in PERIODS.items()}
 
 
@@ -43,6 +45,9 @@ def _read(value: Any, shape: inspect.Type, unknown: list[str]) -> Any:
     if isinstance(shape, inspect.IntType) and isinstance(value, str):
         number = big_integers.read(value)
         return value if number is None else number
+    if isinstance(shape, inspect.IntType) and isinstance(value, Decimal | float):
+        is_whole = -EXACT_MAX < value < EXACT_MAX and value == int(value)
+        return int(value) if is_whole else value
     if isinstance(shape, inspect.ListType) and isinstance(value, list):
         return [_read(each, shape.item_type, unknown) for each in value]
     if isinstance(shape, inspect.StructType) and isinstance(value, dict):

@@ -363,6 +363,11 @@ class ReadQuery(Query, frozen=True, kw_only=True):
     level: Level = "leader"
 
 
+class QifiQuery(ReadQuery, frozen=True, kw_only=True):
+    # `standard` follows the QIFI repository. `quantaxis` suits the loader `QIFI_Account.reload` of QUANTAXIS.
+    dialect: Literal["standard", "quantaxis"] = "standard"
+
+
 class LeaderQuery(Query, frozen=True, kw_only=True):
     after_term: Annotated[int, msgspec.Meta(ge=0)] = 0  # The term of the leader that you know.
     # How long the node may wait for a leader of a newer term before it answers.
@@ -485,7 +490,7 @@ def read_coerced(plain: Any, kind: Any, refusal: msgspec.ValidationError, read: 
     """
     document, unknown = coercion_schemas.coerce(plain, kind)
     try:
-        if document == plain:
+        if repr(document) == repr(plain):  # `==` would take 10.0 for 10
             raise refusal
         return read(document)
     except msgspec.ValidationError as error:

@@ -98,7 +98,7 @@ _POSITIONS: Final = {
     **_of_sides("volume_{}_frozen_his", "The earlier {} lots that closing orders have reserved."),
     **_of_sides("pos_{}_today", "QIFI's other name for `volume_{}_today`."),
     **_of_sides("pos_{}_his", "QIFI's other name for `volume_{}_his`."),
-    **_of_sides("volume_{}_yd", "The {} lots of earlier days, under a name of QIFI."),
+    **_of_sides("volume_{}_yd", "The same as `volume_{}_his`. Unlike CTP's YdPosition, it falls with each close."),
     **_of_sides("open_price_{}", "The average opening price of the {} lots."),
     **_of_sides("open_cost_{}", "The value of the {} lots at their opening prices, in yuan."),
     **_of_sides("position_price_{}", "The average price of the {} lots, with earlier ones at the last settlement."),

@@ -113,7 +113,13 @@ async def qifi_document(call: Call) -> Result:
     candles = call.context.hub.market.candles
     candles.catch_up()
     document = await qifi.document(
-        call.context.machine, call.context.tape, found, encode=call.encode, evicted=evicted, began_ns=candles.opened_ns
+        call.context.machine,
+        call.context.tape,
+        found,
+        encode=call.encode,
+        evicted=evicted,
+        began_ns=candles.opened_ns,
+        for_quantaxis=call.query.dialect == "quantaxis",
     )
     return Result(document, headers=headers)
 
@@ -215,7 +221,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     read("/api/account/<account_id>", VIEW, account),
     read("/api/account/<account_id>/banks", VIEW, banks),
     read("/api/account/<account_id>/commission", VIEW, commission),
-    read("/api/account/<account_id>/qifi", VIEW, qifi_document),
+    read("/api/account/<account_id>/qifi", VIEW, qifi_document, query=trading_schemas.QifiQuery),
     read("/api/account/<account_id>/equity-curve", VIEW, equity_curve),
     read("/api/account/<account_id>/statement/<trading_day>", VIEW, statement),
     read("/api/account/<account_id>/statement/<trading_day>/text", VIEW, statement_as_text),

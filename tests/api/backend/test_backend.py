@@ -235,6 +235,9 @@ async def test_all_backend_calls_and_updates_survive_serialization(
         caller = wires[0].backend.ask(backend_queries.Identify(node.token(carol.user_id), "127.0.0.1"))
         listed = await wires[0].backend.do(backend_queries.PastClientQuery(caller, QueryOrders(account_id=account_id)))
         assert listed.data["total"] == len(carol.accounts[account_id].orders) > 0
+        ended = wires[0].backend.ask(backend_queries.EndedSince(account_id, 0, 0))
+        assert len(ended.orders) == len(carol.accounts[account_id].finished) > 0
+        await wires[0].backend.do(backend_queries.PrepareChart(COPPER))
     everything = {
         kind
         for base in (backend_queries.Query, backend_queries.Operation, backend_queries.Topic)

@@ -7,13 +7,15 @@ import random
 import httpx
 import jwt
 import pytest
+import trio
 
 from api.backend import portfolios
 from api.identity.tickets import program_start
 from api.rest.tqsdk import REALM
-from node.exchange.commands import PlaceOrder
+from node.exchange.commands import Deposit, PlaceOrder, SettleDay
 from tests.api.diff.client import Client
 from tests.api.diff.market_data.test_continuous import FEB, MAR, Copper
+from tests.api.diff.packages import PYTHON_VERSIONS, python, run
 from tests.api.exchange import COPPER, PASSWORD
 from tests.node.exchange.driver import copper
 
@@ -112,3 +114,39 @@ async def test_trades_that_have_left_memory_are_not_counted_twice(node):
 @pytest.mark.parametrize("claims", [{"started": "x"}, {"started": [1]}, {"grants": 1}, {"aud": "a/diff"}, {"iat": 1}])
 def test_other_tokens_have_no_start(claims):
     assert program_start(jwt.encode(claims, None, "none")) is None
+
+
+@pytest.mark.integration
+async def test_stock_tqsdk_runs_through_settlements_and_a_reconnect(node, tqsdk_python, tmp_path):
+    market = await Copper.on(node)
+    _, account = await node.add_trader("carol")
+
+    async def quote():
+        bid = PlaceOrder(market.accounts[0], COPPER, 1, OPEN, 20, 0, 6_990)
+        ask = PlaceOrder(market.accounts[1], COPPER, -1, OPEN, 20, 0, 7_010)
+        await node.apply(bid, ask)
+
+    async def reached(step):
+        while not await trio.Path(tmp_path / "home" / step).exists():  # noqa: ASYNC110 (another process)
+            await trio.sleep(0.05)
+
+    async def run_the_exchange():
+        await reached("flat")
+        await node.apply(SettleDay(node.machine.trading_day))
+        for _ in range(3):
+            await market.trade((COPPER, 1, 70_000))
+        await reached("resting")
+        for socket in tuple(node.context.hub.sockets):
+            socket.going_away()
+        await market.end_day()
+        await quote()
+        await node.apply(Deposit(account, 10_000))
+
+    await quote()
+    command = python(tqsdk_python, PYTHON_VERSIONS[-1], "left_running.py", "carol", PASSWORD)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(run_the_exchange)
+        reported = await run(*command, node.url, tmp_path / "home")
+    assert reported == {"volumes": [6, 3, 4], "starts": 3}
+    position = node.machine.accounts[account].positions[COPPER]
+    assert (position.long.volume, position.short.volume) == (2, 0)

@@ -82,6 +82,6 @@ def test_no_bytes_crash_the_reader(data: bytes) -> None:
 
 def test_volumes_are_integers_only() -> None:
     body = {"account_id": "A", "instrument_id": "I", "direction": "BUY", "offset": "OPEN", "price": 1}
-    for volume in (1.0, "1", True, None, 2**60):
+    for volume in (1.5, 2.0**60, "1", True, None, 2**60):
         with pytest.raises(Malformed, match="volume"):
             BodyReader(SubmitOrder)(msgspec.json.encode(body | {"volume": volume}))

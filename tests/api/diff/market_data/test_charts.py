@@ -232,3 +232,18 @@ async def test_pruning_a_day_neither_lowers_ids_nor_shifts_older_pages(tmp_path,
             volumes = {number: bar["volume"] for number, bar in shown(client, 5)["data"].items()}
             assert volumes == {"3": 4, "4": 5, "6": 7, "7": 8}
             assert (await chart(client, "later", duration=7 * SECOND))["left_id"] > 7 + charts.HELD_MAX
+
+
+@pytest.mark.integration
+async def test_hundreds_of_charts_load_and_share_frames_of_limited_size(node: Node, monkeypatch) -> None:
+    monkeypatch.setattr("api.diff.market_data.market.BARS_AT_ONCE", 1)
+    market = await Traders.on(node)
+    async with Client.trader(node, "alice") as client:
+        for number in range(300):
+            duration = DURATIONS[number % len(DURATIONS)] * SECOND
+            await client.send("set_chart", chart_id=str(number), ins_list=COPPER, duration=duration, view_width=200)
+        await client.until(lambda: len(client.at("charts") or {}) == 300)
+        await market.trade()
+        while not all(shown(client, seconds)["data"]["0"]["volume"] for seconds in DURATIONS):
+            patches = [patch["klines"][COPPER] for patch in await client.next() if "klines" in patch]
+            assert len({duration for patch in patches for duration in patch}) <= 1

@@ -117,3 +117,19 @@ async def test_tqsdk_forgets_removed_history(node: Node, tqsdk_python: Path, tmp
         command = python(tqsdk_python, version, "roll.py", "alice", PASSWORD, "70800")
         reported = await run(*command, node.url, tmp_path / "home")
     assert reported == [COPPER, *[[70_000, 70_800]] * 3]
+
+
+async def test_an_index_starts_with_the_history_that_its_chart_generates(node: Node) -> None:
+    await node.add_trader("alice")
+    admin, _ = await node.add_trader("root", role=Role.ADMIN, cash=0)
+    day = day_of(day_number(node.machine.trading_day) - 21)
+
+    async def generate(instrument_id: str) -> bool:
+        if not node.machine.imports.has(instrument_id):
+            async with client(node, admin) as http:
+                await data(http.post("/admin/market/history/bars", json=past(instrument_id, day, 69_000, 1)))
+        return True
+
+    object.__setattr__(node.context, "prepare_chart", generate)
+    async with watching(node, INDEX, (DAY,)) as first:
+        assert column(first, INDEX, DAY, "close") == [69_000]

@@ -32,8 +32,11 @@ class QifiAccount(msgspec.Struct):
     risk_ratio: Decimal
 
 
-class QifiPosition(msgspec.Struct):
-    """A position in QIFI, the account format of the QUANTAXIS trading tools (`Position`, QIFI 2.4)."""
+class QifiPosition(msgspec.Struct, omit_defaults=True):
+    """A position in QIFI, the account format of the QUANTAXIS trading tools (`Position`, QIFI 2.4).
+
+    Only the dialect `quantaxis` has the fields from `code` on.
+    """
 
     user_id: str
     exchange_id: str
@@ -74,6 +77,19 @@ class QifiPosition(msgspec.Struct):
     float_profit: Decimal
     position_profit: Decimal
     margin: Decimal
+    code: str | None = None  # the same as `instrument_id`
+    name: str | None = None  # the same as `instrument_id`
+    position_id: str | None = None  # the ids of the account and the contract
+    account_cookie: str | None = None  # the account's id
+    portfolio_cookie: str | None = None  # the owner's user id
+    username: str | None = None  # the account's id
+    market_type: str | None = None  # always null, so that QUANTAXIS derives it
+    moneypreset: Decimal | None = None  # the available funds plus this position's margin, in yuan
+    moneypreset_left: Decimal | None = msgspec.field(default=None, name="moneypresetLeft")  # available funds in yuan
+    frozen: dict[str, Decimal] | None = None  # always empty
+    orders: dict[str, QifiOrder] | None = None  # always empty
+    trades: list[QifiTrade] | None = None  # always empty
+    unit_table: int | None = None  # units per lot, such as 5 tonnes
 
 
 class QifiOrder(msgspec.Struct):

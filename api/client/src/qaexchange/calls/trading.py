@@ -177,8 +177,11 @@ class TradingCalls:
         """Return an account's equity for each settled day, with summary statistics."""
 
     @get("/api/account/<account_id>/qifi")
-    def qifi(self, account_id: str) -> dict[str, Any]:
-        """Return an account's funds, positions, orders and trades in QIFI, the QUANTAXIS account format."""
+    def qifi(self, account_id: str, *, dialect: str | None = None) -> dict[str, Any]:
+        """Return an account's funds, positions, orders and trades in QIFI, the QUANTAXIS account format.
+
+        `dialect="quantaxis"` suits QUANTAXIS's own loader, and needs nodes of 0.16.0 or later.
+        """
 
     # Orders
 
