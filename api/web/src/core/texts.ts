@@ -921,8 +921,8 @@ export const TEXTS = {
   ],
   correctSettlement: ['更正结算价', 'Settlement price'],
   aboutCorrectSettlement: [
-    '在合约再次成交前更正上一次的结算价。权益、保证金、结算单、涨跌停板以及据此定价的其他月份随之更新。',
-    'Corrects the last settlement price until the instrument trades again. Balances, margins, statements, price limits and the months that were priced from it follow.',
+    '更正上一次的结算价，须先撤销此后的成交。权益、保证金、结算单、涨跌停板以及据此定价的其他月份随之更新。',
+    'Corrects the last settlement price. Bust any trades since then first. Balances, margins, statements, price limits and the months that were priced from it follow.',
   ],
   liquidationsCalledOff: ['撤销的强平', 'Liquidations called off'],
   liquidationsStarted: ['新增的强平', 'Liquidations started'],

@@ -176,7 +176,9 @@ function One({ id }: { id: string }) {
           <Panel title="limits">
             <Form
               action="update"
-              send={send('PUT', `/admin/accounts/${id}/limits`, { order_turnover: one.limits.order_turnover ?? undefined })}
+              send={send('PUT', `/admin/accounts/${id}/limits`, {
+                order_turnover: one.limits.order_turnover ?? undefined,
+              })}
               fields={[
                 {
                   name: 'orders_alive',

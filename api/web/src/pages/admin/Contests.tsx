@@ -267,11 +267,7 @@ function Settings({ contest, changed }: { contest: Contest; changed: () => void 
     <div class="panels">
       {contest.status !== 'finished' && (
         <Panel title="contestSettings">
-          <Form
-            action="update"
-            send={update}
-            fields={fields}
-          />
+          <Form action="update" send={update} fields={fields} />
         </Panel>
       )}
       <Panel title="delete">

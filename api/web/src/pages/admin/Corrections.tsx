@@ -240,8 +240,7 @@ interface Outcome {
 /** The form and its preview. Editing the form discards the preview, so only what was previewed can be confirmed. */
 function Correction({ kind }: { kind: Kind }) {
   const [shown, setShown] = useState<{ body: Values; result: Outcome; done: boolean; hasReference: boolean }>()
-  const send = (body: Values) =>
-    call<Outcome>('POST', `/admin/corrections/${kind.path}`, kind.body?.(body) ?? body)
+  const send = (body: Values) => call<Outcome>('POST', `/admin/corrections/${kind.path}`, kind.body?.(body) ?? body)
   const preview = async (values: Values) => {
     setShown(undefined)
     setShown({
@@ -275,7 +274,11 @@ function Correction({ kind }: { kind: Kind }) {
       {shown && (
         <Panel title={shown.done ? 'done' : 'preview'} wide>
           {kind.show(shown.result as never)}
-          {shown.result.warning && <p class="high" role="alert">{shown.result.warning}</p>}
+          {shown.result.warning && (
+            <p class="high" role="alert">
+              {shown.result.warning}
+            </p>
+          )}
           {shown.done ? (
             <p role="status">{t('corrected')}</p>
           ) : (

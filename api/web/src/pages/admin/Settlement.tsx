@@ -65,7 +65,9 @@ export default function Settlement() {
   return (
     <Page title="settlement" about={`${t('tradingDay')} ${now?.trading_day ?? '–'}`}>
       <OverdueSettlement />
-      {session?.settled_automatically && <p class="high">{t('pricesAreForNextDay', session.settled_automatically, session.trading_day!)}</p>}
+      {session?.settled_automatically && (
+        <p class="high">{t('pricesAreForNextDay', session.settled_automatically, session.trading_day!)}</p>
+      )}
       {running && progress && (
         <>
           <progress
@@ -122,7 +124,11 @@ export default function Settlement() {
               placeholder={String(one.settlement_price ?? one.default_price ?? '')}
             />{' '}
             <button class="quiet">{t('save')}</button>
-            {one.settlement_price !== null && <button type="button" class="quiet" onClick={() => void remove(one.instrument_id)}>{t('removePrice')}</button>}
+            {one.settlement_price !== null && (
+              <button type="button" class="quiet" onClick={() => void remove(one.instrument_id)}>
+                {t('removePrice')}
+              </button>
+            )}
           </form>
         )}
       />
