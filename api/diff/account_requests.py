@@ -149,6 +149,7 @@ class AccountRequests:
 
     def place(self, pack: rq.InsertConditionOrder) -> None:
         """Place a conditional order. Raises ApiError."""
+        authorize(self._backend, self._caller, actions.USE_CONDITIONALS, "DIFF insert_condition_order")
         check_user(self._key, pack.user_id)
         check_account(self._key, self._account_id, pack.account_id)
         order = place(self._backend, self._account_id, pack)
@@ -158,6 +159,7 @@ class AccountRequests:
 
     def cancel(self, pack: rq.CancelOrder) -> None:
         """Cancel a conditional order in the background. Raises Malformed if no such order is pending."""
+        authorize(self._backend, self._caller, actions.USE_CONDITIONALS, "DIFF cancel_condition_order")
         check_user(self._key, pack.user_id)
         check_account(self._key, self._account_id, pack.account_id)
         kept = self._backend.ask(ConditionalsOf(self._account_id, pack.order_id))
