@@ -36,7 +36,7 @@ NOT_AUTHENTICATED: Final = Close(
     "log in and reconnect",
 )
 TOKEN_REVOKED: Final = Close(
-    4403, "TOKEN_REVOKED", "logout, password change, role change or frozen user", "log in and reconnect"
+    4403, "TOKEN_REVOKED", "logout, ended session, password change, role change or frozen user", "log in and reconnect"
 )
 REFUSED: Final = Close(
     4400,

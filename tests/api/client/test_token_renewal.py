@@ -8,7 +8,10 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from qaexchange import TrioClient, access_token, errors
+from api.ctp.front.server import Front
+from api.ctp.front.settings import FrontSettings
+from qaexchange import SyncClient, TrioClient, access_token, errors
+from qaexchange.strategy.listener import Listener
 from tests.api.exchange import PASSWORD, exchange
 
 HOUR_NS = 3_600 * 10**9
@@ -99,3 +102,31 @@ async def test_a_client_that_reads_from_a_follower_renews_and_stays_there(tmp_pa
             await program.with_options(level="stale").me()
             assert program.token != token
             assert program.leader_url == follower.url
+
+
+async def renewal(node, program):
+    token = program.token
+    node.clock.offset_ns += 13 * HOUR_NS
+    with trio.fail_after(60):
+        while program.token == token:  # noqa: ASYNC110
+            await trio.sleep(0.01)
+
+
+async def test_a_live_run_keeps_its_login_while_its_strategy_makes_no_calls(node, alice):
+    with SyncClient([node.url]) as program:
+        program.use_token(node.token(alice))
+        with Listener(program, []).running():
+            await renewal(node, program)
+            await renewal(node, program)
+        assert (await trio.to_thread.run_sync(program.me)).user_id == alice
+
+
+async def test_a_ctp_front_keeps_its_login_while_no_program_uses_it(node, alice, monkeypatch):
+    monkeypatch.setattr("api.ctp.front.server.KEEP_ALIVE_S", 0.01)
+    async with TrioClient([node.url]) as program, trio.open_nursery() as nursery:
+        program.use_token(node.token(alice))
+        nursery.start_soon(Front(program, FrontSettings()).serve, await trio.open_tcp_listeners(0, host="127.0.0.1"))
+        await renewal(node, program)
+        await renewal(node, program)
+        assert (await program.me()).user_id == alice
+        nursery.cancel_scope.cancel()

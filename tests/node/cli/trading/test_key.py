@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from node.exchange.types import Role
 from tests.api.exchange import PASSWORD, Node, exchange
 from tests.node.cli.test_client_commands import Type, typed  # noqa: F401 (a fixture)
 
@@ -30,3 +31,18 @@ async def test_creating_a_key_needs_the_password_and_changing_it_can_revoke_keys
         "user password --revoke-keys", piped="second horse\nthird horse\n", says="and API keys were revoked"
     )
     assert "desk" not in reported and not node.machine.usernames["ada"].keys
+
+
+async def test_an_administrator_lists_and_revokes_a_users_key_and_session(typed: Type, node: Node) -> None:  # noqa: F811
+    await node.add_trader("ada")
+    await node.add_trader("chief", role=Role.ADMIN)
+    await typed("login ada", piped=f"{PASSWORD}\n")
+    await typed("key create desk", piped=f"{PASSWORD}\n")
+    ada = node.machine.usernames["ada"]
+    (login,) = ada.logins.values()
+    await typed("login chief", piped=f"{PASSWORD}\n")
+    await typed("user keys ada", says="desk")
+    await typed("user revoke-key ada desk")
+    await typed("user sessions ada", says=login.login_id)
+    await typed(f"user revoke-session ada {login.login_id}")
+    assert login.ended_ns and not ada.keys
