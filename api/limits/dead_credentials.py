@@ -15,7 +15,10 @@ from api.limits.rate import Rates
 
 
 def charge_request(rates: Rates, address: str, credential: str) -> None:
-    """Count a request whose key or token was rejected. Raises ApiError with status 429."""
+    """Count a request whose key or token was rejected or missing. Raises ApiError with status 429."""
+    if not credential:
+        rates.address_requests.take(address)
+        return
     name = _bucket_name(address, credential)
     if name not in rates.dead_credentials:
         rates.address_requests.take(address)
