@@ -28,6 +28,7 @@ from api.fix.order_messages import text_of
 from api.identity import actions
 from api.limits import request_cost
 from api.limits.quote_wait import QuoteWait, batches
+from api.render.book import statistics
 from api.render.objects import PHASES, Level, trade_id
 from api.sockets.cork import CORK
 from api.sockets.fanout import Fanout
@@ -134,7 +135,7 @@ class Feed:
         if not self.left_out and self._fanout.delivered >= self._posted_to:
             self._trades.clear()
         entries = self._entries(before, trades) if self.subscriptions else {}
-        if any(entries.values()):
+        if any(entries.values()) or (entries and statistics(before) != statistics(market)):
             self._fanout.post(self, BookChange(before, market, self._trade_count, entries, {}))
             self._posted_to = self._fanout.posted
         self._trade_count += len(trades)
@@ -182,7 +183,7 @@ class Feed:
             subscription.conflation.charge_update()
         wanted = [entry for kind, some in entries.items() if kind in subscription.entry_types for entry in some]
         if not subscription.incremental:
-            if wanted or (entries[TRADE] and subscription.entry_types & STATISTICS):
+            if wanted or (entries[TRADE] and subscription.entry_types & STATISTICS) or _restates(subscription, change):
                 if (fields := change.refreshes.get(subscription.entry_types)) is None:
                     fields = change.refreshes[subscription.entry_types] = _snapshot_fields(subscription, change.after)
                 subscription.send(f"W\x01262={subscription.request_id}\x01{fields}")
@@ -190,6 +191,13 @@ class Feed:
         for first in range(0, len(wanted), ENTRIES_PER_MESSAGE):
             part = wanted[first : first + ENTRIES_PER_MESSAGE]
             subscription.send(f"X\x01262={subscription.request_id}\x01268={len(part)}\x01{''.join(part)}")
+
+
+def _restates(subscription: Subscription, change: BookChange) -> bool:
+    """Return True if a subscription's statistics have changed without a trade, as at a settlement or a bust."""
+    if change.entries[TRADE] or statistics(change.before) == statistics(change.after):
+        return False
+    return _statistics_entries(subscription, change.before) != _statistics_entries(subscription, change.after)
 
 
 def _trades(update: BookUpdate) -> list[str]:
@@ -228,6 +236,12 @@ def _snapshot_fields(subscription: Subscription, market: MarketSnapshot) -> str:
         if kind in wanted
         for ticks, lots, orders in levels[: subscription.depth]
     ]
+    entries += _statistics_entries(subscription, market)
+    return join((55, market.instrument_id), (268, len(entries))) + "".join(entries)
+
+
+def _statistics_entries(subscription: Subscription, market: MarketSnapshot) -> list[str]:
+    wanted, tick_units = subscription.entry_types, market.terms.tick_units
     prices = {
         TRADE: market.last_ticks if market.day_volume else 0,
         "4": market.day_open_ticks,
@@ -236,14 +250,14 @@ def _snapshot_fields(subscription: Subscription, market: MarketSnapshot) -> str:
         "7": market.day_high_ticks,
         "8": market.day_low_ticks,
     }
-    entries += [
+    entries = [
         join((269, kind), (270, decimal(ticks * tick_units)))
         for kind, ticks in prices.items()
         if ticks and kind in wanted
     ]
     sizes = {"B": market.day_volume, "C": market.open_interest}
     entries += [join((269, kind), (271, lots)) for kind, lots in sizes.items() if kind in wanted]
-    return join((55, market.instrument_id), (268, len(entries))) + "".join(entries)
+    return entries
 
 
 def trading_status(gateway: FixGateway, market: MarketSnapshot) -> str:

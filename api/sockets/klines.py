@@ -17,7 +17,7 @@ from api.backend.queries import ClosedBars, OpenBar
 from api.backend.values import BookUpdate
 from api.sockets.encoding import Broadcast
 from api.sockets.feed import Feed
-from node.market.candles import Bar
+from node.market.candles import DAY, Bar
 
 log = logging.getLogger(__name__)
 
@@ -33,7 +33,8 @@ class KlineFeed(Feed):
         super().__init__(backend, instrument_id)
         self.period = period
         self._moved = False  # a trade is not yet reflected in a published bar
-        self._published = (0, 0)  # start time and trade count of the last published bar
+        self._may_have_moved = False  # the open bar can also change without a trade
+        self._published = (0, 0)  # start time and volume of the last published bar
         self.corrected = False  # a trade was busted since then
         self._open_bar: Bar | None = None  # read by `prepare` for the next `publish`
 
@@ -52,10 +53,16 @@ class KlineFeed(Feed):
         self._moved = self._moved or bool(update.trades) or update.busted
         if update.busted:
             self._published, self.corrected = (0, 0), True
+        if self.period == DAY:  # a live feed adds the trades that it has missed
+            self._may_have_moved = True
+
+    def redefined(self) -> None:
+        self._may_have_moved = True  # an opening auction's trades enter the bars when trading starts
 
     def prepare(self) -> None:
         """Read the open bar. Do this before taking the closed bars, or it could overtake one that closes in between."""
-        if self._moved:
+        if self._moved or self._may_have_moved:
+            self._may_have_moved = False
             self._open_bar = self.backend.ask(OpenBar(self.instrument_id, self.period))
 
     def publish(self, closed: Sequence[Bar]) -> None:
@@ -70,9 +77,9 @@ class KlineFeed(Feed):
         self._open_bar = None
         if bar is None or self.is_old(bar) or any(over.start_ns == bar.start_ns for over in closed):
             return
-        if (bar.start_ns, bar.trades) != self._published:
+        if (bar.start_ns, bar.volume) != self._published:
             self._moved = False
-            self._published = (bar.start_ns, bar.trades)
+            self._published = (bar.start_ns, bar.volume)
             self.send(self.to_broadcast(bar, closed=False))
             self.corrected = False
 

@@ -93,16 +93,34 @@ class TradesFeed(Feed):
 
 
 class LastPriceFeed(Feed):
+    """A feed of the last price, volume, turnover and open interest, sent whenever one of them changes."""
+
     levels = 0
     conflates = True
+
+    def __init__(self, backend: Backend, instrument_id: str) -> None:
+        super().__init__(backend, instrument_id)
+        self._sent = _totals(self.published(0))
 
     def state(self) -> Broadcast:
         return _last_price(self.published(0))
 
     def touched(self, update: BookUpdate) -> None:
-        if update.trades or update.busted:
-            assert update.picture is not None
+        assert update.picture is not None
+        totals = _totals(update.picture)
+        if update.trades or update.busted or totals != self._sent:
+            self._sent = totals
             self.send(_last_price(update.picture))
+
+    def redefined(self) -> None:
+        now = self.published(0)
+        if _totals(now) != self._sent:
+            self._sent = _totals(now)
+            self.send(_last_price(now))
+
+
+def _totals(now: MarketSnapshot) -> tuple[int, ...]:
+    return now.last_ticks, now.day_volume, now.day_turnover_ticks, now.open_interest
 
 
 def _last_price(now: MarketSnapshot) -> Broadcast:
@@ -130,25 +148,29 @@ class TickFeed(Feed):
 
     def __init__(self, backend: Backend, instrument_id: str) -> None:
         super().__init__(backend, instrument_id)
-        self._best = _best(self.published(1))
+        self._sent = _tick_values(self.published(1))
 
     def state(self) -> Broadcast:
         return _tick(self.published(1))
 
     def touched(self, update: BookUpdate) -> None:
         assert update.picture is not None
-        best = _best(update.picture)
-        if update.trades or update.busted or update.played or best != self._best:
-            self._best = best
+        values = _tick_values(update.picture)
+        if update.trades or update.busted or update.played or values != self._sent:
+            self._sent = values
             self.send(_tick(update.picture, update.played))
 
     def redefined(self) -> None:
-        self.send(self.state())
+        now = self.published(1)
+        self._sent = _tick_values(now)
+        self.send(_tick(now))
 
 
-def _best(now: MarketSnapshot) -> list[tuple[int, int]]:
-    """Return the price and volume of the best bid and ask."""
-    return [(level[0], level[1]) for side in (now.bids, now.asks) for level in side[:1]]
+def _tick_values(now: MarketSnapshot) -> tuple[object, ...]:
+    """Return what a tick is made of, which is cheaper to compare than the message."""
+    bid = now.bids[0][:2] if now.bids else None
+    ask = now.asks[0][:2] if now.asks else None
+    return bid, ask, book.statistics(now)
 
 
 def _tick(now: MarketSnapshot, played: bool = False) -> Broadcast:

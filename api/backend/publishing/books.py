@@ -28,12 +28,14 @@ from node.exchange.events import (
     ProductTermsApplied,
     SessionChanged,
     SettlementCorrected,
+    SettlementPricesSet,
     SnapshotPlayed,
     TermsScheduled,
     TradeBusted,
     TradeExecuted,
 )
 from node.exchange.machine import Machine
+from node.exchange.types import InstrumentStatus
 from node.market.candles import Candles
 from node.market.quotes import Quotes
 from qaexchange.bodies.announcements import Announcement
@@ -79,7 +81,7 @@ class Books:
         self._versions: dict[str, int] = {}  # instrument -> number of log entries that touched its book
         self._listeners: dict[str, dict[BookListener, Levels]] = {}  # by instrument
         self._passive: set[tuple[BookListener, str]] = set()  # listeners, each with an instrument
-        self._phases: dict[str, int] = {}  # the session phase of each instrument with listeners
+        self._conditions: dict[str, tuple[int, ...]] = {}  # `_conditions_of` each instrument with listeners
         self.readers: dict[AnnouncementListener, None] = {}  # announcement listeners
 
     def version(self, instrument_id: str) -> int:
@@ -149,7 +151,7 @@ class Books:
             self._passive.add((listener, instrument_id))
         else:
             self._passive.discard((listener, instrument_id))
-        self._phases.setdefault(instrument_id, self._machine.instruments[instrument_id].phase)
+        self._conditions.setdefault(instrument_id, self._conditions_of(instrument_id))
 
     def remove_listener(self, listener: BookListener, instrument_id: str) -> None:
         listeners = self._listeners.get(instrument_id, {})
@@ -157,13 +159,13 @@ class Books:
         self._passive.discard((listener, instrument_id))
         if not listeners:
             self._listeners.pop(instrument_id, None)
-            self._phases.pop(instrument_id, None)
+            self._conditions.pop(instrument_id, None)
 
     def observe(self, index: int, time_ns: int, events: Iterable[Event]) -> None:
         """Publish the order book updates and announcements of a log entry that was just applied."""
         touched: dict[str, list[TradeExecuted]] = {}
         busted: list[str] = []
-        sessions_changed = False
+        must_compare = False
         for event in events:
             kind = type(event)
             if kind is TradeExecuted:
@@ -174,13 +176,15 @@ class Books:
                     touched[instrument_id] = []
                 if kind is TradeBusted:
                     busted.append(instrument_id)
+                elif kind is SettlementCorrected:
+                    must_compare = True
             elif type(event) is ImportRemoved and event.days:  # charts reload their bars, as after a bust
                 touched.setdefault(event.instrument_id, [])
                 busted.append(event.instrument_id)
             elif kind in REDEFINING:
                 self._redefine(event.instrument_id)  # type: ignore[attr-defined]
-            elif kind is SessionChanged or kind is DaySettled:
-                sessions_changed = True
+            elif kind is SessionChanged or kind is DaySettled or kind is SettlementPricesSet:
+                must_compare = True  # these events name no instrument
             elif kind is AnnouncementPublished or kind is AnnouncementWithdrawn:
                 self._announce(event.announcement_id, index, time_ns)  # type: ignore[attr-defined]
         for instrument_id, trades in touched.items():
@@ -207,10 +211,16 @@ class Books:
         for instrument_id in self.quotes.overdue(time_ns):
             if instrument_id not in touched:
                 self._publish_postponed(instrument_id, index, time_ns)
-        if sessions_changed:
-            for instrument_id, phase in tuple(self._phases.items()):
-                if self._machine.instruments[instrument_id].phase != phase:
+        if must_compare:
+            for instrument_id, conditions in tuple(self._conditions.items()):
+                if self._conditions_of(instrument_id) != conditions:
                     self._redefine(instrument_id)
+
+    def _conditions_of(self, instrument_id: str) -> tuple[int, ...]:
+        """Return the values of an instrument that can change without a redefining event."""
+        one = self._machine.instruments[instrument_id]
+        is_closed_out = one.status == InstrumentStatus.EXPIRED and not one.open_interest
+        return one.phase, one.settlement_ticks, one.lower_limit_ticks, one.upper_limit_ticks, is_closed_out
 
     def _was_played(self, instrument_id: str, index: int) -> bool:
         played = self._machine.instruments[instrument_id].played
@@ -233,7 +243,7 @@ class Books:
 
     def _redefine(self, instrument_id: str) -> None:
         if instrument_id in self._listeners:
-            self._phases[instrument_id] = self._machine.instruments[instrument_id].phase
+            self._conditions[instrument_id] = self._conditions_of(instrument_id)
             for listener in tuple(self._listeners[instrument_id]):
                 listener.redefined(instrument_id)
 

@@ -16,6 +16,7 @@ from api.render import admin as admin_views
 from api.render import objects as render
 from api.sockets.encoding import Update
 from node.exchange.events import (
+    BracketTriggered,
     ConditionalEnded,
     ConditionalModified,
     ConditionalPlaced,
@@ -51,7 +52,9 @@ EVERY: Final = ""  # the subject that matches all changes of a channel
 NOTICES: Final = "notices"
 
 # Sets of types, because this check runs for every event.
-CONDITIONAL_EVENTS: Final = frozenset((ConditionalPlaced, ConditionalModified, ConditionalWaiting, ConditionalEnded))
+CONDITIONAL_EVENTS: Final = frozenset(
+    (ConditionalPlaced, ConditionalModified, ConditionalWaiting, BracketTriggered, ConditionalEnded)
+)
 ORDER_EVENTS: Final = frozenset((OrderAccepted, OrderCancelled, OrderModified))
 LIQUIDATION_EVENTS: Final = frozenset((LiquidationStarted, LiquidationStepped, LiquidationEnded))
 

@@ -90,12 +90,16 @@ class BarsFeed(BarSeriesFeed, KlineFeed):
         if news.trades and self._windows.base == TRADES:
             self._take([(self._of_trades(news), news.log_index)])
 
+    def redefined(self) -> None:
+        super().redefined()
+        KlineFeed.redefined(self)
+
     def prepare(self) -> None:
         """Do nothing, because the series reads the open bar itself."""
 
     def publish(self, closed: Sequence[Bar]) -> None:
-        if self._windows.base != TRADES and (closed or self._moved):
-            self._moved = False
+        if self._windows.base != TRADES and (closed or self._moved or self._may_have_moved):
+            self._moved = self._may_have_moved = False
             since_ns = 0 if isinstance(self.source, str) else self._today_ns
             self._take([(part, part.start_ns) for part in closed if part.start_ns >= since_ns])
 
