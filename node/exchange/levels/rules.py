@@ -491,6 +491,7 @@ THIRTEEN: Final = TWELVE._replace(
         "settlement lists an account for liquidation at the configured level (it did so from 100% at the latest)",
         "a settlement price can be corrected once the trades since then are busted (any trade made it final)",
         "a login that has ended by idleness stays ended (it worked again after a failover)",
+        "an account is pushed whenever it changes (a new margin rate, fee or block on withdrawals sent nothing)",
         "a settlement price that was set by hand can be removed (it could only be replaced)",
         "an untraded day that becomes a holiday moves on (the old volume of a delisted month prevented that)",
         "an exchange that was rolled back gets a new identity (a restore returned the abandoned history)",
