@@ -221,10 +221,10 @@ class AwaitedClient(_Client[httpx.AsyncClient]):
 
     async def _take_slot(self, step: Send) -> bool:
         """Wait for a free slot. Return False if the call's time is up first."""
-        deadline = step.deadline
-        if deadline is None:
-            deadline = trio.current_time() + step.timeout_s
-        with trio.move_on_at(deadline):
+        left_s = step.timeout_s
+        if step.deadline is not None:
+            left_s = max(0.0, step.deadline - self.session.clock())  # which is not trio's clock in `AsyncClient`
+        with trio.move_on_after(left_s):
             await self._slots.acquire()
             return True
         return False
