@@ -54,7 +54,7 @@ export const heldPositions: ReadonlySignal<Position[]> = computed(() =>
     .map(withFrozenLots),
 )
 
-/** Count a position's frozen lots from the working orders. The WebSocket sends a position only when it trades. */
+/** Count a position's frozen lots from the working orders. Nodes before 0.16.0 push a position only when it trades. */
 function withFrozenLots(position: Position): Position {
   const counted = { ...position }
   for (const [side, direction] of [
