@@ -209,7 +209,7 @@ def test_the_console_neither_undoes_nor_silently_repeats_a_colleague(open_page: 
     page.locator("[name=elevated_percent]").fill("55")
     call(colleague, "PUT", "/admin/risk/parameters", high_percent=85)
     page.locator("[name=elevated_percent]").press("Enter")
-    page.get_by_role("dialog").get_by_role("button", name="Confirm").click()
+    page.get_by_role("dialog").get_by_role("button", name="Apply the change").click()
     expect(page.locator("[name=high_percent]")).to_have_value("85")
     assert call(admin, "GET", "/admin/risk/parameters")["elevated_percent"] == 55
 
