@@ -129,17 +129,25 @@ class Bars(Series):
         self.newest_part = -1  # sort key of the last part (a shorter bar or a trade) that was added
         self._tail: Bar | None = None  # bar built from the most recent closed parts
         self._begun_ns: int | None = None  # when the tail's data begins, which may be after its start
+        self._is_settled = False  # the tail is of an earlier day; no opening shows that if it was imported
         self._opened_ns = 0  # the opening of the newest part's trading day
         self._interest = 0  # open interest before the tail
         self._live: tuple[tuple[int, msgspec.Raw], ...] = ()  # start time and JSON of each unfinished bar
 
     async def load(
-        self, first_id: int, bars: Iterable[Bar], interest: int, newest_part: int, begun_ns: int | None = None
+        self,
+        first_id: int,
+        bars: Iterable[Bar],
+        interest: int,
+        newest_part: int,
+        begun_ns: int | None = None,
+        is_settled: bool = False,
     ) -> None:
         """Load bars from history, oldest first. `interest` is the open interest before the first bar, and `begun_ns`
-        is when the last bar's data begins.
+        is when the last bar's data begins. With `is_settled`, that bar takes no more data.
         """
         self._begun_ns = begun_ns
+        self._is_settled = is_settled
         self.first_id, self._interest = first_id, interest
         await render_in_chunks(bars, self._follow)
         self.newest_part = newest_part
@@ -159,6 +167,7 @@ class Bars(Series):
         else:
             self._follow(self._begin(part, opened_ns))
             self._begun_ns = part.start_ns
+            self._is_settled = False
 
     def _opening_of(self, part: Bar, today_ns: int) -> int:
         """Return when a part's trading day opened. A day's last part arrives after the next day has opened."""
@@ -169,6 +178,8 @@ class Bars(Series):
         return self._opened_ns
 
     def _continues(self, tail: Bar, part: Bar, opened_ns: int) -> bool:
+        if self._is_settled:
+            return False
         if self._begun_ns is not None and self._begun_ns >= opened_ns:
             opened_ns = 0  # the tail belongs to the new day, even if its start was rounded down to before the opening
         return self.windows.together(tail, part, opened_ns)

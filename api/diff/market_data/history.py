@@ -6,7 +6,7 @@ from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
 from api.backend.interface import Backend
-from api.backend.queries import BustVersion, DayBegan, DetailsOf, ImportVersion, MarketRows, PrepareChart
+from api.backend.queries import BustVersion, DayBegan, DetailsOf, ImportVersion, MarketRows, PrepareChart, TradingDay
 from api.diff.market_data import continuous, index
 from api.diff.market_data.bars import HOUR, TRADES, BarWindows, base_of, midnight
 from api.diff.market_data.continuous import Continuous, Source
@@ -43,6 +43,7 @@ class BarRange(NamedTuple):
     open_interest: int  # before the first bar
     newest_part: int
     begun_ns: int | None = None  # when the last bar's data begins
+    is_settled: bool = False  # the last bar is an intraday bar of an earlier trading day
 
 
 class Part(NamedTuple):
@@ -68,6 +69,7 @@ async def newest(backend: Backend, source: Source, windows: BarWindows, count: i
 
 async def newest_with_offset(backend: Backend, source: Source, windows: BarWindows, count: int) -> tuple[BarRange, int]:
     """Return the result of `newest`, and the offset of its ids. Raises ApiError."""
+    today = backend.ask(TradingDay())
     rows, total, id_offset = await _read_bars(backend, source, windows, count=count + 1)
     bars = await _bars_of(backend, windows, rows)
     if not rows:
@@ -75,7 +77,9 @@ async def newest_with_offset(backend: Backend, source: Source, windows: BarWindo
     interest = 0
     if len(bars) > count:  # the extra bar supplies the starting open interest
         interest = bars.pop(0).open_interest
-    return BarRange(total - len(bars), bars, interest, rows[-1]["newest"], rows[-1]["begun"]), id_offset
+    last = rows[-1]
+    is_settled = last.get("bar_day", today) < today
+    return BarRange(total - len(bars), bars, interest, last["newest"], last["begun"], is_settled), id_offset
 
 
 async def page(backend: Backend, source: Source, windows: BarWindows, first_id: int, count: int) -> BarRange:
@@ -118,15 +122,15 @@ async def _read_bars(backend: Backend, source: Source, windows: BarWindows, **re
 
 
 def _select_bars(source: Source, windows: BarWindows) -> str:
-    """Return a SELECT of the table `bars`. Bars that need their day's opening get the column `day_began`."""
-    if windows.of_days or windows.base in (windows.seconds, HOUR):
+    """Return a SELECT of the table `bars`. Aggregated intraday bars also get their day and its opening."""
+    if windows.of_days or windows.base == windows.seconds:
         return f"SELECT {_BAR_COLUMNS} FROM bars"
     rows = continuous.one_of([source] if isinstance(source, str) else source.product.contracts)
     openings = (
         f"SELECT trading_day AS bar_day, MIN(timestamp) AS day_began FROM klines WHERE {rows} AND period = {HOUR} "
         "GROUP BY trading_day"
     )
-    return f"SELECT {_BAR_COLUMNS}, day_began FROM bars LEFT JOIN ({openings}) AS openings USING (bar_day)"
+    return f"SELECT {_BAR_COLUMNS}, bar_day, day_began FROM bars LEFT JOIN ({openings}) AS openings USING (bar_day)"
 
 
 def _has_busts(backend: Backend, source: Source) -> bool:

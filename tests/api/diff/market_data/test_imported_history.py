@@ -12,7 +12,7 @@ from node.exchange.commands import RemoveImport
 from node.exchange.trading_day.calendar import day_number, day_of, moment
 from node.exchange.types import Role
 from tests.api.diff.client import Client
-from tests.api.diff.market import SECOND
+from tests.api.diff.market import SECOND, Traders
 from tests.api.diff.market_data.test_charts import DAY, chart
 from tests.api.diff.market_data.test_continuous import FEB, INDEX, MAIN, TICKS, Copper, column, watching
 from tests.api.diff.packages import PYTHON_VERSIONS, python, run
@@ -133,3 +133,22 @@ async def test_an_index_starts_with_the_history_that_its_chart_generates(node: N
     object.__setattr__(node.context, "prepare_chart", generate)
     async with watching(node, INDEX, (DAY,)) as first:
         assert column(first, INDEX, DAY, "close") == [69_000]
+
+
+async def test_the_first_trade_does_not_join_an_imported_bar_of_an_earlier_day(node: Node) -> None:
+    market = await Traders.on(node)
+    admin, _ = await node.add_trader("root", role=Role.ADMIN, cash=0)
+    yesterday = day_of(day_number(node.machine.trading_day) - 1)
+    two_hours_ns = 7_200 * SECOND
+    start_ns = node.machine.time_ns // two_hours_ns * two_hours_ns
+    node.clock.offset_ns += start_ns + 2 * two_hours_ns - 3_000 * SECOND - node.machine.time_ns
+    start_ns += two_hours_ns
+    body = past(COPPER, yesterday, 69_000, 1)
+    body["bars"][0]["start_ns"] = start_ns
+    wanted = [(start_ns, 69_000), (start_ns + 3_600 * SECOND, 70_000)]
+    async with client(node, admin) as http:
+        await data(http.post("/admin/market/history/bars", json=body))
+    async with watching(node, COPPER, (7_200,)) as live:
+        await market.trade()
+        await live.until(lambda: 70_000 in column(live, COPPER, 7_200, "close"))
+        assert column(live, COPPER, 7_200, "datetime", "close") == wanted
