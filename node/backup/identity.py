@@ -86,13 +86,29 @@ def _after(exchange: Exchange, entries: Iterable[LogEntryRecord]) -> Exchange:
 
 
 def local_exchange(config: ClusterConfig) -> Exchange | None:
-    """Return the identity of the exchange whose data is on this machine, or None if no node's data can be read."""
+    """Return the identity of the exchange whose data is on this machine, or None if no node's data can be read.
+
+    A removed or stopped node may have missed a renewal, so the node with the latest command decides.
+    """
+    found: list[tuple[Source, Exchange]] = []
     for node in config.nodes:
+        directory = config.node_dir(node.name)
         with suppress(BackupError, OSError):
-            directory = config.node_dir(node.name)
-            if directory.is_dir() and (found := exchange_in(open_source(directory))):
-                return found
-    return None
+            if directory.is_dir():
+                source = open_source(directory)
+                if exchange := exchange_in(source):
+                    found.append((source, exchange))
+    if len({exchange for _, exchange in found}) > 1:
+        found.sort(key=lambda pair: _last_command_ns(pair[0]), reverse=True)
+    return found[0][1] if found else None
+
+
+def _last_command_ns(source: Source) -> int:
+    time_ns = max((snapshot.header.time_ns for snapshot in source.snapshots), default=0)
+    with suppress(StorageError):  # a running node has trimmed its log
+        for item in source.entries(source.first + 1, source.last):
+            time_ns = max(time_ns, entry.time_of(item.command) or 0)
+    return time_ns
 
 
 def read_exchange(backup: Iterator[bytes]) -> Exchange | None:

@@ -17,6 +17,7 @@ from node.cli import main
 from node.exchange.commands import RaiseRules
 from node.exchange.levels.rules import THIRTEEN
 from node.tasks.member_versions import MemberVersions
+from storage.archive import Day, digest_of
 from tests.node.backup.exchanges import MINUTE_NS, START_NS, History, Node
 from tests.node.backup.running import INTERVAL_S, running_exchange, until
 
@@ -122,6 +123,42 @@ async def test_the_leader_acts_on_a_store_that_only_a_follower_can_see(start, mo
         with trio.fail_after(60):
             while exchange_of(follower.machine) == before:
                 await (await exchange.cluster.settled())._divergence.look(own_store)
+
+
+async def test_a_node_that_missed_the_new_identity_does_not_decide_what_is_restored(start):
+    async with start() as exchange:
+        await abandon_trades(exchange, exchange.poll)
+        await exchange.cluster.kill("n1")
+        await exchange.poll_until(lambda: len(identities(exchange)) == 2)
+    assert local_exchange(exchange.config).id == exchange.backups()[0].exchange
+
+
+async def test_verify_names_an_archived_day_that_was_damaged_or_lost_before_the_backup(start, tmp_path, capsys):
+    async with start(size=1) as exchange:
+        archive = exchange.members["n1"].history.archive
+        path = archive.path("fills", 20200102)
+        path.write_bytes(b"rows")
+        archive.add("fills", 20200102, Day(1, 4, digest_of(path), 1, 1))
+        backups = [await exchange.back_up()]
+        path.write_bytes(b"row")
+        backups.append(await exchange.back_up())
+        path.unlink()
+        backups.append(await exchange.back_up())
+    assert [main(["verify", str(tmp_path / "backups" / one.name)]) for one in backups] == [0, 1, 1]
+    assert " ".join(capsys.readouterr().err.split()).count("day 20200102 of fills is damaged or missing") == 2
+
+
+async def test_only_a_caught_up_member_deletes_segments(config, tmp_path):
+    history, store = History(), open_store(config, config.backup)
+    node = Node("n1", config, history)
+    oldest = history.back_up(store, 10)
+    await node.look(20)
+    history.back_up(store, 20)
+    store.delete(oldest)
+    for is_current, segments in ((False, 1), (True, 0)):
+        node.shipper._is_current = lambda is_current=is_current: is_current
+        await node.look(20)
+        assert len(list((tmp_path / "backups/log").iterdir())) == segments
 
 
 async def test_backups_come_from_a_caught_up_member_without_gaps(start, monkeypatch):

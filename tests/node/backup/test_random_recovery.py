@@ -115,11 +115,15 @@ async def test_a_restore_returns_the_acknowledged_orders(seed, tmp_path, monkeyp
         identities = {backup.exchange for backup in exchange.backups()}
         assert len(identities) <= 1 + steps.count(RunningExchange.roll_back)
 
-    if rng.random() < 0.5:
-        shutil.rmtree(exchange.config.data_dir)
-    words = ["restore", "--to", str(tmp_path / "new"), "--id-jump", "0", "--config", str(exchange.config.path)]
+    await check_restore(exchange, tmp_path / "beside-the-old-data")
+    shutil.rmtree(exchange.config.data_dir)
+    await check_restore(exchange, tmp_path / "after-losing-every-disk")
+
+
+async def check_restore(exchange, target):
+    words = ["restore", "--to", str(target), "--id-jump", "0", "--config", str(exchange.config.path)]
     assert await trio.to_thread.run_sync(main, words) == 0
-    restored = load_config(tmp_path / "new/cluster.toml", environ={})
+    restored = load_config(target / "cluster.toml", environ={})
     directory = restored.node_dir(restored.founders[0].name)
     assert orders_in(directory) == set(exchange.orders)
     source = open_source(directory)

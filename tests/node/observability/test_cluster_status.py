@@ -70,6 +70,13 @@ def test_non_member_node_is_not_reported_as_a_problem():
     assert any("n3    not a member" in line for line in lines) and "not running" not in "".join(lines)
 
 
+def test_a_cluster_with_an_expired_peer_certificate_is_not_called_in_sync():
+    members = tuple(MemberView(name=node.name, raft="", api_url="", connected=True) for node in NODES)
+    leader = replace(LEADER, members=members, in_sync=3)
+    assert overview(leader, view("n2"), view("n3", certificate_days_left=0)).is_whole
+    assert not overview(leader, view("n2"), view("n3", certificate_days_left=-1)).is_whole
+
+
 def test_cluster_can_commit_if_its_leader_can():
     assert overview(LEADER, view("n2"), "not running").can_commit
     assert explain(overview(LEADER, view("n2"), view("n3"))) == "n1 leads term 3; 2 of 3 needed; can lose 1 more"
