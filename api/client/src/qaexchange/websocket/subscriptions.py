@@ -7,6 +7,7 @@ something away, this module compares it with what the socket now needs, and subs
 from __future__ import annotations
 
 import logging
+from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple, Protocol
 
@@ -18,7 +19,7 @@ from qaexchange.shm import ChannelMessage, SharedMemoryReader
 from qaexchange.websocket import wire
 from qaexchange.websocket.bar_feed import BarFeed, Klines
 from qaexchange.websocket.book import BookBroken, BookMirror
-from qaexchange.websocket.feed import Feed, FeedKey, keys_of
+from qaexchange.websocket.feed import NOTICES_REMEMBERED, Feed, FeedKey, keys_of
 from qaexchange.websocket.trade_feed import MarketTrades, TradeFeed
 
 log = logging.getLogger("qaexchange.client.subscriptions")
@@ -67,6 +68,7 @@ class Subscriptions:
         self._connection: Connection | None = None
         self._asked: dict[int, _Request] = {}  # by message id
         self._too_shallow: set[str] = set()  # books of which the node sends too few levels for now
+        self._early_notices: deque[wire.NoticeEvent] = deque(maxlen=NOTICES_REMEMBERED)
         self._bar_queries = trio.CapacityLimiter(BAR_QUERIES_MAX)
         self._trade_queries = trio.CapacityLimiter(BAR_QUERIES_MAX)
 
@@ -85,6 +87,7 @@ class Subscriptions:
         self._connection = None
         self._asked.clear()
         self._too_shallow.clear()
+        self._early_notices.clear()
         for instrument_id, book in self.books.items():
             if not self._is_from_file(book_key(instrument_id)):
                 book.disconnected()
@@ -233,6 +236,13 @@ class Subscriptions:
         for key in keys_of(message):
             if key in self.feeds:  # otherwise it has been unsubscribed
                 self.feeds[key].take(message)
+            elif isinstance(message, wire.NoticeEvent):
+                self._early_notices.append(message)
+
+    def deliver_early_notices(self) -> None:
+        """Deliver the recent notices, which a node can send before its reply to `subscribe`."""
+        for _ in range(len(self._early_notices)):
+            self.deliver(self._early_notices.popleft())
 
     def _update_book(self, message: wire.BookSnapshot | wire.BookDelta) -> None:
         book = self.books.get(message.instrument_id)

@@ -281,6 +281,7 @@ class TradingSocket:
                     subscriptions.add_feed(key, now_ns)
                     subscriptions.begin(key)
                 feeds.append(sources[key]._add_reader(shared=shared))
+            subscriptions.deliver_early_notices()
 
         wanted = subscription((channel, "", period)) | {"instruments": [name for name in new if name]}
         try:
