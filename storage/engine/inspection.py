@@ -61,5 +61,7 @@ def damaged_days(directory: Path, inventory: Path | None = None) -> Iterator[Dam
             if entry is None or archive.matches_digest(path, entry.digest):
                 continue
             if archive.expected_days(directory, inventory).get(table, {}).get(day) == entry:
-                fault = "does not match its checksum" if path.exists() else "is missing"
-                yield DamagedHistory(path, 0, f"the archived day {day} of {table} {fault} ({entry.rows} rows)")
+                reason = f"the archived day {day} of {table} does not match its checksum ({entry.rows} rows)"
+                if not path.exists():
+                    reason += ", because the file is missing"
+                yield DamagedHistory(path, 0, reason)
