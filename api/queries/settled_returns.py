@@ -29,30 +29,28 @@ CORRECTED: Final = """changes AS (
         FROM statements LEFT JOIN changes USING (account_id, trading_day))"""
 
 # Capital grows from `base` to `balance - flow` in each step, which ends with a cash flow or a statement. A flow belongs
-# to its account's next statement, since its own trading day may have become a holiday. If that statement's totals have
-# no room for it, its own statement was pruned.
+# to the next settlement, since its own trading day may have become a holiday. Flows from before the oldest statements
+# count only for accounts that were empty until then; the others' statements have been pruned.
 _STEPS: Final = f"""WITH
     {CORRECTED},
     balances AS (
-        SELECT account_id, log_index, seq, balance,
-            CASE WHEN kind IN ('DEPOSIT', 'BANK_IN') THEN amount ELSE -amount END AS flow, -amount AS unexplained,
-            0 AS is_statement, 0 AS trading_day, 0 AS timestamp, 0 AS pre_balance FROM funds
+        SELECT account_id, log_index, seq, balance, trading_day AS open_day, 99999999 AS settled_day,
+            CASE WHEN kind IN ('DEPOSIT', 'BANK_IN') THEN amount ELSE -amount END AS flow FROM funds
         UNION ALL
-        SELECT account_id, log_index, seq, balance, 0 AS flow, deposit + withdraw AS unexplained,
-            1 AS is_statement, trading_day, timestamp, pre_balance FROM corrected WHERE deposit > 0 OR withdraw > 0),
-    numbered AS (
-        SELECT *, SUM(is_statement) OVER (PARTITION BY account_id ORDER BY log_index DESC, seq DESC) AS age
-        FROM balances),
-    dated AS (
-        SELECT account_id, log_index, seq, balance, flow,
-            SUM(unexplained) OVER (PARTITION BY account_id, age ORDER BY log_index DESC, seq DESC) AS unexplained,
-            MAX(trading_day) OVER (PARTITION BY account_id, age) AS trading_day,
-            MAX(timestamp) OVER (PARTITION BY account_id, age) AS timestamp,
-            SUM(pre_balance) OVER (PARTITION BY account_id, age) AS pre_balance FROM numbered),
+        SELECT account_id, log_index, seq, balance, trading_day AS open_day, trading_day AS settled_day, 0 AS flow
+        FROM corrected WHERE deposit > 0 OR withdraw > 0),
+    dated AS (SELECT *, MIN(settled_day) OVER (ORDER BY log_index DESC, seq DESC) AS trading_day FROM balances),
+    days AS (
+        SELECT account_id, trading_day, timestamp, pre_balance, first_day
+        FROM (SELECT *, MIN(trading_day) OVER () AS first_day FROM statements) AS every_day
+        WHERE deposit > 0 OR withdraw > 0),
+    matched AS (
+        SELECT * FROM dated JOIN days USING (account_id, trading_day)
+        WHERE open_day >= first_day OR (trading_day = first_day AND pre_balance = 0)),
     steps AS (
         SELECT account_id, trading_day, timestamp, log_index, seq, balance, flow,
             COALESCE(LAG(balance) OVER (PARTITION BY account_id, trading_day ORDER BY log_index, seq), pre_balance)
-            AS base FROM dated WHERE unexplained >= 0
+            AS base FROM matched
         UNION ALL
         SELECT account_id, trading_day, timestamp, log_index, seq, balance, 0 AS flow, pre_balance AS base
         FROM corrected WHERE deposit = 0 AND withdraw = 0)"""

@@ -30,6 +30,7 @@ def _adjusted(event: CashAdjusted) -> dict[str, Any]:
         "balance": render.money(event.balance_units),
         "available": render.money(event.available_units),
         "debt": render.money(event.debt_units),
+        "warning": None,  # the route may set it
         "risk_level": admin_views.LEVELS[event.level],
         "order_ids": [render.order_id(number) for number in event.order_ids],
     }

@@ -28,6 +28,7 @@ def bust(events: Sequence[Event], *, dry_run: bool = False) -> dict[str, Any]:
         "last_price": money(busted.last_units),
         "open_interest": busted.open_interest,
         "accounts": [_reversed_fill(event) for event in events if type(event) is FillReversed],
+        "warning": None,  # the route may set it
     }
 
 
@@ -62,6 +63,7 @@ def settlement(events: Sequence[Event], *, dry_run: bool = False) -> dict[str, A
         "accounts_total": len(accounts),
         "liquidations_called_off": sum(event.liquidation == CALLED_OFF for event in accounts.values()),
         "liquidations_started": sum(event.liquidation == LISTED for event in accounts.values()),
+        "warning": None,  # the route may set it
     }
 
 
