@@ -18,4 +18,6 @@ class Declared(NamedTuple):
     shows: Shows = Shows.AFTER_UPGRADE
 
 
-DECLARED: list[Declared] = []
+DECLARED: list[Declared] = [
+    Declared("settlement/qifi/data/positions/*/margin*", "QIFI shows the margin that is charged", Shows.AT_ONCE),
+]
