@@ -90,13 +90,14 @@ async def test_only_the_same_key_kind_account_and_amount_get_a_warning(node, off
         key = f"slip-{number}"
         await node.apply(Deposit(office.hers, 500 * YUAN, key, by=second.user_id))  # as if on an earlier leader
         body = {"account_id": office.hers, "amount": 500, "request_id": key}
-        assert ("warning" in await data(office.post(path, json=body | changes))) == warns, (path, changes)
+        answer = await data(office.post(path, json=body | changes))
+        assert bool(answer.get("warning")) == warns, (path, changes)
         assert "warning" not in await data(second.post("/admin/deposit", json=body))  # a retry of the first booking
 
 
 async def test_simultaneous_copies_get_a_warning(office, at_once):
     body = {"account_id": office.hers, "amount": -9, "reason": "in error", "request_id": "undo-7"}
-    assert any("warning" in one for one in await at_once("POST", "/admin/corrections/cash", body, body))
+    assert any(one["warning"] for one in await at_once("POST", "/admin/corrections/cash", body, body))
 
 
 async def test_a_freeze_or_a_limit_that_lifts_another_says_so(office):

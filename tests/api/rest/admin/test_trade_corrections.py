@@ -255,7 +255,7 @@ async def test_a_bust_warns_that_a_debtor_keeps_the_funds_payment(node, office):
     _, debtor = await node.add_trader("eve", cash=40_000)
     await trade(node, debtor, office.his, 1, 7_600)
     wrong = await trade(node, office.his, debtor, 1, 6_400, offset=2)
-    assert "warning" not in await data(office.post(BUST, json=bust(wrong, dry_run=True)))
+    assert (await data(office.post(BUST, json=bust(wrong, dry_run=True))))["warning"] is None
     await node.apply(SetFund(100_000 * YUAN), CoverDebt(debtor))
     for dry_run in (True, False):
         assert "keeps the 20035 yuan" in (await data(office.post(BUST, json=bust(wrong, dry_run=dry_run))))["warning"]
