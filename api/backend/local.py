@@ -112,6 +112,7 @@ class LocalBackend:
             backend_queries.RemovalCount: lambda asked: listing.removal_count(self._machine, asked.instrument_ids),
             backend_queries.BustVersion: lambda asked: listing.bust_version(self._machine, asked.instrument_ids),
             backend_queries.OpenBar: lambda query: self._candles.current(query.instrument_id, query.period),
+            backend_queries.BarsAreBehind: lambda query: self._candles.is_behind,
             backend_queries.ClosedBars: self._closed_bars,
             backend_queries.PortfolioOf: lambda query: portfolios.portfolio(context, query),
             backend_queries.EndedSince: lambda query: portfolios.ended(context, query),

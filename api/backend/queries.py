@@ -229,6 +229,10 @@ class OpenBar(Query[Bar | None], frozen=True):
     period: int
 
 
+class BarsAreBehind(Query[bool], frozen=True):
+    """Query whether some applied log entries are not in the K-line bars yet."""
+
+
 class ClosedBars(Query[list[Bar]], frozen=True):
     """Query for the K-line bars that have closed since the same process, identified by `asker`, last sent this query.
 

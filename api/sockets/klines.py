@@ -13,7 +13,7 @@ from typing import Final
 import trio
 
 from api.backend.interface import Backend
-from api.backend.queries import ClosedBars, OpenBar
+from api.backend.queries import BarsAreBehind, ClosedBars, OpenBar
 from api.backend.values import BookUpdate
 from api.sockets.encoding import Broadcast
 from api.sockets.feed import Feed
@@ -59,9 +59,17 @@ class KlineFeed(Feed):
     def redefined(self) -> None:
         self._may_have_moved = True  # an opening auction's trades enter the bars when trading starts
 
+    @property
+    def expects_change(self) -> bool:
+        return self._moved or self._may_have_moved
+
+    def look_again(self) -> None:
+        """Read the open bar next time too, because the one just read may lack the newest trades."""
+        self._may_have_moved = True
+
     def prepare(self) -> None:
         """Read the open bar. Do this before taking the closed bars, or it could overtake one that closes in between."""
-        if self._moved or self._may_have_moved:
+        if self.expects_change:
             self._may_have_moved = False
             self._open_bar = self.backend.ask(OpenBar(self.instrument_id, self.period))
 
@@ -115,11 +123,16 @@ class Klines:
 
     def publish(self) -> None:
         """Publish the K-line bars that changed since the previous call. A failing feed does not affect the others."""
+        expecting = [feed for feed in self._feeds if feed.expects_change]
+        is_behind = bool(expecting) and self._backend.ask(BarsAreBehind())
         for feed in tuple(self._feeds):
             _run_or_abandon(feed, feed.prepare)
         closed = self._take_closed()
         for feed in tuple(self._feeds):
             _run_or_abandon(feed, feed.publish, closed.get((feed.instrument_id, feed.period), ()))
+        if is_behind:
+            for feed in expecting:
+                feed.look_again()
 
     def publish_closed(self) -> None:
         """Publish the closed bars now, so that a subscriber who is about to join does not get them."""

@@ -97,6 +97,7 @@ class InlineRowBuilder:
 
     def __init__(self, candles: Candles) -> None:
         self._recorder = Recorder(candles)
+        self._candles = candles
         candles.catch_up = self._catch_up
         self._notes: deque[PendingEntry] = deque()
         self._rows: list[Stored] = []
@@ -117,6 +118,7 @@ class InlineRowBuilder:
 
     def note(self, note: PendingEntry) -> None:
         self._notes.append(note)
+        self._candles.is_behind = True
 
     def work(self, until: Callable[[], bool]) -> bool:
         notes, observe, written = self._notes, self._recorder.observe, self._written
@@ -126,6 +128,7 @@ class InlineRowBuilder:
             self._commands += len(commands)
             if until():
                 break
+        self._candles.is_behind = bool(notes)
         return not notes
 
     def _catch_up(self) -> None:

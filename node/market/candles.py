@@ -116,6 +116,7 @@ class Candles:
         self.opened_ns = 0  # start of the trading day, or 0; no intraday bar starts earlier
         self.due_ns = 0  # earliest end of an open intraday bar; 0: none is open
         self.closed: list[Bar] | None = None  # bars closed since the consumer last took them; None: not collected
+        self.is_behind = False  # some applied log entries are not in the bars yet
         self.catch_up: Callable[[], None] = _nothing  # set if the bars lag the state machine; `current` calls it first
 
     def trade(

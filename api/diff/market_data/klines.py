@@ -98,7 +98,7 @@ class BarsFeed(BarSeriesFeed, KlineFeed):
         """Do nothing, because the series reads the open bar itself."""
 
     def publish(self, closed: Sequence[Bar]) -> None:
-        if self._windows.base != TRADES and (closed or self._moved or self._may_have_moved):
+        if self._windows.base != TRADES and (closed or self.expects_change):
             self._moved = self._may_have_moved = False
             since_ns = 0 if isinstance(self.source, str) else self._today_ns
             self._take([(part, part.start_ns) for part in closed if part.start_ns >= since_ns])

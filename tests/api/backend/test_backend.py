@@ -238,6 +238,7 @@ async def test_all_backend_calls_and_updates_survive_serialization(
         ended = wires[0].backend.ask(backend_queries.EndedSince(account_id, 0, 0))
         assert len(ended.orders) == len(carol.accounts[account_id].finished) > 0
         await wires[0].backend.do(backend_queries.PrepareChart(COPPER))
+        assert wires[0].backend.ask(backend_queries.BarsAreBehind()) == node.applied.candles.is_behind
     everything = {
         kind
         for base in (backend_queries.Query, backend_queries.Operation, backend_queries.Topic)

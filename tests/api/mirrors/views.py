@@ -157,6 +157,8 @@ async def read(http, node, account_id, charts):
         view["book", name] = {
             side: levels((level["price"], level["volume"]) for level in quote[side]) for side in ("bids", "asks")
         }
+    while node.applied.candles.is_behind:
+        node.applied.candles.catch_up()
     for name in CHARTED:
         machine = node.machine
         key = name, machine.time_ns // MINUTE_NS, machine.trading_day, *machine.busted

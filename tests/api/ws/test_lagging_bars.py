@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from api.backend.queries import MarketSnapshotOf, OpenBar, TradingDay
+from api.backend.queries import BarsAreBehind, MarketSnapshotOf, OpenBar, TradingDay
 from api.sockets.klines import Klines
 from api.ws.channels import BarFeed
 from node.market.candles import DAY, Bar
@@ -28,6 +28,8 @@ class LaggingBackend:
             return 20240304
         if isinstance(query, MarketSnapshotOf):
             return SimpleNamespace(time_ns=MARCH_4_NS)
+        if isinstance(query, BarsAreBehind):
+            return True
         self.steps += 1
         number = self.steps // 3
         if isinstance(query, OpenBar):
@@ -54,3 +56,22 @@ def test_a_new_feed_sends_only_new_bars_in_order(period):
     assert first is None
     assert sent[0] == (0, False)
     assert [number for number, closed in sent if closed] == [0, 1, 2, 3]
+
+
+def test_a_feed_follows_the_open_bar_until_the_backlog_is_gone():
+    backend = LaggingBackend(60)
+    feed = BarFeed(backend, "cu", 60)
+    sent = []
+    feed.to_broadcast = lambda bar, closed: bar.volume
+    feed.send = sent.append
+    klines = Klines(backend)
+    klines.add(feed)
+    feed.touched(SimpleNamespace(trades=[1, 2, 3], busted=False))
+    answers = {}
+    backend.ask = lambda query: answers.get(type(query), [])
+    for volume in (1, 2, 3):
+        answers[BarsAreBehind] = volume < 3
+        answers[OpenBar] = Bar("cu", 60, MARCH_4_NS, 1, 1, 1, 1, volume, 1, volume, 1)
+        klines.publish()
+    assert sent == [1, 2, 3]
+    assert not feed.expects_change
