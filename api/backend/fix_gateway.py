@@ -18,7 +18,7 @@ from api.backend.requests import Order as OrderRequest
 from api.backend.requests import OrderRow
 from api.backend.values import Caller, caller_of
 from api.errors import TOO_MANY_REQUESTS, ApiError, Refused, Unauthenticated
-from api.identity import api_keys, logins
+from api.identity import actions, api_keys, logins
 from api.identity.normalization import canonical_name
 from api.identity.principal import Principal, identify, order_number
 from api.limits import request_cost
@@ -125,7 +125,7 @@ class FixGateway:
 
     def may_place(self, caller: Caller) -> bool:
         """Return True if the caller may place orders, and this node has the disk space for them."""
-        return handlers.may_place(self._context, caller.permissions)
+        return not (actions.PLACE_ORDER.any_of.isdisjoint(caller.permissions) or self._context.disk().refusal)
 
     def plain_builder(self, caller: Caller) -> Callable[[OrderRow], Command | None]:
         """Return the function that builds the command for a limit order on the fast path.

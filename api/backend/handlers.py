@@ -84,11 +84,6 @@ TO_COMMAND: Final[dict[type, Callable[[Machine, Principal, Any], Command]]] = {
 }
 
 
-def may_place(context: ApiContext, permissions: frozenset[Permission]) -> bool:
-    """Return True if new orders may take a fast path: the caller may place them, and this node has the disk space."""
-    return actions.PLACE_ORDER.admits(permissions) and not context.disk().refusal
-
-
 def command_for(context: ApiContext, rates: Rates, principal: Principal, request: rq.Order) -> Command:
     """Check the permission for an order request, validate it, and return its command. Raises ApiError."""
     allow = ALLOWED[type(request)]

@@ -35,6 +35,8 @@ Pending = list[tuple[MessageId, Command | None]]  # None: the command is decoded
 
 _SUBMIT: Final[Any] = SubmitOrder
 _CANCEL: Final[Any] = CancelOrder
+_PLACING: Final[Any] = actions.PLACE_ORDER.any_of  # `Allow.admits` would be a call into interpreted code
+_CANCELLING: Final[Any] = actions.CANCEL_ORDER.any_of
 _ACCEPTED: Final[Any] = OrderAccepted
 _CANCELLED: Final[Any] = OrderCancelled
 _ORDER_ROW: Final[Any] = OrderRow
@@ -64,8 +66,8 @@ class Submissions:
         machine: State = self._machine
         user: User = principal.user
         permissions = principal.permissions
-        may_place = handlers.may_place(self._context, permissions)
-        may_cancel = actions.CANCEL_ORDER.admits(permissions)
+        may_place = not _PLACING.isdisjoint(permissions) and not self._context.disk().refusal
+        may_cancel = not _CANCELLING.isdisjoint(permissions)
         commands: list[bytes] = []
         pending: list[Any] = []
         refusals: dict[int, OrderResponse] = {}

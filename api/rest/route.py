@@ -125,7 +125,7 @@ class Call:
 
         A ConsensusError is raised for the whole submission.
         """
-        commands = [redacted(command) for command in commands]
+        commands = [self._for_audit(command) if hasattr(command, "origin") else command for command in commands]
         # All commands of one request are of one kind.
         require_disk_space(self.context, commands[0])
         pending_by_user = self.services.asking
@@ -140,16 +140,11 @@ class Call:
                 raise refusal
             refused = [from_consensus(refusal, None)] * (len(commands) - 1)  # admit only the first, as on a WebSocket
             commands = commands[:1]
-        origin = self.origin
-        if self.maybe_principal is not None:
-            origin = origin_of(origin, self.maybe_principal.claims.grant.key_id)
         pending_by_user[user_id] += 1
         if self.trace is not None:
             self.trace.submits()
         try:
-            receipts = await self.context.replica.submit(
-                [encode_command(with_origin(command, origin)) for command in commands]
-            )
+            receipts = await self.context.replica.submit(list(map(encode_command, commands)))
         finally:
             pending_by_user[user_id] -= 1
             if not pending_by_user[user_id]:
@@ -161,6 +156,13 @@ class Call:
             answer = self.services.answers.of(command, receipt)
             results.append(answer.error if answer.error is not None else Result(answer.data, answer.receipt))
         return results + refused
+
+    def _for_audit(self, command: Command) -> Command:
+        """Add the client's address and key id to an audited command, and remove any pasted keys and tokens."""
+        origin = self.origin
+        if self.maybe_principal is not None:
+            origin = origin_of(origin, self.maybe_principal.claims.grant.key_id)
+        return with_origin(redacted(command), origin)
 
 
 Handler = Callable[[Call], Awaitable[Result]]
