@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from node.exchange.codec import SECRET_FIELDS
+from node.exchange.codec import SECRET_FIELDS, describe_command
 from node.exchange.commands import Command
 
 # A key with at least half of its secret, or a signed JSON Web Token.
@@ -38,8 +38,12 @@ def without_credentials(value: Any) -> Any:
 
 
 def redacted(command: Command) -> Command:
-    """Return an audited command without the keys and tokens in its texts, and any other command as it is."""
-    if not hasattr(command, "origin"):
-        return command
+    """Return an audited command without the keys and tokens in its texts."""
     names = [name for name in command.__struct_fields__ if name not in _KEPT_FIELDS]
     return replace(command, **{name: without_credentials(getattr(command, name)) for name in names})
+
+
+def describe_redacted(raw: bytes) -> tuple[str, dict[str, Any]]:
+    """Return a stored command's name and fields for display, without keys and tokens. Raises CodecError."""
+    name, fields = describe_command(raw)
+    return name, {field: without_credentials(value) for field, value in fields.items()}

@@ -8,7 +8,7 @@ from typing import Any, Final, Literal
 
 from api.errors import RECORD_NOT_FOUND, NotServed, Refused
 from api.identity.permissions import P, any_of
-from api.identity.redaction import without_credentials
+from api.identity.redaction import describe_redacted
 from api.queries import history_lists
 from api.queries import state as queries_state
 from api.queries.history_pages import gaps, match
@@ -17,7 +17,6 @@ from api.rest.admin.instruments import warned
 from api.rest.route import Call, Result, Route, read
 from api.schemas import trading as trading_schemas
 from node.exchange import rejects
-from node.exchange.codec import describe_command
 from node.exchange.commands import ADDED, SOURCE_LIMITS
 from node.exchange.machine import Machine
 
@@ -143,9 +142,8 @@ async def entry(call: Call) -> Result:
     digest = context.hub.digest_at(found.index)
     commands: list[dict[str, Any]] = []
     for raw in found.commands:
-        name, fields = describe_command(raw)
-        shown = {field: without_credentials(value) for field, value in fields.items()}
-        commands.append({"command": name, "fields": shown})
+        name, fields = describe_redacted(raw)
+        commands.append({"command": name, "fields": fields})
     members = None if found.members is None else [{"name": one.name, "voter": one.voter} for one in found.members]
     return Result(
         {

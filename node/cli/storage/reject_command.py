@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import ExitStack, closing
 from pathlib import Path
 
+from api.identity.redaction import describe_redacted
 from consensus.log.journal import Journal
 from consensus.log.recovery import LOG_DIRECTORY
 from consensus.log.rewrite import rewrite_log
@@ -14,7 +15,6 @@ from node.cli.prompts import confirm
 from node.config.loader import ClusterConfig, load_config
 from node.console.screen import say
 from node.doctor.nodes import has_started
-from node.exchange.codec import describe_command
 from node.native import fallback, loader
 from node.rescue.blocklist import Blocklist
 from node.rescue.search import Repair, RescueError, find_repairs
@@ -70,7 +70,7 @@ def _search(config: ClusterConfig, name: str) -> list[Repair]:
     if not repairs:
         say(f"{name}: no command fails in its log, which ends with entry {source.last}")
     for repair in repairs:
-        for kind, fields in map(describe_command, repair.failing):
+        for kind, fields in map(describe_redacted, repair.failing):
             shown = " ".join([kind, *(f"{key}={value!r}" for key, value in fields.items())])
             say(f"{name}: entry {repair.entry.index} of term {repair.entry.term} fails on {shown[:SHOWN_MAX]}")
     return repairs

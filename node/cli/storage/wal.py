@@ -12,13 +12,14 @@ from typing import Any, Final
 import msgspec
 import typer
 
+from api.identity.redaction import describe_redacted
 from consensus.log import entry
 from consensus.log.log_records import ENTRY, LogEntryRecord, decode_entry
 from consensus.log.log_scan import LogScan, entries, log_directory, scan_log
 from node.console.screen import console, print_json, say
 from node.console.tables import Columns
 from node.errors import OperatorError
-from node.exchange.codec import CodecError, describe_command
+from node.exchange.codec import CodecError
 from storage.errors import Damaged, LaterFormat, StorageError, UnknownFormat
 from storage.wal_reader import Overtaken, WalReader
 
@@ -139,7 +140,7 @@ def describe_entry(item: LogEntryRecord) -> dict[str, Any]:
 
 def _describe_command(raw: bytes) -> dict[str, Any]:
     try:
-        name, fields = describe_command(raw)
+        name, fields = describe_redacted(raw)
     except CodecError as error:
         return {"command": None, "problem": str(error), "bytes": raw.hex()}
     return {"command": name, **fields}

@@ -7,6 +7,10 @@ import random
 import pytest
 
 from api.identity import api_keys, redaction
+from consensus.log import entry as log_entry
+from consensus.log.log_records import LogEntryRecord
+from node.cli.storage.wal import describe_entry
+from node.exchange.codec import encode_command
 from node.exchange.commands import Deposit, EndKey, FreezeAccount
 from node.exchange.types import Role
 from qaexchange import TrioClient, errors
@@ -91,6 +95,13 @@ async def test_a_key_that_an_earlier_release_stored_cannot_be_read(node, users):
             text = (await office.get(path)).text
             assert text.count("[redacted]") >= 2
             assert key[-32:] not in text
+
+
+def test_the_offline_log_viewer_hides_a_stored_key():
+    key = api_keys.make("U00000007", random.Random(1).randbytes).text
+    stored = log_entry.encode(1, [encode_command(EndKey("U00000007", key))])
+    (shown,) = describe_entry(LogEntryRecord(index=1, term=1, command=stored))["commands"]
+    assert shown["key_id"] == f"{key[:-32]}[redacted]"
 
 
 async def test_an_administrator_lists_and_revokes_one_key_and_one_session(node, users):
