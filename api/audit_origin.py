@@ -21,3 +21,8 @@ def split_origin(origin: str) -> tuple[str, str]:
     """Return the address and the key's id in an `origin`."""
     address, _, key_id = origin.partition(_BEFORE_KEY)
     return address, key_id
+
+
+def address_in(origin: str) -> str:
+    """Return only the address in an `origin`."""
+    return split_origin(origin)[0]

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from api.audit_origin import origin_of
 from api.errors import (
     LOGIN_DELAYED,
     LOGIN_FAILED,
@@ -33,6 +34,7 @@ from node.exchange.events import CommandRejected, NewPlaceSeen
 from node.exchange.identity import credentials
 from node.exchange.identity.credentials import CLIENT_MAX
 from node.exchange.identity.users import User
+from node.exchange.levels.rules import THIRTEEN
 from node.exchange.types import UserStatus
 from qaexchange.bodies.credentials import redact, trim_if_key
 
@@ -64,6 +66,8 @@ async def log_in(
         user, claims = await _by_key(services, name, password, origin)
         if listed:
             attempt = RecordAttempt(user.user_id, True, address_key(origin), login_id, _sanitized(client))
+            if services.context.machine.rules.level >= THIRTEEN.level:  # older nodes would list it as the address
+                origin = origin_of(origin, claims.grant.key_id)
             await _record(services, attempt, origin)
         if not claims.hold(user):
             raise Unauthenticated("the API key was revoked or its user was disabled during the login", LOGIN_FAILED)

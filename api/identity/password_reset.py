@@ -10,6 +10,7 @@ from base64 import urlsafe_b64encode
 from hashlib import sha256
 from typing import Final, NamedTuple
 
+from api.audit_origin import address_in
 from api.errors import ApiError, Malformed
 from api.identity.attempt_limits import PER_ADDRESS, PER_NAME
 from api.identity.client_address import address_key
@@ -97,7 +98,7 @@ def notify_new_address(services: Services, seen: NewPlaceSeen) -> None:
         text = NEW_PLACE_TEXT.format(
             cluster=services.context.cluster,
             name=user.username,
-            address=seen.address,
+            address=address_in(seen.address),
             client=seen.client or "–",
             link=link,
         )

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, Protocol
 
+from api.audit_origin import address_in
 from api.backend.publishing.notices import AccountNotices
 from api.backend.values import Changed
 from api.render import admin as admin_views
@@ -203,7 +204,11 @@ _TO_EVENT: Final[dict[type, Callable[[Any, int], Any]]] = {
     Order: lambda one, index: WatchedOrder(*render.order_fields(render.view(one)), log_index=index),
     Alert: lambda one, index: AlertEvent(**admin_views.alert_row(one), log_index=index),
     Login: lambda one, index: LoginEvent(
-        session_id=one.login_id, address=one.origin, client=one.client, time_ns=one.began_ns, log_index=index
+        session_id=one.login_id,
+        address=address_in(one.origin),
+        client=one.client,
+        time_ns=one.began_ns,
+        log_index=index,
     ),
     Liquidation: lambda one, index: LiquidationEvent(**admin_views.liquidation_row(one), log_index=index),
 }

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from api.audit_origin import address_in
 from api.errors import PERMISSION_DENIED, ApiError, Malformed, Refused
 from api.identity import api_keys, password_reset
 from api.identity.client_address import is_network
@@ -34,7 +35,14 @@ async def sessions(call: Call) -> Result:
     oldest_ns = call.context.replica.time_ns() - call.context.settings.login_days * DAY_NS
     current = principal.claims.grant.login_id
     active = [
-        Session(login.login_id, login.began_ns, login.origin, login.client, login.login_id == current, login.new_place)
+        Session(
+            login.login_id,
+            login.began_ns,
+            address_in(login.origin),
+            login.client,
+            login.login_id == current,
+            login.new_place,
+        )
         for login in reversed(_owner(call).logins.values())
         if not login.ended_ns and login.began_ns > oldest_ns
     ]

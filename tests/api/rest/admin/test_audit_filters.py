@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.exchange.commands import AddEntrant, OpenAccount, SettleDay
+from node.exchange.commands import AddEntrant, OpenAccount, RecordAttempt, SettleDay
 from node.exchange.types import Role
 from tests.api.exchange import PASSWORD, client, order
 from tests.api.rest.trading.test_contests import BOARD, CUP, ask, open_cup
@@ -41,6 +41,22 @@ async def test_filters_find_wrong_passwords_denials_and_account_changes(node):
     assert login["values"]["success"]
     (debit,) = await records(node, admin, "user_id=ada&action=Withdraw")
     assert (debit["user_id"], debit["ip_address"], debit["key_id"]) == (admin, "127.0.0.1", office["key_id"])
+
+
+async def test_a_login_with_a_key_names_the_key_and_its_session_keeps_a_plain_address(node):
+    await node.raise_rules()
+    admin, _ = await node.add_trader("root", role=Role.ADMIN)
+    ada, _ = await node.add_trader("ada")
+    await node.apply(RecordAttempt(ada, True, "192.0.2.1"))  # so that the next address is a new one
+    key = await ask(node, ada, "POST", "/api/auth/keys", name="desk")
+    async with Trader.connect(node, ada) as socket, client(node) as http:
+        await socket.ask(type="subscribe", channels=["logins"])
+        await http.post("/api/auth/login", json={"username": "ada", "password": key["key"]})
+        assert (await socket.hear("login"))["address"] == "127.0.0.1"
+    (session,) = (await ask(node, ada, "GET", "/api/auth/sessions"))["sessions"]
+    assert session["address"] == "127.0.0.1"
+    login, _ = await records(node, admin, "action=AttemptLogin")
+    assert (login["ip_address"], login["key_id"]) == ("127.0.0.1", key["key_id"])
 
 
 async def test_a_deleted_entrant_keeps_her_ranks_without_her_name(node):
