@@ -10,12 +10,14 @@ from pathlib import Path
 from typing import NamedTuple, get_args
 
 import pytest
+from websockets.trio.client import connect
 
 from api import rest
 from api.audit_trail import AuditTrail
 from api.backend.fix_streams import Scope
 from api.backend.requests import AnyRow
 from api.ctp.front.trader import TraderSession
+from api.ctp.interface.abi import abi_of
 from api.diff.session import Session as DiffSession
 from api.fix.order_entry import ORDER_TYPES
 from api.fix.session import Session as FixSession
@@ -226,25 +228,45 @@ def websocket_message(request, caller):
     return {"type": kind} | fields.get(kind, {"account_id": account_id})
 
 
+async def websocket_replies(socket, request, caller):
+    await socket.send(websocket_message(request, caller))
+    await socket.send({"type": "ping", "id": "last"})
+    received = ""
+    while '"id":"last"' not in received:
+        received += await socket.connection.recv(decode=True)
+    return received
+
+
 @pytest.mark.integration
 async def test_websocket(node, answers):
     for caller in await add_callers(node):
         async with Trader.connect(node, caller.user_id, token=caller.token) as socket:
             for request in TABLE["/ws"]:
-                await socket.send(websocket_message(request, caller))
-                await socket.send({"type": "ping", "id": "last"})
-                received = ""
-                while '"id":"last"' not in received:
-                    received += await socket.connection.recv(decode=True)
+                received = await websocket_replies(socket, request, caller)
                 assert "BAD_REQUEST" not in received, request
                 answers.check("/ws", caller, request, f'"code":{DENIED}' in received)
     assert not answers.wrong, "\n".join(answers.wrong)
 
 
-def diff_fields(aid):
+@pytest.mark.integration
+async def test_the_public_socket_serves_only_its_rows(tmp_path):
+    served = set()
+    async with newest_exchange(tmp_path, public_market_data=True) as cluster:
+        node = await cluster.leader()
+        user_id, account_id = await node.add_trader("ada")
+        caller = Caller("ada", "Trader", "", user_id, account_id, "", node.token(user_id))
+        async with connect(f"{node.ws_url}/public", proxy=None) as connection:
+            for request in TABLE["/ws"]:
+                if '"success":false' not in await websocket_replies(Trader(connection), request, caller):
+                    served.add(request)
+    assert dict.fromkeys(served, PUBLIC) == TABLE["/ws/public"]
+
+
+def diff_fields(aid, caller):
     new_order = {"order_id": "o", "exchange_id": "SHFE", "instrument_id": "cu2701", "direction": "BUY"}
     new_order |= {"offset": "OPEN", "volume": 1, "price_type": "LIMIT", "limit_price": 70_000}
     return {
+        "req_login": {"bid": "qaexchange", "user_name": caller.name, "password": caller.token},
         "insert_order": new_order,
         "pre_insert_order": new_order,
         "cancel_order": {"order_id": "o"},
@@ -265,10 +287,13 @@ async def test_diff(node, answers, monkeypatch):
     sessions = instances_of(DiffSession, monkeypatch)
     for caller in await add_callers(node):
         async with DiffClient.trader(node, caller.name, password=caller.key or PASSWORD) as terminal:
-            assert types_in("DIFF") == set(sessions[-1]._handlers)
+            assert types_in("DIFF") == {"req_login", "peek_message", *sessions[-1]._handlers}
             for aid in TABLE["DIFF"]:
                 earlier = set(terminal.at("notify"))
-                await terminal.send(aid, **diff_fields(aid))
+                if aid == "peek_message":
+                    await terminal.peek()
+                else:
+                    await terminal.send(aid, **diff_fields(aid, caller))
                 for _ in range(2):  # DIFF has no ping, and the request may start only after the first of these
                     await terminal.send("qry_settlement_info", trading_day="never")
                     await terminal.notified("never")
@@ -352,11 +377,16 @@ async def ctp_errors(program, request, stop):
     return [reply.error for reply in await program.ask(name, **fields)]
 
 
-@pytest.mark.integration
-@pytest.mark.skipif(shutil.which("cc") is None, reason="the CTP library needs a C compiler")
-async def test_ctp(tmp_path, answers, monkeypatch):
+@pytest.fixture
+def ctp_library(tmp_path, monkeypatch):
+    if shutil.which("cc") is None:
+        pytest.skip("the CTP library needs a C compiler")
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path / "data"))
     monkeypatch.delenv("QAEXCHANGE_CTP_FRONT", raising=False)
+
+
+@pytest.mark.integration
+async def test_ctp(tmp_path, ctp_library, answers, monkeypatch):
     sessions = instances_of(TraderSession, monkeypatch)
     async with open_desk(tmp_path, banks=BANKS) as desk:
         for caller in await add_callers(desk.node):
@@ -370,3 +400,21 @@ async def test_ctp(tmp_path, answers, monkeypatch):
             for request in sorted(TABLE["CTP"], key="ReqUserLogout".__eq__):
                 answers.check("CTP", caller, request, CTP_DENIED in await ctp_errors(program, request, stop))
     assert not answers.wrong, "\n".join(answers.wrong)
+
+
+@pytest.mark.integration
+async def test_ctp_market_data_serves_only_its_rows_and_needs_no_password(tmp_path, ctp_library):
+    methods = [name for name, _ in abi_of("6.7.11", "Md").requests if re.match("Req|(Un)?Subscribe", name)]
+    served = set()
+    async with open_desk(tmp_path) as desk:
+        program = desk.connect("Md")
+        await program.take("OnFrontConnected")
+        for name in sorted(methods, key=lambda name: (name != "ReqUserLogin", name == "ReqUserLogout")):
+            if "Subscribe" in name:
+                program.call(name, ["cu2701"])
+                (reply,) = await program.take("OnRsp" + name.replace("Subscribe", "Sub"))
+            else:
+                (reply,) = await program.ask(name)
+            if not reply.error:
+                served.add(name)
+    assert dict.fromkeys(served, PUBLIC) == TABLE["CTP-MD"]
