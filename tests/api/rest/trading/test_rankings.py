@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from node.exchange.commands import AdvanceClock, PlaceOrder, SettleDay
+from node.exchange.commands import AdvanceClock, PlaceOrder, RegisterUser, SettleDay
 from node.exchange.types import Role
 from tests.api.exchange import COPPER, client
 from tests.node.exchange.driver import BUY, SELL
@@ -24,7 +24,8 @@ async def test_no_time_range_splits_another_users_day(node):
     await node.raise_rules()
     ada, hers = await node.add_trader("ada")
     _, his = await node.add_trader("bob")
-    analyst, _ = await node.add_trader("eve", role=Role.ANALYST)
+    await node.apply(RegisterUser("eve", "no password", roles=int(Role.ANALYST)))
+    analyst = node.machine.usernames["eve"].user_id  # her empty list of accounts must not mean "all"
     manager, _ = await node.add_trader("max", role=Role.RISK_MANAGER)
     rng = random.Random(1)
     trades = []  # (time, lots)
