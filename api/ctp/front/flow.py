@@ -9,7 +9,7 @@ from typing import Final
 
 import trio
 
-from api.ctp.front.cursor import REPLAY, Cursor
+from api.ctp.front.cursor import REPLAY, Cursor, tag_of
 from api.ctp.front.login import Activity, Login
 from api.ctp.front.order_entry import OrderEntry
 from api.ctp.interface.layout import Row
@@ -21,6 +21,7 @@ from api.ctp.records.texts import translated
 from qaexchange import AccountEvent, NoticeEvent, Order, OrderEvent, Position, Reset, Trade
 
 NOTICES_MAX: Final = 100
+RESTORED_TEXT: Final = "交易所已恢复到较早的状态，此前的报单和成交可能已失效，请重新查询报单和持仓"
 
 
 class PrivateFlow:
@@ -40,6 +41,7 @@ class PrivateFlow:
         self._counted_index = 0  # `totals` has the trades up to this log entry
         self._replayed: dict[str, tuple[int, int, bool]] = {}  # states from the lists, until the events pass them
         self._replayed_ns = 0
+        self._old_notice_index = 0  # the program had the notices up to this log entry before it logged in
         self._is_busy = True  # `follow` is not waiting for an event
         self._idle = trio.lowlevel.ParkingLot()
 
@@ -67,6 +69,8 @@ class PrivateFlow:
     async def replay(self, activity: Activity, event_seq: int) -> None:
         """Send what the program has not had from the lists, and then continue with the events after `event_seq`."""
         link, cursor = self._link, self._cursor
+        if cursor.is_foreign(self._login.socket.events.exchange_identity):
+            self._rewind(activity)
         cursor.event_seq = REPLAY
         link.send(cursor.call())
         fills = [fill for fill in activity.fills if fill.log_index > cursor.log_index]
@@ -88,6 +92,17 @@ class PrivateFlow:
                 link.send(cursor.call())
                 await link.wait_for_room()
         cursor.event_seq = event_seq
+
+    def _rewind(self, activity: Activity) -> None:
+        """Move the cursor to a restored exchange by its time, since log indexes repeat, and warn the program."""
+        cursor = self._cursor
+        known = [fill.log_index for fill in activity.fills if fill.trade_time_ns <= cursor.time_ns]
+        cursor.log_index = min(cursor.log_index, max(known, default=0))
+        cursor.notice_index = min(cursor.notice_index, cursor.log_index)
+        cursor.exchange_tag = tag_of(self._login.socket.events.exchange_identity)
+        self._old_notice_index = cursor.notice_index
+        row = {"SendTime": moment(self._login.market.now_ns())[1], "FieldContent": RESTORED_TEXT}
+        self._link.push("OnRtnTradingNotice", row)
 
     async def follow(self) -> None:
         """Report the account's events. The exchange sends a log entry's trades, then its orders, then the account."""
@@ -120,7 +135,8 @@ class PrivateFlow:
                 (orders if isinstance(event, OrderEvent) else fills).append(event)  # type: ignore[arg-type]
 
     async def follow_notices(self) -> None:
-        delivered, began_ns = self._cursor.notice_index, self._login.market.began_ns
+        self._old_notice_index = self._cursor.notice_index
+        began_ns = self._login.market.began_ns
         async for notice in await self._login.socket.subscribe("notices"):
             assert isinstance(notice, NoticeEvent)
             if notice.account_id != self._login.account_id or notice.time_ns < self._since_ns:
@@ -135,7 +151,7 @@ class PrivateFlow:
                     self.totals.subtract_busted(fills)
                 elif notice.kind == "settlement_corrected":  # older lots are carried at that price
                     await self._login.market.load_contracts()
-            if notice.log_index > delivered:
+            if notice.log_index > self._old_notice_index:
                 self._link.push("OnRtnTradingNotice", row)
                 self._cursor.notice_index = notice.log_index
                 self._link.send(self._cursor.call())
@@ -178,6 +194,8 @@ class PrivateFlow:
             push(name, record)
 
     def _mark(self, event_seq: int) -> None:
+        if not self._cursor.exchange_tag:
+            self._cursor.exchange_tag = tag_of(self._login.socket.events.exchange_identity)
         self._cursor.event_seq, self._cursor.began_ns = event_seq, self._login.market.began_ns
         self._link.send(self._cursor.call())
 

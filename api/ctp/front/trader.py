@@ -119,7 +119,7 @@ class TraderSession(Session):
         market, start, strict = self.market, self._nursery.start_soon, self._settings.strict
         saved = Cursor.resumed(self._greeting, account.created_at_ns, market.began_ns)
         cursor = saved or Cursor(account.created_at_ns, market.began_ns)
-        resumes = cursor.event_seq != REPLAY
+        resumes = cursor.event_seq != REPLAY and not cursor.is_foreign(self._client.exchange_identity)
         socket = await self._nursery.start(self._hold_socket, cursor.event_seq if resumes else None)
         assert isinstance(socket, TradingSocket)
         first_seq = socket.events.seq or 0
@@ -162,7 +162,9 @@ class TraderSession(Session):
         }
 
     async def _hold_socket(self, resume_from: int | None, task_status: trio.TaskStatus[TradingSocket]) -> None:
-        async with self._client.open_socket(SocketSettings(resume_from=resume_from, keep_order=True)) as socket:
+        identity = self._client.exchange_identity
+        settings = SocketSettings(resume_from=resume_from, resume_identity=identity, keep_order=True)
+        async with self._client.open_socket(settings) as socket:
             task_status.started(socket)
             await trio.sleep_forever()
 

@@ -9,8 +9,10 @@ from unittest import mock
 import pytest
 import trio
 
+from api.ctp.front.cursor import Cursor
 from api.ctp.front.frames import QUICK, RESTART, RESUME
 from api.ctp.records.orders import LOST_TEXT
+from node.backup import identity
 from node.exchange.commands import PlaceOrder
 from qaexchange import Conflict, TradingSocket, TrioClient
 from tests.api.ctp.desk import Client, Desk, open_desk
@@ -84,6 +86,52 @@ async def test_a_reconnection_repeats_and_misses_nothing(desk: Desk, has_events:
     assert [(row["Position"], row["YdPosition"]) for row in positions] == [(2, 2), (1, 0)]
     assert [one.row["OrderStatus"] for one in ada.all("OnRtnOrder") if one.row["OrderRef"] == resting] == ["5"]
     assert await trade_ids(ada) == [2, 3]
+
+
+async def test_a_cursor_from_before_a_restore_hides_no_trade(desk: Desk) -> None:
+    ada = await desk.logged_in()
+    await fill(desk)
+    assert await trade_ids(ada) == [1]
+    await desk.stop_front()
+    identity.renew(desk.node.machine)
+    await fill(desk)
+    resumed = Cursor.resumed
+
+    def further_on(*arguments):
+        """Return the cursor of a lost history, which had as many events as this one, and a longer log."""
+        cursor = resumed(*arguments)
+        cursor.event_seq = desk.node.hub.private.of(desk.rest.user_id).seq
+        cursor.log_index += 1_000
+        return cursor
+
+    with mock.patch.object(Cursor, "resumed", further_on):
+        await desk.start_front()
+        await ada.log_in()
+    await fill(desk)
+    assert await trade_ids(ada) == [2, 3]
+    assert len(ada.all("OnRtnTradingNotice")) == 1
+
+    identity.renew(desk.node.machine)  # now while the program is connected
+    for session in list(desk.node.hub.sockets):
+        session.broken()
+    await fill(desk)
+    await ada.until(lambda: len(ada.all("OnRtnTradingNotice")) == 2)
+    assert await trade_ids(ada) == [4]
+
+
+async def test_an_older_front_continues_from_a_cursor_with_an_identity(desk: Desk) -> None:
+    ada = await desk.logged_in()
+    await fill(desk)
+    assert await trade_ids(ada) == [1]
+    await desk.stop_front()
+    await fill(desk)
+    with (
+        mock.patch.object(Cursor, "resumed", lambda greeting, *_: Cursor(*map(int, greeting.cursor.split()))),
+        mock.patch("api.ctp.front.flow.tag_of", return_value=0),
+    ):
+        await desk.start_front()
+        await ada.log_in()
+    assert await trade_ids(ada) == [2]
 
 
 async def test_no_order_stays_submitting_after_the_front_dies(desk: Desk) -> None:
