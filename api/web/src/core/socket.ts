@@ -16,6 +16,8 @@ let tries = 0
 const NO_SUCH_EVENT = 2 ** 53 // every node answers this resume_from with a reset
 const SILENCE_MS = 10_000 // a connection is dead after this long: the wait before a ping, plus the wait for its pong
 const IDLE_PING_MAX_MS = SILENCE_MS / 4
+const PONG_MIN_MS = 1_000 // the wait for a pong if the ping was late, as after sleep
+const RESUBSCRIBE_MS = 1_000
 const CHECK_MS = 100
 
 /** Pass every message to the listener. Return a function that removes it. */
@@ -155,7 +157,8 @@ export function startHeartbeat(): void {
     if (connection.value === 'elsewhere') return
     const now = Date.now()
     const isLive = connection.value === 'live'
-    const isPongOverdue = awaitedSince !== undefined && now - awaitedSince > SILENCE_MS - idlePingMs
+    const isUnanswered = awaitedSince !== undefined && now - awaitedSince > PONG_MIN_MS
+    const isPongOverdue = isUnanswered && now - lastMessageAt > SILENCE_MS
     const isHandshakeOverdue = !isLive && now - lastMessageAt > SILENCE_MS / 2
     if (isPongOverdue || isHandshakeOverdue) reconnectNow()
     else if (now - lastMessageAt > handshakeMs && socket?.readyState === WebSocket.CONNECTING) reconnectNow()
@@ -188,6 +191,14 @@ function goLive(): void {
   for (const [subscription, { id }] of subscriptions) send({ type: 'subscribe', id, ...subscription })
 }
 
+/** A node limits the rate of subscriptions, which all of a user's tabs repeat after a failover. */
+function resubscribeLater(subscription: Subscription, id: number): void {
+  const refusing = socket
+  setTimeout(() => {
+    if (socket === refusing && subscriptions.has(subscription)) send({ type: 'subscribe', id, ...subscription })
+  }, RESUBSCRIBE_MS)
+}
+
 function dispatch(message: Message | Reply): void {
   if (message.type === 'auth_response') {
     if (!message.success) return
@@ -205,7 +216,11 @@ function dispatch(message: Message | Reply): void {
   } else if (message.type === 'leader_change') {
     if (message.leader?.url) leader.value = message.leader.url
   } else if (message.type === 'subscribe_response' || message.type === 'error') {
-    for (const { id, answered } of subscriptions.values()) if (id === message.id) answered?.()
+    for (const [subscription, { id, answered }] of subscriptions) {
+      if (id !== message.id) continue
+      if (message.error?.retry === 'after_ms') resubscribeLater(subscription, id)
+      else answered?.()
+    }
   } else {
     if ('event_seq' in message) lastEventSeq = message.event_seq
     for (const listener of listeners) listener(message as Message)

@@ -2,7 +2,7 @@ import './browser'
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { token } from '../../../../api/web/src/core/session'
-import { connect, connection, startHeartbeat } from '../../../../api/web/src/core/socket'
+import { connect, connection, startHeartbeat, subscribe } from '../../../../api/web/src/core/socket'
 
 test('a hidden tab keeps a socket that answers, and replaces a silent one without a timer', (context) => {
   const opened: Peer[] = []
@@ -41,4 +41,18 @@ test('a hidden tab keeps a socket that answers, and replaces a silent one withou
   passMinute()
   passMinute()
   assert.deepEqual([connection.value, opened.length], ['lost', 2])
+
+  // The node refuses a subscription for now, as it may when a whole class reconnects.
+  const second = opened[1]!
+  second.onmessage({ data: '{"type": "auth_response", "success": true}' })
+  context.mock.method(globalThis, 'setTimeout', (work: () => void) => work(), { times: 1 })
+  subscribe({ channels: ['notices'] })
+  second.onmessage({ data: '{"type": "subscribe_response", "id": 1, "error": {"retry": "after_ms"}}' })
+  assert.deepEqual(second.sent, ['subscribe', 'subscribe'])
+
+  // The computer wakes from sleep.
+  passMinute()
+  now += 1_100
+  check()
+  assert.deepEqual([connection.value, opened.length], ['lost', 3])
 })
