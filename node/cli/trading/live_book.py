@@ -61,13 +61,15 @@ class LiveBook:
                 subscribed_depth = next(depth for depth in DEPTHS if depth >= self.depth)
                 mirror = await socket.subscribe_orderbook(self.instrument_id, depth=subscribed_depth)
                 with _screen(as_json) as show:
-                    while True:
+                    while not mirror.closed:
                         seen = mirror.snapshots + mirror.deltas
                         if mirror.ready:
                             show(self._cut(mirror.book))
                         await trio.sleep(REFRESH_S)
-                        if mirror.snapshots + mirror.deltas == seen:
+                        if mirror.snapshots + mirror.deltas == seen and not mirror.closed:
                             await mirror.changed()
+                if mirror.error is not None:
+                    raise mirror.error
 
     def _cut(self, book: Orderbook) -> Orderbook:
         return msgspec.structs.replace(book, bids=book.bids[: self.depth], asks=book.asks[: self.depth])

@@ -2,13 +2,17 @@
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from node.backup import identity
+from node.exchange.commands import PlaceOrder
 from qaexchange import Reset, TrioClient
 from qaexchange.retry import Target
 from tests.api.client.failover.test_inquiry import SILENT, SUCCESSOR, run
 from tests.api.client.flow_harness import success
+from tests.api.client.real import until
 from tests.api.client.websocket.test_socket import buy, socket
+from tests.api.exchange import COPPER
 
 
 @pytest.mark.parametrize(
@@ -53,3 +57,23 @@ async def test_a_new_identity_gives_one_reset_although_the_numbers_fit(node, pac
         assert isinstance(reset, Reset)
         assert reset.orders_total == 2
         assert reset.positions == await resumed.query_position(account)
+
+
+@pytest.mark.integration
+async def test_bars_go_on_after_a_restore_to_an_earlier_day(node):
+    alice, ours = await node.add_trader("alice")
+    _, theirs = await node.add_trader("bob")
+    await node.apply(PlaceOrder(ours, COPPER, 1, 0, 1, 0, 7_000), PlaceOrder(theirs, COPPER, -1, 0, 1, 0, 7_000))
+    async with socket(node, alice) as opened:
+        feed = await opened.subscribe("kline", COPPER, period="1d")
+        today = await anext(feed)
+        for lost in (replace(today, closed=True), replace(today, start_ns=today.start_ns + 86_400 * 10**9)):
+            opened._subscriptions.deliver(lost)
+        identity.renew(node.machine)
+        for session in list(node.hub.sockets):
+            session.broken()
+        await until(lambda: feed.dropped)
+        await node.apply(PlaceOrder(ours, COPPER, 1, 0, 1, 0, 7_000), PlaceOrder(theirs, COPPER, -1, 0, 1, 0, 7_000))
+        with trio.fail_after(60):
+            while (await anext(feed)).volume != 2:
+                pass

@@ -113,11 +113,20 @@ async def test_a_wait_for_a_book_ends_with_its_socket(node):
     with trio.fail_after(30):
         async with trio.open_nursery() as tasks, socket(node, alice, session="desk") as first:
             failed = await first.subscribe_orderbook("cu")
+            tasks.start_soon(watch, failed)  # an error in this task would cancel those that handle the failure
             await until(lambda: failed.ready)
             async with socket(node, alice, session="desk") as second:
                 closed = await second.subscribe_orderbook("cu")
                 tasks.start_soon(watch, closed)
-                with pytest.raises(Conflict):
-                    await failed.changed()
-                await until(lambda: closed.ready)
+                await until(lambda: closed.ready and failed.closed)
     assert not closed.ready
+    assert closed.error is None
+    assert isinstance(failed.error, Conflict)
+
+
+async def test_a_feed_of_the_order_book_ends_with_advice(node):
+    alice, _ = await node.add_trader("alice")
+    async with socket(node, alice) as opened:
+        with pytest.warns(RuntimeWarning, match="subscribe_orderbook"):
+            feed = await opened.subscribe("orderbook", "cu")
+        assert [message async for message in feed] == []

@@ -20,7 +20,7 @@ from qaexchange.websocket.wire import Event, FeedMessage
 T = TypeVar("T")
 
 MOVED_MAX: Final = 256  # messages that cross between the threads together
-_BOOK_FIELDS: Final = ("ready", "seq", "log_index", "last_price", "snapshots", "deltas", "breaks", "closed", "_error")
+_BOOK_FIELDS: Final = ("ready", "seq", "log_index", "last_price", "snapshots", "deltas", "breaks", "closed", "error")
 
 
 class _Reader(Generic[T]):
@@ -111,7 +111,8 @@ class BookCopy(BookMirror):
         forks.refuse_inherited(self._generation)
         if asyncio.get_running_loop() is not self._loop:
             raise RuntimeError("this order book belongs to another event loop; open a new socket in this one")
-        await self._wait_for(self._updated.wait)
+        self._warn_if_closed()
+        await self._updated.wait()
 
     def _state(self) -> dict[str, Any]:
         state = {name: getattr(self.source, name) for name in _BOOK_FIELDS}

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -122,10 +121,9 @@ class Quotes:
             pass  # retried on the next tick
 
     async def _watch(self, book: BookMirror) -> None:
-        with suppress(ClientError):  # the feed raises it too
-            while not book.closed:
-                await book.changed()
-                self._wake(book.instrument_id)
+        while not book.closed:
+            await book.changed()
+            self._wake(book.instrument_id)
 
     def _wake(self, instrument_id: str) -> None:
         self._changed[instrument_id] = None

@@ -37,6 +37,13 @@ class BarFeed(Feed):
         self._held: deque[KlineEvent] | None = None  # new updates, while earlier bars may be missing
         self._caught_up_to_ns = -1  # bars that start by this time were complete when the feed last caught up
         self._is_gap_reported = False  # since the last update delivered
+        self._is_last_foreign = False  # `_last` came from an exchange with another identity
+
+    def identity_changed(self) -> None:
+        """Report a gap, and allow the next bar to be older than the last one, as it can be after a restore."""
+        self._report_gap("the exchange has a new identity")
+        self._subscribed_ns = None
+        self._is_last_foreign = True
 
     def interrupt(self) -> None:
         """Hold new updates back until `catch_up`, because the subscription is being renewed."""
@@ -113,7 +120,9 @@ class BarFeed(Feed):
     def _release(self) -> None:
         held = self._held or ()
         self._held = None
-        if self._last is not None:
+        if self._is_last_foreign:
+            self._caught_up_to_ns = -1
+        elif self._last is not None:
             self._caught_up_to_ns = self._last.start_ns - (0 if self._last.closed else 1)
         for bar in held:
             self._deliver(bar)
@@ -124,6 +133,7 @@ class BarFeed(Feed):
         if self._last is not None and not self._last.closed and bar.start_ns > self._last.start_ns:
             self._report_gap("a bar's final update is missing")
         self._last = bar
+        self._is_last_foreign = False
         self._is_gap_reported = False
         super().take(bar)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import zlib
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from decimal import Decimal
 from typing import Final
 
@@ -29,8 +29,8 @@ class BookMirror:
     `bids` and `asks` are sorted best first. `await changed()` waits for the next update. Both sides are empty while
     `ready` is False: before the first snapshot, and from a gap or disconnect until the next one.
 
-    `closed` is True once the book has been unsubscribed or its socket has ended. It then keeps its last levels, but is
-    not `ready`.
+    `closed` is True once the book has been unsubscribed or its socket has ended. It then keeps the levels that it
+    has, but is not `ready`. If a failure has ended it, `error` says which.
     """
 
     def __init__(self, instrument_id: str, depth: int) -> None:
@@ -38,6 +38,7 @@ class BookMirror:
         self.depth = depth
         self.ready = False
         self.closed = False
+        self.error: Exception | None = None
         self.seq = 0
         self.log_index = 0
         self.last_price: Decimal | None = None
@@ -49,7 +50,6 @@ class BookMirror:
         self._changed = trio.Event()
         self._on_change: Callable[[], None] | None = None
         self._generation = forks.generation
-        self._error: Exception | None = None  # that ended the socket
         self._shallower: dict[int, BookMirror] = {}  # by depth; a node sends one depth, so they copy from this book
 
     @property
@@ -80,20 +80,19 @@ class BookMirror:
         )
 
     async def changed(self) -> None:
-        """Wait until the book changes or is closed. If its socket has failed, raise that error.
+        """Wait until the book changes or is closed.
 
         Loop with `while not book.closed`, because a closed book never changes again.
         """
-        await self._wait_for(self._changed.wait)
-
-    async def _wait_for(self, change: Callable[[], Awaitable[object]]) -> None:
         forks.refuse_inherited(self._generation)
-        if self._error is None:
-            if self.closed:  # an exception would break programs that close first, and cancel their wait afterwards
-                log.warning("the order book of %s is closed, so this wait for a change never ends", self.instrument_id)
-            await change()
-        if self._error is not None:
-            raise self._error
+        self._warn_if_closed()
+        await self._changed.wait()
+
+    def _warn_if_closed(self) -> None:
+        # An exception would break programs that handle the end of their socket in another task.
+        if self.closed:
+            why = self.error or "it was closed"
+            log.warning("waiting for the order book of %s, which will never change: %s", self.instrument_id, why)
 
     def snapshot(self, message: BookSnapshot) -> None:
         """Replace the book with a snapshot. Raises BookBroken on a checksum mismatch."""
@@ -190,7 +189,7 @@ class BookMirror:
         for book in (self, *self._shallower.values()):
             book.ready = False
             book.closed = True
-            book._error = error
+            book.error = error
             book._notify()
 
     def _notify(self) -> None:

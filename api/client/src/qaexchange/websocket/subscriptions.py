@@ -80,6 +80,8 @@ class Subscriptions:
         for feed in self.feeds.values():
             if isinstance(feed, TradeFeed):
                 feed.reconnected(is_same_exchange=is_same_exchange)
+            elif isinstance(feed, BarFeed) and not is_same_exchange:
+                feed.identity_changed()
         self._connection = connection
         self.renew([*map(book_key, self.books), *self.feeds])
 

@@ -47,6 +47,12 @@ def _names(instrument_ids: str | Iterable[str]) -> list[str]:
     return list(instrument_ids)
 
 
+def _ended_feed(key: FeedKey) -> Feed:
+    feed = Feed(key)
+    feed.close(StopAsyncIteration())
+    return feed
+
+
 class _IgnoredData(msgspec.Struct):
     """A placeholder type for response data that the client ignores."""
 
@@ -244,6 +250,9 @@ class TradingSocket:
     ) -> list[Feed]:
         """Do the same as `subscribe` in one request, for a list of names, or names separated by commas."""
         names = _names(instrument_ids)
+        if str(channel) == "orderbook":
+            warnings.warn("an orderbook feed has no messages; use subscribe_orderbook", RuntimeWarning, stacklevel=2)
+            return [_ended_feed((channel, name, "")) for name in names]
         if all(names) or not any(names):
             return await self._subscribe_all(channel, names, period, shared)
         named = iter(await self._subscribe_all(channel, [name for name in names if name], period, shared))
@@ -251,8 +260,7 @@ class TradingSocket:
             warnings.warn(
                 f"a name is empty, so its {channel} feed ends without a message", RuntimeWarning, stacklevel=2
             )
-            unnamed = Feed((channel, "", ""))
-            unnamed.close(StopAsyncIteration())
+            unnamed = _ended_feed((channel, "", ""))
         else:
             unnamed = await self.subscribe(channel, shared=shared)
         return [next(named) if name else unnamed for name in names]
