@@ -84,6 +84,7 @@ class RunningExchange:
     async def poll(self):
         """Let every running node poll the store once with each task, in a random order."""
         await self.cluster.settled()
+        await until(lambda: all(node.replica.status().is_current for node in self.members.values()))
         running = [*self.members.values(), *self.removed.values()]
         tasks = [task for node in running for task in (node._backup_scheduler, node._log_shipper)]
         self.rng.shuffle(tasks)

@@ -13,6 +13,7 @@ from node.backup.sources import open_source
 from node.cli import main
 from node.config.loader import load_config
 from node.exchange.commands import SettleDay
+from node.market.exchange_identity import identity_of
 from storage.archive import Archive
 from storage.engine.lsm import Lsm
 from storage.history import BY_NAME
@@ -73,6 +74,21 @@ async def lose_archive(exchange):
     assert set(archive.rglob("*.parquet")) == files, "the lost days were neither fetched nor reported"
 
 
+async def roll_back_and_restore(exchange):
+    """Abandon shipped trades, and restore soon: a later backup could hide a rollback that nobody noticed."""
+    await ship_everything(exchange)
+    await exchange.roll_back()
+    await exchange.trade()
+    await ship_everything(exchange)
+    await check_restore(exchange, exchange.config.path.parent / "after-a-rollback")
+
+
+async def ship_everything(exchange):
+    for _ in range(6):  # enough to notice a rollback, make a backup, and hand the shipping over
+        await exchange.poll()
+    assert exchange.problems() == {}
+
+
 def steps_of(rng):
     """Return every kind of step at least once, in a random order. The copy precedes the rollbacks."""
     steps = [settle, back_up, fail_over, lose_archive, take_snapshots, RunningExchange.remove_a_follower]
@@ -80,6 +96,8 @@ def steps_of(rng):
     steps += [RunningExchange.roll_back] * rng.choice((2, 2, 3))
     rng.shuffle(steps)
     steps[steps.index(RunningExchange.roll_back)] = RunningExchange.copy
+    rollbacks = [place for place, step in enumerate(steps) if step is RunningExchange.roll_back]
+    steps[rng.choice(rollbacks)] = roll_back_and_restore
     return steps
 
 
@@ -103,17 +121,19 @@ async def test_a_restore_returns_the_acknowledged_orders(seed, tmp_path, monkeyp
     steps = steps_of(rng)
     async with running_exchange(tmp_path, monkeypatch, rng, keep_last=rng.choice((1, 3))) as exchange:
         await back_up(exchange)
+        identities = {exchange.backups()[0].exchange}
+        rollbacks = 0
         for step in steps:
             print(step.__name__)
             await step(exchange)
             await exchange.trade()
             if rng.random() < 0.7:
                 await exchange.poll()
-        for _ in range(6):  # enough to notice, make a backup, and hand the shipping over
-            await exchange.poll()
-        assert exchange.problems() == {}
-        identities = {backup.exchange for backup in exchange.backups()}
-        assert len(identities) <= 1 + steps.count(RunningExchange.roll_back)
+            rollbacks += step in (RunningExchange.roll_back, roll_back_and_restore)
+            identities.add(identity_of((await exchange.cluster.settled()).machine))
+            assert len(identities) <= 1 + rollbacks, "a healthy exchange got a new identity"
+        await ship_everything(exchange)
+        assert len({backup.exchange for backup in exchange.backups()}) <= 1 + rollbacks
 
     await check_restore(exchange, tmp_path / "beside-the-old-data")
     shutil.rmtree(exchange.config.data_dir)
