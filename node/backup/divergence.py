@@ -3,7 +3,7 @@
 An exchange that goes back to a VM snapshot or a copied folder finds its abandoned future in the store. So a node
 compares the store's newest entries with its own before it adds anything. The histories have diverged if
 
-* the node has applied such an entry, and got another state hash, or
+* the node has applied another entry at that index, or
 * the cluster has never committed that entry. Only the leader can know this, because a follower may merely lag.
 
 The leader then gives the exchange a new identity, much as PostgreSQL starts a timeline. The abandoned files stay, as
@@ -106,6 +106,12 @@ class DivergenceCheck:
         # An exchange that cannot get a new identity yet still needs backups.
         return self._agrees(found) or not self._machine.rules.renews_identity
 
+    def allows_retention(self, config: ClusterConfig) -> bool:
+        """Return False while two histories may share this identity, because the backups of one would displace those
+        of the other.
+        """
+        return self._agrees(self._comparison(config.backup.to))
+
     async def continues(self, shipped: ShippedLog) -> bool:
         """Return whether this node's log continues the history in a store that has just been polled."""
         found = self._comparison(shipped.config.backup.to)
@@ -121,10 +127,12 @@ class DivergenceCheck:
         for published in self._last.hashes:
             if published.log_index == index:
                 return published.state_hash
-        for earlier in range(index, index - NO_OPS_MAX, -1):
-            if (digest := self._hub.digest_at(earlier)) is not None:
-                return digest.hex()
-        return ""
+        return self._recent_hash(index)
+
+    def checkpoint(self) -> Checkpoint:
+        """Return the last entry that this node has applied."""
+        with self._replica.hold_log() as held:
+            return Checkpoint(held.end.index, held.end.digest.hex(), held.end.time_ns)
 
     def publish(self, index: int, state_hash: str) -> None:
         """Show this node's state hash at a stored entry in its status, where `backup drill` finds it."""
@@ -196,16 +204,29 @@ class DivergenceCheck:
                     self._diverged(found, stored.index)
 
     def _differs(self, stored: Checkpoint) -> bool:
-        own_hash = self.hash_at(stored.index)
-        if own_hash and stored.state_hash:
-            return own_hash != stored.state_hash
-        # A node keeps its unshipped log for much longer than its hashes, and no two histories share a nanosecond.
+        """Return whether this node has applied another entry than the stored one, as far as it can tell."""
+        own_hash = self._recent_hash(stored.index)
+        if own_hash and own_hash == stored.state_hash:
+            return False
+        # No two histories share a nanosecond. A hash also differs if one node has computed a wrong state.
+        if stored.time_ns and (own_ns := self._time_at(stored.index)):
+            return own_ns != stored.time_ns
+        return bool(own_hash and stored.state_hash)
+
+    def _recent_hash(self, index: int) -> str:
+        for earlier in range(index, index - NO_OPS_MAX, -1):
+            if (digest := self._hub.digest_at(earlier)) is not None:
+                return digest.hex()
+        return ""
+
+    def _time_at(self, index: int) -> int | None:
+        """Return the time of the last command up to an applied entry, or None if the log no longer has it."""
         with self._replica.hold_log() as held:
-            for index in range(stored.index, max(held.base.index, stored.index - NO_OPS_MAX), -1):
-                command, _, _ = held.entries(index, bytes_max=0)[0]
-                if (own_ns := entry.time_of(command)) is not None:
-                    return stored.time_ns not in (0, own_ns)
-        return False
+            for earlier in range(index, max(held.base.index, index - NO_OPS_MAX), -1):
+                command, _, _ = held.entries(earlier, bytes_max=0)[0]
+                if (time_ns := entry.time_of(command)) is not None:
+                    return time_ns
+        return None
 
     def _diverged(self, found: _Comparison, index: int) -> None:
         if not found.diverged_at:

@@ -168,8 +168,18 @@ class BackupScheduler:
         if self._is_eligible():  # reading the store may have taken long
             self._again_at = trio.current_time() + min(RETRY_S, settings.every_minutes * 60)
             await self._make(store, self._unverified(settings, stored))
-        if self._is_eligible():
+        if self._may_expire():
             await self._expire(store, settings)
+
+    def _may_expire(self) -> bool:
+        if not self._is_eligible() or self._id != self._present_id():
+            return False
+        return self._divergence is None or self._divergence.allows_retention(self._config)
+
+    def _checkpoint(self) -> Checkpoint:
+        if self._divergence is None:
+            return Checkpoint(self._replica.status().applied_index)
+        return self._divergence.checkpoint()
 
     async def _own_backups(self) -> list[StoredBackup]:
         """Return the stored backups of this exchange, newest first. Warn when those of another one appear."""
@@ -238,8 +248,7 @@ class BackupScheduler:
         self.now = structs.replace(self.now, running=True)
         try:
             if uploaded is None:
-                status = self._replica.status()
-                checkpoint = Checkpoint(status.applied_index, status.digest.hex())
+                checkpoint = self._checkpoint()
                 name = name_of(self._config.id, self._node, checkpoint.index, began_ns, self._id)
                 log.info("starting a backup", extra=fields(to=store.place, name=name))
                 size = await self._write(store, name)

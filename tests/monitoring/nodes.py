@@ -163,6 +163,11 @@ class Nodes:
     async def ask(self, user_id: str, path: str, body: Any = None) -> httpx.Response:
         """Send a request to the leader as `user_id`, or as the administrator if it is empty."""
         leader = await self.leader()
+        headers = {"Authorization": f"Bearer {self.token(leader, user_id)}"}
+        return await self.http.post(self.config.node(leader.context.node).api_url + path, json=body, headers=headers)
+
+    def token(self, leader: Node, user_id: str) -> str:
+        """Issue a token for `user_id`, or for the administrator if it is empty."""
         users = leader.machine.users
         user = users[user_id] if user_id else next(one for one in users.values() if one.username == ADMIN_USERNAME)
         context = leader.context
@@ -173,8 +178,7 @@ class Nodes:
             now_s=lambda: context.clock.wall_ns() / 1e9,
             random_bytes=context.random_bytes,
         )
-        headers = {"Authorization": f"Bearer {tokens.issue(user)[0]}"}
-        return await self.http.post(self.config.node(context.node).api_url + path, json=body, headers=headers)
+        return tokens.issue(user)[0]
 
     async def administer(self, path: str) -> None:
         """Send an admin request, retrying until it succeeds."""

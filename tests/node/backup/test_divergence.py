@@ -10,13 +10,14 @@ from msgspec import structs
 
 from api.backend.publishing import hub
 from node.backup import divergence
-from node.backup.identity import exchange_of, local_exchange
+from node.backup.identity import exchange_of, local_exchange, renewal
 from node.backup.scheduler import INELIGIBLE
 from node.backup.stores import open_store
 from node.cli import main
 from node.exchange.commands import RaiseRules
 from node.exchange.levels.rules import THIRTEEN
 from node.tasks.member_versions import MemberVersions
+from qaexchange import Reset, TrioClient
 from storage.archive import Day, digest_of
 from tests.node.backup.exchanges import MINUTE_NS, START_NS, History, Node
 from tests.node.backup.running import INTERVAL_S, running_exchange, until
@@ -91,15 +92,64 @@ async def test_a_running_node_notices_what_was_shipped_behind_its_back(start, tm
         await exchange.poll_until(lambda: len(identities(exchange)) == 2)
 
 
+async def test_a_node_with_a_wrong_state_does_not_renew_the_identity(start):
+    async with start() as exchange:
+        leader = await exchange.cluster.settled()
+        before = exchange_of(leader.machine)
+        exchange.members["n3"].machine._digest = b"x" * 32
+        for store_them in (exchange.back_up, exchange.poll):
+            await exchange.trade(1)
+            await store_them()
+            for _ in range(2):
+                await exchange.poll()
+        assert exchange_of(leader.machine) == before
+        assert exchange.problems() == {}
+
+
+async def test_retention_spares_an_exchange_that_was_abandoned_during_the_backup(start, monkeypatch):
+    async with start(size=1, keep_last=1) as exchange:
+        first = await exchange.back_up()
+        scheduler = exchange.members["n1"]._backup_scheduler
+        verify = scheduler._verify
+
+        async def renew_and_verify(*arguments):
+            await exchange.apply(renewal())
+            await verify(*arguments)
+
+        monkeypatch.setattr(scheduler, "_verify", renew_and_verify)
+        await exchange.back_up()
+        assert first in exchange.backups()
+
+
+async def test_an_open_socket_gets_a_reset_when_the_identity_changes(start):
+    async with start(size=1) as exchange:
+        await abandon_trades(exchange, exchange.poll)
+        await exchange.trade(1)
+        node = exchange.members["n1"]
+        before = exchange_of(node.machine).id
+        async with TrioClient([exchange.config.node("n1").api_url], timeout_s=60) as client:
+            client.session.token = exchange.cluster.token(node, node.machine.usernames["trader1"].user_id)
+            async with client.open_socket() as socket:
+                await exchange.poll()
+                with trio.fail_after(30):
+                    reset = await anext(socket.events)
+        assert isinstance(reset, Reset)
+        assert f"from {before} to {exchange_of(node.machine).id}" in reset.reason
+        assert reset.orders_total == 0
+        assert len(reset.positions) == 1
+
+
 async def test_during_an_upgrade_the_problem_is_reported_and_backups_go_on(start, monkeypatch, capsys):
     async def twelve(_):
         return 12
 
     monkeypatch.setattr(MemberVersions, "initial_rules_level", twelve)
-    async with start(size=1) as exchange:
-        await abandon_trades(exchange, exchange.poll)
+    async with start(size=1, keep_last=1) as exchange:
+        await abandon_trades(exchange, exchange.back_up)
+        (abandoned,) = exchange.backups()
         assert "the cluster has committed only" in await drill(exchange, capsys)
         await exchange.back_up()
+        assert abandoned in exchange.backups(), "retention cannot tell the two histories apart"
         assert "`qaexchange upgrade`" in exchange.problems()["n1"]
         assert len(identities(exchange)) == 1
         await exchange.apply(RaiseRules(THIRTEEN.level, THIRTEEN.release))
