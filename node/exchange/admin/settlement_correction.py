@@ -101,16 +101,22 @@ def _derived_prices(state: State, prices: dict[str, int], trading_day: int) -> d
     for name, instrument in state.instruments.items():
         if instrument.settled_benchmark not in prices or name in prices:
             continue
-        benchmark, unit = state.instruments[instrument.settled_benchmark], instrument.terms.tick_units
-        old, new = benchmark.settled_from_units, prices[benchmark.instrument_id] * benchmark.terms.tick_units
-        ticks = follow_benchmark(instrument.settlement_source, instrument.settled_from_units // unit, unit, old, new)
-        ticks = min(max(ticks, -(-instrument.settled_lower_units // unit)), instrument.settled_upper_units // unit)
+        benchmark = state.instruments[instrument.settled_benchmark]
+        ticks = derived_ticks(instrument, benchmark, prices[benchmark.instrument_id])
         try:
             _check(state, instrument, trading_day, ticks)
         except Refused:
             continue
         derived[name] = ticks
     return derived
+
+
+def derived_ticks(instrument: Instrument, benchmark: Instrument, benchmark_ticks: int) -> int:
+    """Return the price that an instrument would have settled at, had its benchmark settled at `benchmark_ticks`."""
+    unit = instrument.terms.tick_units
+    old, new = benchmark.settled_from_units, benchmark_ticks * benchmark.terms.tick_units
+    ticks = follow_benchmark(instrument.settlement_source, instrument.settled_from_units // unit, unit, old, new)
+    return min(max(ticks, -(-instrument.settled_lower_units // unit)), instrument.settled_upper_units // unit)
 
 
 def _check(state: State, instrument: Instrument, trading_day: int, ticks: int) -> None:
