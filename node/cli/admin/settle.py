@@ -72,7 +72,9 @@ def settle(
             say(text, err=True)
             return msgspec.structs.replace(client.settlement(session.just_settled), repeated=True)
         if session.settled_automatically:
-            _warn_of_next_day(session.settled_automatically, day, asks=bool(prices) and sys.stdin.isatty())
+            # A program that captures our output may still pass on its terminal. Nobody would see the question.
+            on_terminal = sys.stdin.isatty() and sys.stderr.isatty()
+            _warn_of_next_day(session.settled_automatically, day, asks=bool(prices) and on_terminal)
     result = _settle_at(client, day, prices) if prices else client.settle(day)
     return _wait(client, result) if result.status == "running" else result
 

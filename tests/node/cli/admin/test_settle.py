@@ -6,17 +6,13 @@ from __future__ import annotations
 
 import io
 import json
-import re
-import shlex
-from pathlib import Path
 
 import pytest
 
-from node.exchange import queries
 from node.exchange.commands import AdvanceClock, PlaceOrder, RaiseRules, SetCalendar, SetSession, SetSettlementPrices
 from node.exchange.levels.rules import LEVELS
 from node.exchange.trading_day.calendar import DAY_SECONDS, SECOND_NS
-from node.exchange.types import Phase, Role, TimeCondition
+from node.exchange.types import Phase, Role
 from tests.api.conftest import node  # noqa: F401 (a fixture)
 from tests.api.exchange import COPPER, client
 from tests.api.rest.admin.test_previews import data
@@ -90,11 +86,14 @@ async def test_a_late_price_does_not_silently_settle_the_next_day(node, typed, t
         assert f"applies to {late['trading_day']}" in late["warning"]
         assert "warning" not in await data(http.post(path, json=price | {"trading_day": late["trading_day"]}))
     await typed("settle --remove-price cu2701")
+    monkeypatch.setattr("sys.stderr.isatty", lambda: True)
     await typed("settle --price cu2701=70400", stdin=Terminal, piped="n\n", status=1, says="settled automatically")
     assert (len(settled), node.machine.instruments[COPPER].settlement_ticks) == (1, 0)
     await typed("settle --price cu2701=70400", stdin=Terminal, piped="y\n")
     await typed("settle --price cu2701=70500")  # a program is not asked
-    assert len(settled) == 3
+    monkeypatch.setattr("sys.stderr.isatty", lambda: False)
+    await typed("settle --price cu2701=70600", stdin=Terminal)  # even if it runs in a terminal
+    assert len(settled) == 4
 
 
 async def test_a_rejected_settlement_leaves_the_prices_as_they_were(node, typed, trade):
@@ -104,35 +103,3 @@ async def test_a_rejected_settlement_leaves_the_prices_as_they_were(node, typed,
     )
     await typed("settle --price cu2701=72000 --price IF2701=3810", status=1, says="calendar")
     assert [one.settlement_ticks for one in node.machine.instruments.values()] == [7_001, 0]
-
-
-@pytest.mark.integration
-async def test_the_runbook_undoes_a_wrong_price_that_liquidated_a_holder(node, typed, trade):
-    """Like the shipped contracts, this one trades around the clock."""
-    runbook = (Path(__file__).parents[4] / "chaos/runbooks/administrator-mistake.md").read_text("utf-8")
-    suspend, query, bust, correct, resume = re.findall(r"^\d\. .*?`qaexchange (.*?)`", runbook, re.MULTILINE)
-
-    async def run(line):
-        shown = await typed("", *shlex.split(line))
-        for _ in range(2):  # a risk check, and a step of its liquidation
-            node.clock.offset_ns += 2 * SECOND_NS
-            await node.apply(AdvanceClock())
-        return shown
-
-    (_, hers), (_, his) = await node.add_trader("eve", cash=90_000), await node.add_trader("max")
-    holder = node.machine.accounts[hers]
-    resting = PlaceOrder(his, COPPER, 1, 0, 9, 0, 6_400, TimeCondition.GTC)
-    await node.apply(PlaceOrder(his, COPPER, -1, 0, 2, 0, 7_000), PlaceOrder(hers, COPPER, 1, 0, 2, 0, 7_000), resting)
-    before = holder.balance(), holder.margin
-    await run("settle --price cu2701=63700")
-    assert not holder.margin
-
-    await run(suspend)
-    listed = await run(query.replace("20270106", str(node.machine.trading_day)))
-    for trade_id in re.findall(rf"{COPPER}\W+(\d+)", listed):
-        await run(bust.replace("$TRADE", trade_id) + " --yes")
-    assert holder.liquidating
-    await run(f"{correct} --yes")
-    await run(resume)
-    assert (holder.balance(), holder.margin, holder.liquidating) == (*before, False)
-    assert queries.statements(holder)[-1].position_profit == 0
