@@ -114,5 +114,5 @@ class ApiContext:
     password_threads: int = 1  # passwords that may be hashed at once
     # Takes a trading day and the time of its settlement. Returns True if the leader had to settle it by then.
     is_settlement_automatic: Callable[[int, int], bool] = field(default=lambda _day, _time_ns: False)
-    # The cache of `api.queries.flow_values`: trading day -> the log index of its last correction, and the result.
-    revaluations: dict[int, tuple[int, Revaluations]] = field(default_factory=dict)
+    # The cache of `api.queries.flow_values`: trading day -> the version of its history, and the result.
+    revaluations: dict[int, tuple[object, Revaluations]] = field(default_factory=dict)

@@ -13,18 +13,20 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import defaultdict
 from decimal import Decimal
+from operator import itemgetter
 from typing import Final, NamedTuple
 
 from api.context import ApiContext
 from api.limits.chunking import render_in_chunks
 from api.queries.busts import without_busts
-from api.queries.history_pages import Row, gap_header, run_select, select, select_all, text
+from api.queries.history_pages import Row, run_select, select, select_all, text
 from node.exchange.funds.cash_flows import flows
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.returns import Revaluations, signed_amount
 from node.exchange.types import MONEY_SCALE, SETTLEMENTS_KEPT
 
 Yuan = int | Decimal
+Moment = tuple[int, int]  # a log index, and an event's number in that entry
 CACHED_DAYS: Final = 1_000
 
 # The last correction and the first cash flow of each trading day.
@@ -82,7 +84,8 @@ class CorrectedDay(NamedTuple):
     """What set one instrument's last price on a day with corrections."""
 
     trades: list[Row]  # `_LAST_TRADES`
-    busted: list[Row]  # `_BUSTED`
+    busted: dict[str, list[Row]]  # `_BUSTED`, by account id
+    newest_wrong: list[tuple[Moment, Row | None]]  # `_newest_wrong`
     new_prices: list[Row]  # the corrections of the previous settlement price, oldest first
     multiplier: int
     knows_prices: bool  # False if a played market's trades have been pruned
@@ -90,13 +93,13 @@ class CorrectedDay(NamedTuple):
     def change(self, flow: Row) -> Yuan:
         """Return what the later corrections add to the balance of a row of `_HOLDINGS`."""
         now = _moment(flow)
-        wrong_fills = [fill for fill in self.busted if _moment(fill) < now < (fill["bust_index"], fill["bust_seq"])]
         right_price = seen_price = flow["settled_price"]
         for correction in self.new_prices:
             right_price = correction["price"]
             if _moment(correction) < now:
                 seen_price = right_price
-        seen_trades = list(wrong_fills)
+        _, wrong = self.newest_wrong[bisect_left(self.newest_wrong, now, key=itemgetter(0)) - 1]
+        seen_trades = [wrong] if wrong else []
         if count := bisect_left(self.trades, now, key=_moment):
             right_price = self.trades[count - 1]["price"]
             seen_trades.append(self.trades[count - 1])
@@ -106,15 +109,33 @@ class CorrectedDay(NamedTuple):
         change: Yuan = 0
         if self.knows_prices:
             change = flow["lots"] * (right_price - seen_price) * self.multiplier
-        for fill in wrong_fills:
-            if fill["account_id"] == flow["account_id"]:
+        for fill in self.busted.get(flow["account_id"], ()):
+            if _moment(fill) < now < _busted_at(fill):
                 lots = fill["volume"] if fill["direction"] == "BUY" else -fill["volume"]
                 change += fill["fee"] - lots * (seen_price - fill["price"]) * self.multiplier
         return change
 
 
-def _moment(row: Row) -> tuple[int, int]:
+def _moment(row: Row) -> Moment:
     return row["log_index"], row["seq"]
+
+
+def _busted_at(fill: Row) -> Moment:
+    return fill["bust_index"], fill["bust_seq"]
+
+
+def _newest_wrong(busted: list[Row]) -> list[tuple[Moment, Row | None]]:
+    """List each wrong fill's and each bust's moment, with the newest wrong fill that was not busted by then."""
+    made = {_moment(fill): fill for fill in busted}
+    timeline: list[tuple[Moment, Row | None]] = [((0, 0), None)]
+    standing: list[Row] = []
+    for now in sorted({*made, *map(_busted_at, busted)}):
+        if now in made:
+            standing.append(made[now])
+        while standing and _busted_at(standing[-1]) <= now:
+            standing.pop()
+        timeline.append((now, standing[-1] if standing else None))
+    return timeline
 
 
 async def of_account(context: ApiContext, account: Account) -> Revaluations:
@@ -135,11 +156,11 @@ async def by_day(context: ApiContext, account_ids: list[str] | None = None) -> d
     """Return the revaluations of each trading day on which these accounts may have any. Raises ApiError."""
     found, cache = {}, context.revaluations
     for eve, day, last_index in await _days_to_check(context, account_ids):
-        cached_index, changes = cache.get(day, (0, {}))
-        if cached_index != last_index:
+        version = last_index, tuple(context.history_gaps())  # a gap may be filled later, or never
+        cached_version, changes = cache.get(day, (None, {}))
+        if cached_version != version:
             changes = await _of_day(context, eve, day, last_index)
-            if not gap_header():
-                cache[day] = last_index, changes
+            cache[day] = version, changes
             if len(cache) > CACHED_DAYS:
                 del cache[min(cache)]
         if changes:
@@ -202,4 +223,8 @@ async def _corrected_day(context: ApiContext, instrument_id: str, today: str) ->
     sql = f"SELECT * FROM market_corrections WHERE {today} AND instrument_id = {name} AND kind = 'SETTLEMENT_PRICE'"
     new_prices = sorted(await select_all(context, sql, scope), key=_moment)
     knows_prices = not is_pruned or instrument.played is None
-    return CorrectedDay(trades, busted, new_prices, instrument.terms.volume_multiple, knows_prices)
+    by_account = defaultdict(list)
+    for fill in busted:
+        by_account[fill["account_id"]].append(fill)
+    multiplier = instrument.terms.volume_multiple
+    return CorrectedDay(trades, by_account, _newest_wrong(busted), new_prices, multiplier, knows_prices)

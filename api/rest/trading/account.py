@@ -205,12 +205,15 @@ async def _flows(call: Call, *, only_banks: bool) -> Result:
     query: trading_schemas.PageQuery = call.query
     viewed = _viewed(call)
     kept = flows(viewed)
-    if len(kept) == FUNDS_FLOWS_KEPT and query.start_ns <= kept[0].time_ns:  # memory may lack older ones
-        page = await history_lists.own_transactions(call.context, query, viewed.account_id, only_banks=only_banks)
-        return Result(page, headers=gaps(call.context))
     found = [flow for flow in kept if flow.moved.bank or not only_banks]
     inside = [flow for flow in reversed(found) if query.start_ns <= flow.time_ns <= query.end_ns]
-    return Result(queries_state.paged("records", inside, query.page, query.page_size, render.flow_body))
+    page = queries_state.paged("records", inside, query.page, query.page_size, render.flow_body)
+    if len(kept) < FUNDS_FLOWS_KEPT or query.start_ns > kept[0].time_ns:  # memory has them all
+        return Result(page)
+    stored = await history_lists.own_transactions(call.context, query, viewed.account_id, only_banks=only_banks)
+    if stored["total"] > len(inside):  # a pruned history can have fewer than memory
+        page = stored
+    return Result(page, headers=gaps(call.context))
 
 
 ROUTES: Final[tuple[Route, ...]] = (

@@ -39,7 +39,7 @@ async def rankings(call: Call) -> Result:
     """Rank accounts by profit, return, volume or number of trades in a time range. Profits are net of fees.
 
     `pnl_ratio` is the time-weighted return, so deposits and withdrawals do not affect it. `commission` includes the
-    order fees of settled days.
+    order fees of settled days. `volume` includes lots that expired.
 
     Unless you may see all accounts, other users' figures cover the whole trading days that were settled in the range.
     """
