@@ -365,6 +365,7 @@ class History:
         if path.parent == self.directory:
             self.lsm.repair(damage)
         else:
+            self.check_archive()  # several files may be gone, and a query is retried only once
             self.archive.mark_if_damaged(path)
         _log_damage(damage)
 

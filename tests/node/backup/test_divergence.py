@@ -198,6 +198,17 @@ async def test_verify_names_an_archived_day_that_was_damaged_or_lost_before_the_
     assert " ".join(capsys.readouterr().err.split()).count("day 20200102 of fills is damaged or missing") == 2
 
 
+async def test_a_query_reports_gaps_when_several_archived_days_vanish_under_it(start):
+    async with start(size=1) as exchange:
+        archive = exchange.members["n1"].history.archive
+        for index, day in enumerate((20200102, 20200103), 1):
+            archive.add("fills", day, Day(1, 4, "its file is gone", index, index))
+        query = {"query_type": {"Sql": {"query": "select price from fills"}}}
+        reply = await exchange.cluster.ask("", "/api/data/query", query)
+    assert reply.status_code == 200, reply.text
+    assert reply.json()["data"]["gaps"]
+
+
 async def test_only_a_caught_up_member_deletes_segments(config, tmp_path):
     history, store = History(), open_store(config, config.backup)
     node = Node("n1", config, history)
