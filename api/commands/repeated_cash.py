@@ -11,6 +11,7 @@ from zlib import crc32
 
 from msgspec.structs import replace
 
+from api.render.objects import money
 from node.exchange.codec import encode_command
 from node.exchange.commands import AdjustCash, Deposit, Withdraw
 from node.exchange.funds.cash_flows import newest_first
@@ -18,7 +19,9 @@ from node.exchange.funds.ledger import Account
 from node.exchange.funds.returns import signed_amount
 from node.exchange.limits.idempotency import key_scope
 from node.exchange.machine import Machine
+from node.exchange.messages import Message
 from node.exchange.types import Role
+from node.messages.render import english
 
 Movement = Deposit | Withdraw | AdjustCash
 TRADER: Final = int(Role.TRADER)
@@ -61,6 +64,27 @@ class Cashiers:
                     "keys, so this request moves the money a second time"
                 )
         return ""
+
+
+def about_earlier_adjustment(machine: Machine, command: Movement, log_index: int) -> str:
+    """Return a warning if the adjustment at `log_index` corrects an entry that another has corrected, with any key."""
+    if not isinstance(command, AdjustCash) or not command.corrects_index:
+        return ""
+    remark = Message("remark_adjustment_of", index=command.corrects_index, reason="")
+    prefix = english(machine.rules.words.record(remark))
+    found = [
+        flow
+        for flow in newest_first(machine.accounts[command.account_id])
+        if flow.index <= log_index and english(flow.moved.remark).startswith(prefix)
+    ]
+    if found and found[0].index == log_index:  # the adjustment itself, which a preview has not made
+        del found[0]
+    if not found:
+        return ""
+    return (
+        f"{command.account_id} was already adjusted by {money(signed_amount(found[0].moved))} yuan for log entry "
+        f"{command.corrects_index}, at log index {found[0].index}"
+    )
 
 
 def _count_alike(account: Account, command: Movement, log_index: int) -> int:

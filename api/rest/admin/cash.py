@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from api.commands.repeated_cash import Movement
+from api.commands.repeated_cash import Movement, about_earlier_adjustment
 from api.identity.permissions import P
 from api.rest.admin.instruments import warned
 from api.rest.route import Call, Result
@@ -22,4 +22,5 @@ async def move_cash(
     cashiers.add(machine, call.services.leadership.term, command.by)
     result = await submit(call, command)
     log_index = machine.index + 1 if result.receipt is None else result.receipt.log_index
-    return warned(result, cashiers.warning(machine, command, log_index))
+    warning = cashiers.warning(machine, command, log_index) or about_earlier_adjustment(machine, command, log_index)
+    return warned(result, warning)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.commands import account_warnings
+from api.commands import account_warnings, settlement_warnings
 from api.commands.trading import set_settlement_prices
 from api.errors import Malformed
 from api.identity.permissions import ADMINISTER_FUNDS, P, any_of
@@ -50,7 +50,7 @@ async def bust(call: Call) -> Result:
 
 
 async def correct_settlement(call: Call) -> Result:
-    """Correct prices of the last settlement, for instruments in which no user's trade since then stands.
+    """Correct prices of the last settlement. If users have traded an instrument since, bust those trades first.
 
     Balances, margins, statements and price limits are recalculated, and liquidations that a wrong price started are
     stopped.
@@ -67,13 +67,15 @@ async def correct_settlement(call: Call) -> Result:
             _check_not_settling(machine, command)
             planned = settlement_correction.plan(machine, command)
             changes = [event for own in planned.accounts.values() for event in own]
-            return _with_warnings(call, Result(render.settlement([*planned.instruments, *changes], dry_run=True)))
-    return _with_warnings(call, await call.submit(command))
+            preview = Result(render.settlement([*planned.instruments, *changes], dry_run=True))
+            return _with_warnings(call, preview, *settlement_warnings.about(machine, command, preview.data))
+    result = await call.submit(command)
+    return _with_warnings(call, result, *settlement_warnings.about(machine, command, result.data))
 
 
-def _with_warnings(call: Call, result: Result) -> Result:
+def _with_warnings(call: Call, result: Result, *warnings: str) -> Result:
     account_ids = [one["account_id"] for one in result.data.get("accounts", ())]
-    return warned(result, *account_warnings.about_fund_payments(call.context, account_ids))
+    return warned(result, *warnings, *account_warnings.about_fund_payments(call.context, account_ids))
 
 
 def _check_not_settling(machine: Machine, command: Command) -> None:

@@ -260,6 +260,6 @@ def settlement(
     yes: Yes = False,
     request_id: RequestId = None,
 ) -> Any:
-    """Correct prices of the last settlement, for instruments in which no user's trade since then stands."""
+    """Correct prices of the last settlement. If users have traded an instrument since, bust those trades first."""
     send = partial(client.correct_settlement, [parse_price(text) for text in prices], reason, trading_day=day)
     return confirmed(send, _resettled, dry_run, yes, request_id)

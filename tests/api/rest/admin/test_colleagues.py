@@ -100,6 +100,18 @@ async def test_simultaneous_copies_get_a_warning(office, at_once):
     assert any(one["warning"] for one in await at_once("POST", "/admin/corrections/cash", body, body))
 
 
+async def test_undoing_one_mistake_twice_gets_a_warning(office, second):
+    async def warning(http, key, corrects, **more):
+        body = {"account_id": office.hers, "amount": -9, "reason": key, "request_id": key, "corrects": corrects, **more}
+        return (await data(http.post("/admin/corrections/cash", json=body))).get("warning")
+
+    assert await warning(office, "first", 2) is None
+    assert await warning(second, "other", 3) is None
+    for dry_run in (True, False):
+        assert "already adjusted by -9 yuan for log entry 2" in await warning(second, "copy", 2, dry_run=dry_run)
+    assert await warning(office, "first", 2) is None  # a retry
+
+
 async def test_a_freeze_or_a_limit_that_lifts_another_says_so(office):
     async def freeze(kind, **more):
         body = {"freeze_type": kind, "reason": "court order", **more}

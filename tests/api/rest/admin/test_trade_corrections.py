@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from api.ports import QueryRefused
-from api.queries import history_lists
+from api.queries import flow_values, history_lists
 from api.schemas.trade_corrections import BustTrade as BustBody
 from node.exchange import invariants
 from node.exchange.commands import AdvanceClock, CoverDebt, Deposit, PlaceOrder, SetFund, SettleDay
@@ -20,6 +20,7 @@ from tests.api.diff.test_accounts import settle
 from tests.api.exchange import COPPER, YUAN, client
 from tests.api.rest.admin.test_previews import data
 from tests.api.sockets import Trader
+from tests.node.exchange.driver import copper
 
 BUST = "/admin/corrections/bust"
 SETTLEMENT = "/admin/corrections/settlement"
@@ -273,3 +274,42 @@ async def test_a_return_ignores_a_busted_price_after_the_trades_are_pruned(node,
     assert await sql(office, "SELECT * FROM trades") == []
     curve = await data(office.get(f"/api/account/{office.hers}/equity-curve"))
     assert str(curve["statistics"]["total_profit_rate"]) == "-0.0002"  # fees of 1,750 on 10,000,000
+
+
+@pytest.mark.integration
+async def test_the_newest_transactions_outlive_a_pruned_history(node, office):
+    await node.apply(*(Deposit(office.hers, amount * YUAN) for amount in range(1, 201)))
+    day = node.machine.trading_day
+    await node.apply(SettleDay(day))
+    node.applied.history.archive.prune([("funds", day)])
+    response = await office.get(f"/api/account/{office.hers}/transactions?page_size=200")
+    assert [one["amount"] for one in response.json()["data"]["records"]] == list(range(200, 0, -1))
+    assert "funds" in response.headers["X-Pruned"]
+
+
+async def test_a_correction_names_the_months_that_keep_a_wrong_price(node, office):
+    traded = "SHFE.cu2703"
+    await node.apply(copper("SHFE.cu2702"), copper(traded))
+    await trade(node, office.hers, office.his, 1, 6_500)
+    await node.apply(SettleDay(node.machine.trading_day))
+    await node.apply(PlaceOrder(office.hers, traded, 1, 0, 1, 0, 6_500))
+    await node.apply(PlaceOrder(office.his, traded, -1, 0, 1, 0, 6_500))
+    await node.apply(copper("SHFE.cu2801", pre_settlement_ticks=6_500))
+    body = {"prices": [{"instrument_id": "cu2701", "settlement_price": 70_100}], "reason": "a typo"}
+    for dry_run in (True, False):
+        warning = (await data(office.post(SETTLEMENT, json=body | {"dry_run": dry_run})))["warning"]
+        assert f"{traded} keeps the price 65000 that was derived from {COPPER}, instead of 70100" in warning
+        assert "SHFE.cu2801 is new, and keeps its reference price 65000" in warning
+        assert "cu2702" not in warning
+
+
+@pytest.mark.integration
+async def test_a_day_is_revalued_once_while_a_gap_stays_and_again_once_it_is_filled(node, office):
+    wrong = await trade(node, office.hers, office.his, 1, 6_300)
+    await node.apply(Deposit(office.hers, YUAN))
+    await data(office.post(BUST, json=bust(wrong)))
+    with mock.patch.object(flow_values, "_of_day", return_value={}) as revalue:
+        for gaps, count in (([(1, 2)], 1), ([(1, 2)], 1), ([], 2)):
+            object.__setattr__(node.context, "history_gaps", gaps.copy)
+            await data(office.get(f"/api/account/{office.hers}/equity-curve"))
+            assert revalue.call_count == count

@@ -887,7 +887,7 @@ class AdminCalls:
         dry_run: bool = False,
         request_id: str | None = None,
     ) -> o.SettlementCorrection:
-        """Correct prices of the last settlement, for instruments in which no user's trade since then stands."""
+        """Correct prices of the last settlement. If users have traded an instrument since, bust those trades first."""
 
     @get("/admin/settlement/history")
     def settlements(

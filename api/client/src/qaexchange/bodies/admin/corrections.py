@@ -41,7 +41,7 @@ class CashAdjusted(Correction, kw_only=True):
     debt: Decimal | None = None
     risk_level: str | None = None
     order_ids: list[str] = []  # opening orders that are cancelled because the funds no longer cover them
-    warning: str | None = None  # set if another administrator has booked the same movement with the same key
+    warning: str | None = None  # set if it repeats a colleague's movement, or corrects the same log entry again
 
 
 class Relisted(Correction, kw_only=True):

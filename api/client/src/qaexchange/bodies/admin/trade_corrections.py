@@ -78,4 +78,4 @@ class SettlementCorrection(msgspec.Struct):
     accounts_total: int = 0
     liquidations_called_off: int = 0
     liquidations_started: int = 0
-    warning: str | None = None  # set if an account keeps a payment of the insurance fund
+    warning: str | None = None  # names effects of the wrong price that the correction does not undo
