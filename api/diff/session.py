@@ -37,7 +37,7 @@ from api.diff.account_requests import AccountRequests
 from api.diff.codec import frame
 from api.diff.errors import malformed
 from api.diff.market_data.market import Market
-from api.diff.notices import INFO, Notices
+from api.diff.notices import INFO, WARNING, Notices
 from api.diff.orders import Orders
 from api.diff.portfolio import Portfolio
 from api.diff.push_scheduler import call_or_disconnect
@@ -69,6 +69,8 @@ KEY_WATCH_S: Final = 60.0  # recheck API key expiry this often, in case the syst
 # for them forever. So a few orders may wait briefly for the login.
 EARLY_ORDERS_MAX: Final = 100
 EARLY_ORDER_WAIT_S: Final = 1.0
+# This goes with the market data, because after a reconnect TqSdk prints no notice of a trading login that fails.
+RESTART_ADVICE: Final = "TqAuth 令牌已失效（已过期、已撤销或交易所已从备份恢复），TqKq 账户不再更新，请重新启动策略"
 AT_ONCE_MAX: Final = 200  # a patch with more orders and trades than this is built in chunks
 
 
@@ -152,6 +154,8 @@ class Session:
                 connection.outbox.start(nursery)
                 if self._handshake_caller is not None:
                     nursery.start_soon(self._report_use, self._handshake_caller)
+                elif self._start is not None and self._market is not None:
+                    self._notices.add(WARNING, 0, RESTART_ADVICE)
                 if self._trading and self._market is None:
                     connection.send_frame(frame({"aid": "rtn_brokers", "brokers": [self._context.cluster]}))
                 self.tell()

@@ -110,11 +110,23 @@ async def test_foreign_and_expired_tokens_are_rejected(node: Node) -> None:
     for token in (*strange, expired, "junk", "a.b.c", "", "x" * 5_000):
         async with Client.connect(node, "/md", token) as client:
             await client.send("subscribe_quote", ins_list=COPPER)
-            assert (await client.notified("TqAuth"))["level"] == "WARNING"
+            assert (await client.notified("查看行情需要登录"))["level"] == "WARNING"
             assert "quotes" not in client.data
     async with Client.connect(node, "/td") as client:
         for token in (*strange, expired):
             await refused(client, "alice", token)
+
+
+async def test_public_quotes_come_with_a_warning_of_a_dead_token(tmp_path: Path) -> None:
+    async with exchange(tmp_path, public_market_data=True) as cluster:
+        node = await cluster.leader()
+        await node.add_trader("alice")
+        before_a_restore = foreign(node, keys=TokenKeys("k1", {"k1": bytes(32)}))
+        for token, is_warned in ((before_a_restore, True), (await ticket(node), False), (None, False)):
+            async with Client.connect(node, "/md", token) as client:
+                await client.send("subscribe_quote", ins_list=COPPER)
+                await client.until(lambda: "quotes" in client.data)
+                assert ("请重新启动策略" in str(client.data.get("notify"))) == is_warned
 
 
 @pytest.mark.parametrize("public", [False, True])
@@ -126,7 +138,7 @@ async def test_market_data_requires_a_login_unless_public(tmp_path: Path, public
             if public:
                 await client.until(lambda: client.at("quotes", COPPER))
             else:
-                await client.notified("TqAuth")
+                await client.notified("查看行情需要登录")
 
 
 async def test_an_order_without_permission_is_rejected(node: Node) -> None:
