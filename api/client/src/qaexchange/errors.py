@@ -144,7 +144,7 @@ class Unauthenticated(ClientError):
 class Forbidden(ClientError):
     """The user's roles do not allow the request."""
 
-    advice = "ask an administrator for the permission"
+    advice = "check your roles, and the scopes of your API key if you use one"
 
 
 class RateLimited(ClientError):

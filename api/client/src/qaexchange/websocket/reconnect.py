@@ -17,6 +17,7 @@ import trio
 
 from qaexchange import errors
 from qaexchange.access_token import RETRY_S, Claims
+from qaexchange.bodies.credentials import KEY_FORM
 from qaexchange.codec import JSON, PACKED
 from qaexchange.failover.inquiry import ROUND_TRIPS
 from qaexchange.failover.tasks import Inquiries
@@ -329,6 +330,8 @@ class ReconnectingSocket:
         self.pending.trouble[url] = str(lost)
 
     async def _log_in_again(self, lost: LinkLost) -> None:
+        if lost.code == CLOSE_REVOKED and KEY_FORM.fullmatch(self._client.session.token or ""):
+            return  # a key survives a change of roles; if it was revoked, the next connection says so
         if not self._client.session.can_log_in:
             raise errors.Unauthenticated(str(lost), asked="authenticate on the trading socket")
         try:
