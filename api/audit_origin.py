@@ -5,21 +5,19 @@ The key's id shares that field, because released commands cannot gain another.
 
 from __future__ import annotations
 
-from typing import Final
-
-_BEFORE_KEY: Final = " key "
+from node.exchange.identity.credentials import BEFORE_KEY
 
 
 def origin_of(address: str, key_id: str) -> str:
     """Return the `origin` of an audited command: the client's address, and the id of its API key if it used one."""
     if not key_id:
         return address
-    return f"{address}{_BEFORE_KEY}{key_id}"
+    return f"{address}{BEFORE_KEY}{key_id}"
 
 
 def split_origin(origin: str) -> tuple[str, str]:
     """Return the address and the key's id in an `origin`."""
-    address, _, key_id = origin.partition(_BEFORE_KEY)
+    address, _, key_id = origin.partition(BEFORE_KEY)
     return address, key_id
 
 

@@ -45,6 +45,12 @@ def is_key(text: str) -> bool:
     return text.startswith(PREFIX) and KEY_FORM.fullmatch(text) is not None
 
 
+def ids_in(text: str) -> tuple[str, str]:
+    """Return the ids of the user and the key in a text for which `is_key` holds. Neither needs to exist."""
+    _, user_id, key_id, _ = text.split("_", 3)
+    return user_id, key_id
+
+
 def verify(text: str, users: Mapping[str, User], now_s: float, address: str) -> tuple[User, Claims]:
     """Authenticate an API key, checking its expiry and the client's IP address. Return its user and claims. Raises
     Unauthenticated.

@@ -34,7 +34,6 @@ from node.exchange.events import CommandRejected, NewPlaceSeen
 from node.exchange.identity import credentials
 from node.exchange.identity.credentials import CLIENT_MAX
 from node.exchange.identity.users import User
-from node.exchange.levels.rules import THIRTEEN
 from node.exchange.types import UserStatus
 from qaexchange.bodies.credentials import redact, trim_if_key
 
@@ -66,7 +65,7 @@ async def log_in(
         user, claims = await _by_key(services, name, password, origin)
         if listed:
             attempt = RecordAttempt(user.user_id, True, address_key(origin), login_id, _sanitized(client))
-            if services.context.machine.rules.level >= THIRTEEN.level:  # older nodes would list it as the address
+            if services.context.machine.rules.marks_key_logins:  # older nodes would list it as the address
                 origin = origin_of(origin, claims.grant.key_id)
             await _record(services, attempt, origin)
         if not claims.hold(user):
@@ -96,7 +95,11 @@ async def _by_key(services: Services, name: str, key: str, origin: str) -> tuple
             raise Unauthenticated(f"the API key does not belong to {name!r}")
     except Unauthenticated as error:
         dead_credentials.charge_login(services.rates, origin, key)
-        await _record(services, RecordAccess("login", code=LOGIN_FAILED.code, detail=str(error)), origin)
+        user_id, key_id = api_keys.ids_in(key)
+        if user_id not in services.context.machine.users:
+            user_id = ""
+        failure = RecordAccess("login", user_id, LOGIN_FAILED.code, str(error))
+        await _record(services, failure, origin_of(origin, key_id))
         raise Unauthenticated(str(error), LOGIN_FAILED) from None
     return user, claims
 

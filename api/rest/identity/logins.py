@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.audit_origin import address_in
+from api.audit_origin import split_origin
 from api.errors import PERMISSION_DENIED, ApiError, Malformed, Refused
 from api.identity import api_keys, password_reset
 from api.identity.client_address import is_network
@@ -34,18 +34,16 @@ async def sessions(call: Call) -> Result:
     principal = call.principal
     oldest_ns = call.context.replica.time_ns() - call.context.settings.login_days * DAY_NS
     current = principal.claims.grant.login_id
-    active = [
-        Session(
-            login.login_id,
-            login.began_ns,
-            address_in(login.origin),
-            login.client,
-            login.login_id == current,
-            login.new_place,
+    owner = _owner(call)
+    active = []
+    for login in reversed(owner.logins.values()):
+        address, key_id = split_origin(login.origin)
+        if login.ended_ns or login.began_ns <= oldest_ns or (key_id and key_id not in owner.keys):
+            continue
+        is_current = login.login_id == current
+        active.append(
+            Session(login.login_id, login.began_ns, address, login.client, is_current, login.new_place, key_id or None)
         )
-        for login in reversed(_owner(call).logins.values())
-        if not login.ended_ns and login.began_ns > oldest_ns
-    ]
     return Result(Sessions(active))
 
 

@@ -145,7 +145,7 @@ def revoke_key(
     return client.revoke_user_key(_id(client, user), key)
 
 
-@subcommand(app, "session_id began_at_ns address client new_address")
+@subcommand(app, "session_id began_at_ns address client new_address key_id")
 def sessions(client: SyncClient, user: UserArgument) -> Any:
     """List a user's login sessions, newest first."""
     return client.user_sessions(_id(client, user))

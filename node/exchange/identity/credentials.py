@@ -23,6 +23,7 @@ LOGINS_ENDED_MAX: Final = 1_000  # revoked logins retained per user
 ENDED_NS: Final = 31 * 24 * 3_600 * 10**9  # retention of revoked logins; no token lives longer
 ACTIVE_LOGINS_MAX: Final = 100_000  # of all users, while an idle timeout applies
 LOGINS_PER_COMMAND_MAX: Final = 1_000
+BEFORE_KEY: Final = " key "  # in an `origin`, between the client's address and the id of its API key
 CLIENT_MAX: Final = 200  # characters of the client name
 
 KEYS_MAX: Final = 50  # per user
@@ -130,16 +131,18 @@ class Login:
 Logins = dict[str, Login]  # by id, oldest first
 
 
-def begin(logins: Logins, login: Login, time_ns: int) -> None:
+def begin(logins: Logins, login: Login, time_ns: int, keys_first: bool = False) -> None:
     """Add a new login session to a user's session list. If the list is full, the oldest session is no longer listed,
-    but stays valid.
+    but stays valid. With `keys_first`, a session of an API key goes first, since revoking the key still ends it.
     """
     for old in [one for one in logins.values() if one.ended_ns and time_ns - one.ended_ns > ENDED_NS]:
         del logins[old.login_id]
     logins[login.login_id] = login
     listed = [one.login_id for one in logins.values() if not one.ended_ns]
-    if len(listed) > LOGINS_MAX:
-        del logins[listed[0]]
+    if len(listed) <= LOGINS_MAX:
+        return
+    by_key = (login_id for login_id in listed[:-1] if keys_first and BEFORE_KEY in logins[login_id].origin)
+    del logins[next(by_key, listed[0])]
 
 
 class ApiKey:

@@ -94,7 +94,7 @@ def record_attempt(state: State, command: RecordAttempt, raw: bytes, events: lis
     if command.success and command.login_id:
         login = Login(command.login_id, state.real_ns, command.origin, command.client)
         login.new_place = new
-        credentials.begin(user.logins, login, state.real_ns)
+        credentials.begin(user.logins, login, state.real_ns, state.rules.marks_key_logins)
     events.append(LoginRecorded(user.user_id, deciding.failures, deciding.blocked_until_ns))
     if new:
         events.append(NewPlaceSeen(user.user_id, command.login_id, command.origin, command.client))

@@ -192,6 +192,7 @@ class Rules(NamedTuple):
     passes_locks: bool = False  # a liquidation closes other positions while one is locked at a price limit
     accepts_paid_calls: bool = False  # only an account at the liquidation level gets a liquidation's first order
     corrects_after_busts: bool = False  # busted trades do not make a settlement price final
+    marks_key_logins: bool = False  # a session names its API key, and such sessions leave a full list first
     ends_idle_logins: bool = False  # EndIdleLogins
     removes_prices: bool = False  # RemoveSettlementPrice
     ignores_delisted_volume: bool = False  # trades of earlier days in a delisted month do not keep a holiday open
@@ -490,6 +491,7 @@ THIRTEEN: Final = TWELVE._replace(
         "a liquidation that has placed no order ends below the liquidation level (a paid margin call was liquidated)",
         "settlement lists an account for liquidation at the configured level (it did so from 100% at the latest)",
         "a settlement price can be corrected once the trades since then are busted (any trade made it final)",
+        "logins with an API key leave a full session list first (they displaced those with a password)",
         "a login that has ended by idleness stays ended (it worked again after a failover)",
         "an account is pushed whenever it changes (a new margin rate, fee or block on withdrawals sent nothing)",
         "a settlement price that was set by hand can be removed (it could only be replaced)",
@@ -500,6 +502,7 @@ THIRTEEN: Final = TWELVE._replace(
     corrects_after_busts=True,
     removes_prices=True,
     ends_idle_logins=True,
+    marks_key_logins=True,
     ignores_delisted_volume=True,
     opening_needs_role=True,
     forgets_entrants=True,

@@ -11,11 +11,12 @@ from consensus.log import entry as log_entry
 from consensus.log.log_records import LogEntryRecord
 from node.cli.storage.wal import describe_entry
 from node.exchange.codec import encode_command
-from node.exchange.commands import Deposit, EndKey, FreezeAccount
+from node.exchange.commands import Deposit, EndKey, FreezeAccount, SetRoles
 from node.exchange.types import Role
-from qaexchange import TrioClient, errors
+from qaexchange import NewOrder, TrioClient, errors
+from qaexchange.bodies.credentials import key_id_in
 from storage.queries import redaction as stored_redaction
-from tests.api.exchange import PASSWORD, client, order
+from tests.api.exchange import COPPER, PASSWORD, client, order
 from tests.api.sockets import Trader
 
 
@@ -124,3 +125,31 @@ async def test_an_administrator_lists_and_revokes_one_key_and_one_session(node, 
         await office.revoke_user_key(alice, leaked)
         await office.unfreeze_user(alice)
         assert [await works(http, key) for key in (leaked, kept)] == [False, True]
+
+
+async def test_a_socket_on_a_key_outlives_a_change_of_roles_but_not_the_key(node, users):
+    alice, account, _ = users
+    buy = NewOrder(account, COPPER, "BUY", "OPEN", 1, 69_000)
+    async with client(node, alice) as http:
+        key = await new_key(http)
+    async with TrioClient([node.url], timeout_s=60) as program:
+        program.use_token(key)
+        async with program.open_socket() as socket:
+            await node.apply(SetRoles(alice, int(Role.TRADER | Role.ANALYST)))
+            await socket.submit(buy)
+            await node.apply(EndKey(alice, key_id_in(key)))
+            with pytest.raises(errors.ClientError, match="API key is invalid or has been revoked"):
+                await socket.submit(buy)
+    assert len(node.machine.accounts[account].live) == 1
+
+
+async def test_logins_with_a_key_neither_displace_other_sessions_nor_outlast_the_key(node, users, monkeypatch):
+    monkeypatch.setattr("node.exchange.identity.credentials.LOGINS_MAX", 3)
+    async with TrioClient([node.url], timeout_s=60) as laptop, TrioClient([node.url], timeout_s=60) as dashboard:
+        await laptop.login("alice", PASSWORD)
+        key = await laptop.create_key("dashboard")
+        for _ in range(5):
+            await dashboard.login("alice", key.key)
+        assert [one.key_id for one in await laptop.sessions()] == [key.key_id, key.key_id, None]
+        await laptop.revoke_key(key.key_id)
+        assert [one.current for one in await laptop.sessions()] == [True]

@@ -39,7 +39,7 @@ export function Sessions({ owner = '/api/auth' }: { owner?: string }) {
             </>
           ),
         },
-        { title: 'client', of: (o) => o.client, rank: 2 },
+        { title: 'client', of: (o) => (o.key_id ? `${o.client} (key ${o.key_id})` : o.client), rank: 2 },
         {
           title: 'actions',
           of: () => '',

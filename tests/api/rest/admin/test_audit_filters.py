@@ -58,6 +58,12 @@ async def test_a_login_with_a_key_names_the_key_and_its_session_keeps_a_plain_ad
     login, _ = await records(node, admin, "action=AttemptLogin")
     assert (login["ip_address"], login["key_id"]) == ("127.0.0.1", key["key_id"])
 
+    await ask(node, ada, "DELETE", "/api/auth/keys/desk")
+    async with client(node) as http:
+        await http.post("/api/auth/login", json={"username": "ada", "password": key["key"]})
+    (failed,) = await records(node, admin, "user_id=ada&result=FAILED")
+    assert (failed["user_id"], failed["subject"], failed["key_id"]) == (None, ada, key["key_id"])
+
 
 async def test_a_deleted_entrant_keeps_her_ranks_without_her_name(node):
     admin, _ = await node.add_trader("root", role=Role.ADMIN)

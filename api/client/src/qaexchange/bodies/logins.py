@@ -16,6 +16,7 @@ class Session(msgspec.Struct):
     client: str  # the name that the client program reports
     current: bool  # True for the caller's own session
     new_address: bool = False  # the user had never logged in from this address
+    key_id: str | None = None  # the API key that was sent in place of the password; known from rules level 13
 
 
 class Sessions(msgspec.Struct):
