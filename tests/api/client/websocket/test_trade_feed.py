@@ -6,6 +6,7 @@ from decimal import Decimal
 import trio
 
 from qaexchange import TradesEvent, Unavailable
+from qaexchange.websocket.subscriptions import Connection, Subscriptions
 from qaexchange.websocket.trade_feed import TradeFeed
 from qaexchange.websocket.wire import PublicTrade
 from tests.api.client.websocket.test_subscriptions import unread
@@ -62,3 +63,16 @@ async def test_trades_continue_when_the_log_has_gone_back():
         feed.take(message(7))
         assert await unread(feed) == [message(90), message(7)]
         assert feed.dropped == 1
+
+
+def test_a_reconnect_names_the_feeds_that_will_not_fetch_their_missed_trades(caplog):
+    connection = Connection(lambda *_, **__: 1, None, mutes=True)
+    subscriptions = Subscriptions(None, None)
+    subscriptions.connected(connection, is_same_exchange=True)
+    for key in ("trades", "cu", ""), ("trades", "al", ""), ("tick", "zn", ""):
+        subscriptions.add_feed(key, None)
+    subscriptions.feeds["trades", "al", ""].interrupt()
+    subscriptions.disconnected()
+    subscriptions.connected(connection, is_same_exchange=True)
+    (warning,) = caplog.messages
+    assert warning.startswith("trades of cu may be missing")

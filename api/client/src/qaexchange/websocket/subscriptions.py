@@ -77,6 +77,7 @@ class Subscriptions:
     def connected(self, connection: Connection, *, is_same_exchange: bool) -> None:
         if self.shm_reader is not None:
             self.shm_reader.reconnected(is_same_exchange=is_same_exchange)
+        self._warn_of_missed_trades()
         for feed in self.feeds.values():
             if isinstance(feed, TradeFeed):
                 feed.reconnected(is_same_exchange=is_same_exchange)
@@ -84,6 +85,16 @@ class Subscriptions:
                 feed.identity_changed()
         self._connection = connection
         self.renew([*map(book_key, self.books), *self.feeds])
+
+    def _warn_of_missed_trades(self) -> None:
+        """Name the feeds that only the socket serves. Fetching their trades would flood a new leader with requests."""
+        instrument_ids = []
+        for key, feed in self.feeds.items():
+            if isinstance(feed, TradeFeed) and not feed.will_catch_up and not self._is_from_file(key):
+                instrument_ids.append(key[1])
+        if instrument_ids:
+            names = ", ".join(instrument_ids)
+            log.warning("trades of %s may be missing after the reconnect; `market_trades` lists them", names)
 
     def disconnected(self) -> None:
         self._connection = None

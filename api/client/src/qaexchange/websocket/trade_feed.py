@@ -46,6 +46,10 @@ class TradeFeed(Feed):
         if not is_same_exchange:
             self._release("the exchange has a new identity")
 
+    @property
+    def will_catch_up(self) -> bool:
+        return self._held is not None
+
     def take(self, message: FeedMessage) -> None:
         assert isinstance(message, TradesEvent)
         if self._held is None:
