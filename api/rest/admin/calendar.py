@@ -39,6 +39,7 @@ async def session(call: Call) -> Result:
     ]
     running = machine.settlements.running is not None
     day = {"trading_day": render.day(machine.trading_day), "just_settled": render.day(_just_settled(call.context))}
+    day["settled_today"] = render.day(_settled_today(call.context))
     day["settled_automatically"] = render.day(settled_automatically(call.context))
     candles = call.context.hub.market.candles
     candles.catch_up()

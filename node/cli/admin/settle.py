@@ -75,6 +75,8 @@ def settle(
             # A program that captures our output may still pass on its terminal. Nobody would see the question.
             on_terminal = sys.stdin.isatty() and sys.stderr.isatty()
             _warn_of_next_day(session.settled_automatically, day, asks=bool(prices) and on_terminal)
+        elif session.settled_today:
+            say(f"warning: {session.settled_today} was already settled today, so this settles {day}", err=True)
     result = _settle_at(client, day, prices) if prices else client.settle(day)
     return _wait(client, result) if result.status == "running" else result
 

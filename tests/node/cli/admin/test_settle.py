@@ -58,6 +58,19 @@ async def test_trading_and_settling_in_turn(node, typed, trade):
         assert len(node.machine.settlements.results) == days
 
 
+async def test_a_second_settlement_by_hand_on_one_date_warns(node, typed, trade, monkeypatch):
+    node.clock.frozen_ns = node.machine.time_ns
+    monkeypatch.setattr(node.replica, "log_time_ns", lambda: node.machine.time_ns)  # midnight must not interfere
+    said = []
+    monkeypatch.setattr("node.cli.admin.settle.say", lambda text, err: said.append(text))
+    first = json.loads(await typed("settle --json"))
+    await trade()
+    await typed("settle")
+    assert said == [
+        f"warning: {first['settlement_date']} was already settled today, so this settles {first['next_trading_day']}"
+    ]
+
+
 async def test_dry_runs_change_nothing(node, typed, trade):
     await trade()
     index = node.machine.index

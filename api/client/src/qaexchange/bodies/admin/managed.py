@@ -143,6 +143,7 @@ class TradingDay(msgspec.Struct):
     began_ns: int | None = None  # when the previous day was settled; None if no day has been settled
     # the last settled day, if the exchange settled it by itself today (in Shanghai)
     settled_automatically: str | None = None
+    settled_today: str | None = None  # the last settled day, if its settlement ran today (in Shanghai)
 
 
 class HolidaysAdded(msgspec.Struct):
