@@ -118,6 +118,8 @@ def choose(config: ClusterConfig, exchange: str | None = None, name: str | None 
             f"{store.place} holds several exchanges named {config.id}. This is exchange {exchange}, because {reason}. "
             f"`--exchange ID` chooses another: {others}"
         )
+        if spans[0].exchange != exchange:
+            warning += f". Exchange {spans[0].exchange} has newer data, so a rollback may have abandoned this one"
     warning = ". ".join(filter(None, (warning, later)))
     # Damaged backups without an owner stay in the list, so that the command reports the damage.
     return Choice(store, exchange, [one for one in backups if one.exchange in (exchange, "")], warning)

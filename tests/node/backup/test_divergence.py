@@ -11,6 +11,7 @@ from msgspec import structs
 from api.backend.publishing import hub
 from node.backup import divergence
 from node.backup.identity import exchange_of, local_exchange, renewal
+from node.backup.owners import choose
 from node.backup.scheduler import INELIGIBLE
 from node.backup.stores import open_store
 from node.cli import main
@@ -77,6 +78,9 @@ async def test_an_abandoned_history_is_noticed_after_the_exchange_has_passed_it(
         await exchange.trade(10)
         await exchange.poll_until(lambda: len(identities(exchange)) == 2)
         assert exchange.backups()[0].exchange == local_exchange(exchange.config).id
+        hint = "a rollback may have abandoned"
+        assert hint in choose(exchange.config, exchange.backups()[-1].exchange).warning
+        assert hint not in choose(exchange.config).warning
 
 
 async def test_a_running_node_notices_what_was_shipped_behind_its_back(start, tmp_path):
