@@ -28,6 +28,8 @@ streams[0].upgrade()
 outputs = self_test.Outputs()
 for stream in streams:
     stream.run(4_000)
+    while not stream.machine.matcher.live_count:  # the check for leaks needs resting orders
+        stream.run(100)
 for entry in streams[0].log:
     outputs.apply(*entry)
 machines = [stream.machine for stream in streams]

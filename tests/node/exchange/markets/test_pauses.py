@@ -90,7 +90,8 @@ def test_while_quotes_run_the_median_stays():
 
 
 @pytest.mark.parametrize("source", ["generated", "live"])
-def test_a_liquidation_waits_for_quotes_and_ignores_a_low_bid(source):
+@pytest.mark.parametrize(("reopening", "sold"), [(6_960, [(6_960, 3)]), (7_000, [])])  # risks of 102% and 96%
+def test_a_liquidation_waits_for_quotes_and_ignores_a_low_bid(source, reopening, sold):
     market = Market(source)
     market.quote(7_000, (7_000, 5, SELL))
     trader = market.account(360_000)
@@ -100,8 +101,9 @@ def test_a_liquidation_waits_for_quotes_and_ignores_a_low_bid(source):
     market.place(market.ada, BUY, 10, 6_500, time_condition=TimeCondition.GTC)
     events = market.settle({CU: 6_900}) + market.let_pass(600)
     assert market.machine.accounts[trader].liquidating and not of(OrderAccepted, events)
-    events = market.quote(7_000, (7_000, 1, SELL)) + market.let_pass(1)
-    assert fills(events) == [(7_000, 2)]
+    events = market.quote(reopening, (reopening, 1, SELL)) + market.let_pass(1)
+    assert fills(events) == sold
+    assert not market.machine.accounts[trader].liquidating
 
 
 @pytest.mark.parametrize("end", [commands.SetGenerator(False), commands.SetLive([CU], False)])
