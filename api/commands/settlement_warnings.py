@@ -8,8 +8,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
+from api.context import ApiContext
+from api.errors import ApiError
+from api.queries.busts import without_busts
+from api.queries.history_pages import select
 from api.render.objects import price
 from node.exchange.admin import settlement_correction
+from node.exchange.admin.trade_bust import busted_today
 from node.exchange.commands import CorrectSettlement
 from node.exchange.machine import Machine
 from node.exchange.types import InstrumentStatus
@@ -17,12 +22,16 @@ from node.exchange.types import InstrumentStatus
 NAMED_MAX: Final = 10
 
 
-def about(machine: Machine, command: CorrectSettlement, response: dict[str, Any]) -> Iterator[str]:
-    """Yield the warnings for a correction or its preview."""
+async def about(context: ApiContext, command: CorrectSettlement, response: dict[str, Any]) -> list[str]:
+    """Return the warnings for a correction or its preview."""
     corrected = {one["instrument_id"] for one in response.get("prices", ())}
-    if corrected:  # the response to a retry has no prices
-        yield from _about_skipped_months(machine, command, corrected)
-        yield from _about_forced_trades(machine, corrected)
+    if not corrected:  # the response to a retry has no prices
+        return []
+    warnings = list(_about_skipped_months(context.machine, command, corrected))
+    positions = await _not_restored(context, _liquidated_positions(context.machine, corrected))
+    if positions:
+        warnings.append(_about_forced_trades(positions))
+    return warnings
 
 
 def _about_skipped_months(machine: Machine, command: CorrectSettlement, corrected: set[str]) -> Iterator[str]:
@@ -34,7 +43,8 @@ def _about_skipped_months(machine: Machine, command: CorrectSettlement, correcte
         if is_listed and not month.settled_day and month.product_key in products:
             yield (
                 f"{name} is new, and keeps its reference price {price(month, month.pre_settlement_ticks)}. If that is "
-                "wrong too, suspend it, set its settlement price, and resume it after the next settlement"
+                "wrong too, suspend it, set its settlement price as near to the right one as its price limits allow, "
+                "and resume it after the next settlement"
             )
         benchmark = month.settled_benchmark
         if benchmark not in given or name in corrected or month.settled_day != command.trading_day:
@@ -51,8 +61,8 @@ def _about_skipped_months(machine: Machine, command: CorrectSettlement, correcte
         )
 
 
-def _about_forced_trades(machine: Machine, corrected: set[str]) -> Iterator[str]:
-    """Yield a warning if the exchange has liquidated a holder's other positions since the settlement."""
+def _liquidated_positions(machine: Machine, corrected: set[str]) -> set[tuple[str, str]]:
+    """Return the instrument and account of the holders' other positions that were liquidated since the settlement."""
     settled_ns = min(machine.instruments[name].settled_ns for name in corrected)
     closed = set()
     for liquidation in (*machine.liquidations.finished, *machine.liquidations.running.values()):
@@ -62,10 +72,28 @@ def _about_forced_trades(machine: Machine, corrected: set[str]) -> Iterator[str]
         for order_id in liquidation.order_ids:
             order = machine.orders.get(order_id)
             if order is not None and order.filled_cost and order.instrument.instrument_id not in corrected:
-                closed.add(f"{order.instrument.instrument_id} of {account.account_id}")
-    if not closed:
-        return
-    named = ", ".join(sorted(closed)[:NAMED_MAX])
-    if len(closed) > NAMED_MAX:
-        named += f" and {len(closed) - NAMED_MAX} more"
-    yield f"liquidations also closed lots in {named}. Those trades stay unless you bust them before the next settlement"
+                closed.add((order.instrument.instrument_id, account.account_id))
+    return closed
+
+
+async def _not_restored(context: ApiContext, positions: set[tuple[str, str]]) -> set[tuple[str, str]]:
+    """Return the positions with a forced trade that has not been busted, or all if the history cannot tell."""
+    if not positions or not busted_today(context.machine) or context.history_gaps():
+        return positions
+    sql = f"""SELECT DISTINCT instrument_id, account_id FROM {without_busts("fills")} AS kept
+        WHERE trading_day = {context.machine.trading_day} AND source = 'LIQUIDATION'"""  # noqa: S608 (no user input)
+    try:
+        rows = await select(context, sql, {"fills": None, "market_corrections": None}, fixed=True)
+    except ApiError:  # the correction may have been made, so its request must not fail
+        return positions
+    return positions & {(row["instrument_id"], row["account_id"]) for row in rows}
+
+
+def _about_forced_trades(positions: set[tuple[str, str]]) -> str:
+    named = ", ".join(f"{name} of {account_id}" for name, account_id in sorted(positions)[:NAMED_MAX])
+    if len(positions) > NAMED_MAX:
+        named += f" and {len(positions) - NAMED_MAX} more"
+    return (
+        f"liquidations also closed lots in {named}. Those trades stay unless you bust them before the next settlement. "
+        "If you bust them after the correction, check for liquidations that are still running"
+    )

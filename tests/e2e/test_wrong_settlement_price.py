@@ -13,7 +13,8 @@ from qaexchange import NewOrder
 from qaexchange.testing import Exchange
 
 RUNBOOK = Path(__file__).parents[2] / "chaos/runbooks/administrator-mistake.md"
-DAY = "2027-01-05"
+DAY = "2027-01-15"  # cu2701 expires, and cu2801 is listed
+PRICES = {"cu2702": 70_000, "cu2703": 70_000, "TA705": 5_200, "m2703": 3_000}
 
 
 @pytest.fixture
@@ -31,42 +32,100 @@ def holdings(trader):
     return account.balance, account.margin, account.liquidating, lots
 
 
-@pytest.mark.integration
-def test_the_runbook_restores_a_liquidated_holder(exchange, capsys):
-    """While copper is suspended, the liquidation sells the holder's soybean meal instead."""
-
+@pytest.fixture
+def run(exchange, capsys):
     def run(line):
         status = main(shlex.split(line))
         shown, error = capsys.readouterr()
         assert status == 0, error
         for _ in range(2):  # a risk check, and a step of its liquidation
-            exchange.advance(minutes=1)
+            exchange.advance(seconds=1)
         return shown + error
 
-    holder, other = exchange.trader(cash=150_000), exchange.trader(cash=10_000_000)
-    for month, price, bid in (("cu2701", 70_000, 64_000), ("m2703", 3_000, 2_990)):
-        other.client.submit(NewOrder(other.account_id, month, "SELL", "OPEN", 2, price))
-        holder.client.submit(NewOrder(holder.account_id, month, "BUY", "OPEN", 2, price))
-        other.client.submit(NewOrder(other.account_id, month, "BUY", "OPEN", 9, bid, time_condition="GTC"))
-    before = holdings(holder), holdings(other)
-    run(f"settle {DAY} --price cu2701=63700")
-    assert len(holder.trades()) > 2
+    return run
 
+
+def follow_runbook(run):
+    """Run the runbook's commands in their order. Return the months with busts, and the correction's output."""
     steps = RUNBOOK.read_text("utf-8").partition("## A wrong settlement price")[2]
     commands = re.findall(r"`qaexchange (.*?)`", steps)
     bust = next(one for one in commands if "$TRADE" in one)
     commands.remove(bust)
-    busted = set()
-    for command in commands:
-        if command.startswith("correct"):
-            assert f"also closed lots in DCE.m2703 of {holder.account_id}." in run(f"{command} --yes")
-        elif command.startswith("query"):
-            for month, trade_id in re.findall(r"([A-Z]+\.\w+) +(\d+)", run(command)):
-                run(bust.replace("cu2701", month).replace("$TRADE", trade_id) + " --yes")
-                busted.add(month)
-        else:
-            run(command)
+    products = {"cu"}
+    busted = []
+    shown = correction = ""
 
-    assert (holdings(holder), holdings(other)) == before
-    assert busted == {"SHFE.cu2701", "DCE.m2703"}
-    assert holder.client.statement(holder.account_id, DAY).position_profit == 0
+    def listed(query):
+        trades = dict.fromkeys(re.findall(r"[A-Z]+\.(\w+) +(\d+)", run(query)))
+        return [one for one in trades if one not in busted]
+
+    for command in commands:
+        if command.startswith("query"):
+            while trades := listed(command):
+                for product in sorted({month.rstrip("0123456789") for month, _ in trades} - products):
+                    run(f"market suspend {product}")
+                    products.add(product)
+                for month, trade_id in trades:
+                    run(bust.replace("cu2703", month).replace("$TRADE", trade_id) + " --yes")
+                busted += trades
+        elif command.startswith("correct settlement"):
+            correction = run(f"{command} --yes")
+        elif "$HOLDER" in command:
+            for account_id in re.findall(r"(ACC_\d+).*running", shown):
+                run(command.replace("$HOLDER", account_id) + " --yes")
+        elif command == "market resume cu":
+            for product in sorted(products):
+                run(f"market resume {product}")
+        else:
+            shown = run(command)
+    return {month for month, _ in busted}, correction
+
+
+@pytest.mark.integration
+def test_the_runbook_restores_every_trader(exchange, run):
+    other = exchange.trader(cash=10_000_000)
+
+    def holder(cash, **lots):
+        trader = exchange.trader(cash=cash)
+        for month, volume in lots.items():
+            other.client.submit(NewOrder(other.account_id, month, "SELL", "OPEN", volume, PRICES[month]))
+            trader.client.submit(NewOrder(trader.account_id, month, "BUY", "OPEN", volume, PRICES[month]))
+        return trader
+
+    def bid(month, volume, price):
+        other.client.submit(NewOrder(other.account_id, month, "BUY", "OPEN", volume, price, time_condition="GTC"))
+
+    two_products = holder(78_000, cu2703=1, TA705=20)  # its forced sale in a thin market lowers TA's price
+    two_months = holder(130_000, cu2703=1, cu2702=2)
+    no_copper = holder(42_000, TA705=20)  # that lower price liquidates it
+    traders = two_products, two_months, no_copper, holder(80_000, cu2703=2), other
+    bid("TA705", 5, 5_000)
+    bid("cu2702", 1, 69_000)
+    before = [holdings(one) for one in traders]
+    run(f"settle {DAY} --price cu2703=63500")
+    assert no_copper.account().liquidating
+    (unrelated,) = holder(100_000, m2703=1).trades()  # its bust must not hide the forced trades
+    run(f"correct bust m2703 {unrelated.trade_id} --reason unrelated --yes")
+    preview = run("correct settlement cu2703=70000 --reason typo --dry-run")
+    assert f"lots in CZCE.TA705 of {two_products.account_id}, SHFE.cu2702 of {two_months.account_id}." in preview
+    bid("cu2703", 1, 64_000)
+
+    busted, correction = follow_runbook(run)
+
+    for month, price in PRICES.items():
+        bid(month, 20, price)  # a liquidation that still ran would sell here
+    exchange.advance(minutes=1)
+    assert [holdings(one) for one in traders] == before
+    assert busted == {"cu2702", "cu2703", "TA705"}
+    (query,) = re.findall(r"`qaexchange (query .*?)`", RUNBOOK.read_text("utf-8"))
+    assert "ACC_" not in run(query)
+    assert two_products.client.statement(two_products.account_id, DAY).position_profit == 0
+    assert "also closed lots" not in correction
+
+    assert "SHFE.cu2801 is new" in correction
+    new_month = exchange.admin.instrument("cu2801")
+    assert new_month.status == "suspended"
+    assert new_month.upper_limit < 70_000
+    run(f"settle 2027-01-18 --price cu2801={new_month.upper_limit}")
+    run("market resume cu2801")
+    bid("cu2801", 1, 70_000)

@@ -68,9 +68,11 @@ async def correct_settlement(call: Call) -> Result:
             planned = settlement_correction.plan(machine, command)
             changes = [event for own in planned.accounts.values() for event in own]
             preview = Result(render.settlement([*planned.instruments, *changes], dry_run=True))
-            return _with_warnings(call, preview, *settlement_warnings.about(machine, command, preview.data))
+            warnings = await settlement_warnings.about(call.context, command, preview.data)
+            return _with_warnings(call, preview, *warnings)
     result = await call.submit(command)
-    return _with_warnings(call, result, *settlement_warnings.about(machine, command, result.data))
+    warnings = await settlement_warnings.about(call.context, command, result.data)
+    return _with_warnings(call, result, *warnings)
 
 
 def _with_warnings(call: Call, result: Result, *warnings: str) -> Result:
