@@ -70,7 +70,10 @@ KEY_WATCH_S: Final = 60.0  # recheck API key expiry this often, in case the syst
 EARLY_ORDERS_MAX: Final = 100
 EARLY_ORDER_WAIT_S: Final = 1.0
 # This goes with the market data, because after a reconnect TqSdk prints no notice of a trading login that fails.
-RESTART_ADVICE: Final = "TqAuth 令牌已失效（已过期、已撤销或交易所已从备份恢复），TqKq 账户不再更新，请重新启动策略"
+RESTART_ADVICE: Final = (
+    "TqAuth 令牌已失效（已过期、已撤销、角色已变更或交易所已从备份恢复）。"
+    "TqKq 账户不再更新；从备份恢复后，其他账户即使登录成功，持仓也可能有误。请重新启动策略"
+)
 AT_ONCE_MAX: Final = 200  # a patch with more orders and trades than this is built in chunks
 
 
