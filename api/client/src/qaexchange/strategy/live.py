@@ -58,6 +58,7 @@ EXIT_WAIT_S: Final = 5.0  # for a query, after Ctrl-C
 ON_STOP_WAIT_S: Final = 30.0  # the same in `on_stop`, which may need the answer to close a position
 PLAYED_OPEN_NS: Final = 1_000_000  # a recorded bar's open trades this long after its start
 RESTORED: Final = "The exchange may have been restored from a backup; check your positions and start again"
+DENIED: Final = "access denied: this run's stops have ended, and its orders may be live. Check orders and positions"
 
 
 def run(
@@ -90,6 +91,9 @@ def run(
     created = loading.create(kind, values, instruments, period or "", adjust)
     try:
         Live(created, client, _account(client, account_id), roll=roll).run(step)
+    except (errors.Unauthenticated, errors.Forbidden):
+        _log_wait(DENIED)
+        raise
     finally:
         OUTPUT.flush()
 
