@@ -27,7 +27,7 @@ from tests.node.exchange.stream import Entries, Stream
 from tests.node.history.test_rows import Recording, recorded
 
 TABLES = (ORDERS, FILLS, TRADES)
-SEED = 22
+SEED = 23
 BURST = 3 * ROWS_PER_KEY_MAX
 
 

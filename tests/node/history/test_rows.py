@@ -65,12 +65,13 @@ def recorded(log: Entries) -> Recording:
     return recording
 
 
-@pytest.fixture(scope="module", params=[1, *(pytest.param(seed, marks=pytest.mark.integration) for seed in (2, 3))])
+@pytest.fixture(scope="module", params=[1, *(pytest.param(seed, marks=pytest.mark.integration) for seed in (3, 4))])
 def log(request: pytest.FixtureRequest) -> Entries:
     stream = Stream(request.param, wild=0.05, after=None)
     stream.run(2_000)
     stream.settle_a_day()
     stream.run(1_000)
+    assert not stream.machine.rules.has_market, "these tests need two users in every trade; choose another seed"
     return stream.log
 
 
