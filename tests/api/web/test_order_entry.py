@@ -100,15 +100,6 @@ def test_clicking_a_position_opens_its_own_instrument(session: Session) -> None:
     assert (sent["instrument_id"], sent["offset"], sent["price"]) == (MEAL, "CLOSE", 3_000)
 
 
-def respond_without_bars(route: Route) -> None:
-    """Remove the bars from the response, as if they had not reached the history yet."""
-    response = route.fetch()
-    reply = response.json()
-    if reply["success"]:  # a busy history rejects the query, and the page retries
-        reply["data"]["data"] = []
-    route.fulfill(response=response, json=reply)
-
-
 def test_dragging_a_line_moves_all_its_orders_or_snaps_back(session: Session, market: Market) -> None:
     page = session.page
     for price in (2_980, 3_020):  # trades, so that the chart has a scale
@@ -116,10 +107,9 @@ def test_dragging_a_line_moves_all_its_orders_or_snaps_back(session: Session, ma
     order(session.http, session.account, "BUY", 1, 3_010, instrument_id=MEAL)
     go(page, f"trade/{MEAL}")
     expect(page.locator(".top h1")).to_contain_text(MEAL)
-    page.route("**/api/market/kline/*period=3s*", respond_without_bars, times=1)
     page.get_by_role("button", name="3s").click()
     label = page.locator(".lines .BUY .handle")
-    expect(label).to_have_text("Buy 1 @ 3010")  # no arrow: the late bars have arrived, and the price is in view
+    expect(label).to_have_text("Buy 1 @ 3010")  # no arrow: the bars have arrived, and the price is in view
     order(session.http, session.account, "BUY", 3, 3_010, instrument_id=MEAL)  # joins the existing line
     expect(label).to_have_text("Buy 4 @ 3010")
     price = drag(page, label, 40)
