@@ -60,6 +60,7 @@ from api.limits.pacing import pace
 from api.sockets import closing
 from api.sockets.connection import BaseConnection
 from api.sockets.encoding import Encoding, Update
+from api.sockets.timers import Timer
 from qaexchange.bodies.events import NoticeEvent
 
 log = logging.getLogger(__name__)
@@ -151,13 +152,12 @@ class Session:
         connection = self._connection
         connection.keep_alive()
         self._backend.listen(NodeEvents(), self)
+        use_reports = Timer(0, self._report_use, self.broken)
         try:
             async with trio.open_nursery() as nursery:
                 self._nursery = nursery
                 connection.outbox.start(nursery)
-                if self._handshake_caller is not None:
-                    nursery.start_soon(self._report_use, self._handshake_caller)
-                elif self._start is not None and self._market is not None:
+                if self._handshake_caller is None and self._start is not None and self._market is not None:
                     self._notices.add(WARNING, 0, RESTART_ADVICE)
                 if self._trading and self._market is None:
                     connection.send_frame(frame({"aid": "rtn_brokers", "brokers": [self._context.cluster]}))
@@ -170,6 +170,7 @@ class Session:
                 await connection.finish()
                 nursery.cancel_scope.cancel()
         finally:
+            use_reports.cancel()
             connection.closing = True
             connection.outbox.close()
             self._leave()
@@ -364,7 +365,7 @@ class Session:
         self._portfolio = Portfolio(key, self._backend, trader, self._start or program_start(pack.password))
         self._orders = Orders(services, trader, key, self._report_order, self.notify_error, self.broken)
         self._account_requests = AccountRequests(self._backend, trader, key, self, self._connection.address)
-        self._nursery.start_soon(self._report_use, trader.caller)
+        self._report_use()
         if trader.caller.key_id:
             self._nursery.start_soon(self._close_on_key_expiry, trader)
         self._backend.listen(SessionClaim(user_id, self._name), self)
@@ -374,13 +375,13 @@ class Session:
         self._backend.listen(Change(NOTICES, user_id), self)
         self._shared.scheduler.push_soon(self)
 
-    async def _report_use(self, caller: Caller) -> None:
-        """Keep an access token's login from idling out. The node closes the connection if that login has ended."""
-        if not caller.claims.is_access_token:
-            return
-        while caller is self._handshake_caller or (self._trader is not None and caller is self._trader.caller):
-            self._backend.ask(MarkInUse(caller))
-            await trio.sleep(REPORT_S)
+    def _report_use(self) -> float:
+        """Keep the logins of access tokens from idling out, and return the delay until the next report."""
+        trading_caller = self._trader.caller if self._trader else None
+        for caller in (self._handshake_caller, trading_caller):
+            if caller is not None and caller.claims.is_access_token:
+                self._backend.ask(MarkInUse(caller))
+        return REPORT_S
 
     async def _close_on_key_expiry(self, trader: LoginResult) -> None:
         """Close the connection when the API key that it logged in with expires."""

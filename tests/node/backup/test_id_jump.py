@@ -74,6 +74,7 @@ NOT_IDS = [
     "Played.number",  # orders the leader's own snapshots
     "Played.order_count",  # numbers the market account's resting orders, which no client can name
     "State.created_at_level",
+    "State.idle_before_s",
     "State.index",
     "Triggers.ended_count",
 ]
