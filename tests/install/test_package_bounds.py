@@ -25,9 +25,11 @@ import sys, trio
 from qaexchange import NewOrder, TrioClient
 
 async def sell(url, token, account_id, instrument_id):
-    async with TrioClient([url], token=token, timeout_s=120) as client, client.open_socket() as socket:
-        sold = await socket.submit(NewOrder(account_id, instrument_id, "SELL", "OPEN", 2, 69_000))
-        print(sold.filled_volume)
+    async with TrioClient([url], timeout_s=120) as client:
+        client.use_token(token)
+        async with client.open_socket() as socket:
+            sold = await socket.submit(NewOrder(account_id, instrument_id, "SELL", "OPEN", 2, 69_000))
+            print(sold.filled_volume)
 
 trio.run(sell, *sys.argv[1:])
 """
