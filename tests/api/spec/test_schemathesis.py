@@ -13,7 +13,7 @@ from node.exchange.types import Role
 from tests.api.exchange import Node
 from tests.api.rest.identity.test_authorization import victim
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.integration
 
 
 CONFIG = Path(__file__).with_name("schemathesis.toml")
