@@ -81,7 +81,7 @@ _BUSTED: Final = """SELECT * FROM (
 
 
 class CorrectedDay(NamedTuple):
-    """What set one instrument's last price on a day with corrections."""
+    """The events that set one instrument's last price on a day with corrections."""
 
     trades: list[Row]  # `_LAST_TRADES`
     busted: dict[str, list[Row]]  # `_BUSTED`, by account id

@@ -51,7 +51,7 @@ RUNBOOK: Final = "chaos/runbooks/rollback.md"
 
 @dataclass(slots=True)
 class _Comparison:
-    """What a node knows about the files of one exchange in one store."""
+    """A node's findings about the files of one exchange in one store."""
 
     exchange: Exchange
     place: str
