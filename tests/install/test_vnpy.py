@@ -73,7 +73,7 @@ def test_stock_strategies_agree_with_the_exchange(tmp_path: Path, tqsdk_python: 
 
 
 def test_cta_strategies_run_in_a_backtest(tmp_path: Path) -> None:
-    run_with((*PACKAGES, *CTA_PACKAGES), tmp_path, "tests/install/cta_backtests.py")
+    run_with((*PACKAGES, *CTA_PACKAGES), tmp_path, "tests/install/cta_backtests.py tests/install/cta_remainders.py")
 
 
 @pytest.mark.slow

@@ -186,6 +186,8 @@ class Adapter(Strategy):
             self.live.on_tick(leg, tick)
         else:
             leg.template.on_tick(leg.tick_data(tick))
+        if leg.orders.unfinished:
+            leg.orders.send_remainders()
 
     def on_order(self, order: Order) -> None:
         if leg := self.legs.get(order.instrument_id):

@@ -24,7 +24,7 @@ def plain_parts(trader: Trader, watch: Watch, direction: Direction, offset: Offs
 
 def net_parts(trader: Trader, watch: Watch, direction: Direction, volume: int) -> list[Part]:
     """Close the opposite lots that are free, and open the rest."""
-    return _open_the_rest(_closing_parts(trader, watch, direction, volume), volume)
+    return _open_the_rest(closing_parts(trader, watch, direction, volume), volume)
 
 
 def lock_parts(trader: Trader, watch: Watch, direction: Direction, volume: int) -> list[Part]:
@@ -33,11 +33,11 @@ def lock_parts(trader: Trader, watch: Watch, direction: Direction, volume: int) 
     _, today = trader.host.lots(name, direction == "SELL")
     if today and not name.startswith(_CLOSE_BY_DAY):
         return [("OPEN", volume)]
-    parts = _closing_parts(trader, watch, direction, volume)
+    parts = closing_parts(trader, watch, direction, volume)
     return _open_the_rest([part for part in parts if part[0] != "CLOSETODAY"], volume)
 
 
-def _closing_parts(trader: Trader, watch: Watch, direction: Direction, volume: int) -> list[Part]:
+def closing_parts(trader: Trader, watch: Watch, direction: Direction, volume: int) -> list[Part]:
     name = watch.contract.instrument_id
     roll = trader.rolling.awaited(watch, direction)
     if roll is None:

@@ -16,6 +16,7 @@ from vnpy.trader.object import OrderData, TradeData
 from qaexchange.strategy import Fill, Order
 from qaexchange.strategy.host import NEVER, Change
 from qaexchange.vnpy import offsets
+from qaexchange.vnpy.remainders import Remainder
 from qaexchange.vnpy.translation import DIRECTIONS, OFFSETS
 
 if TYPE_CHECKING:
@@ -45,6 +46,7 @@ class SentOrder:
     traded: int = 0  # as far as the template was told
     parts: list[Order] = field(default_factory=list)  # the exchange's orders, until their ends are reported
     fills: list[Fill] = field(default_factory=list)  # that the template has yet to see
+    remainder: Remainder | None = None  # only for a stop on ticks
 
 
 class Orders:
@@ -56,6 +58,7 @@ class Orders:
         self._trader = leg.trader
         self.active: dict[str, SentOrder] = {}  # by vt_orderid, until the template is told of their end
         self._owners: dict[Order, SentOrder] = {}  # by each of their parts
+        self.unfinished: list[SentOrder] = []  # the triggered stops whose remainders wait for a tick
 
     # Called by the template
 
@@ -78,21 +81,30 @@ class Orders:
         limit = self._leg.real_price(price) if self._leg.scale else shown_price
         number = str(next(adapter.order_numbers))
         sent = SentOrder(number, direction, offset, shown_price, lots, adapter.time(), stop)
-        for part_offset, part_lots in parts:
-            part = trader.submit(
-                watch.contract.instrument_id, side, part_offset, part_lots, None if stop else limit, {}
-            )
-            sent.parts.append(part)
-            self._owners[part] = sent
+        if stop and not adapter.bar_host:
+            sent.remainder = Remainder.of(parts)
+        self._submit(sent, parts, None if stop else limit)
         vt_orderid = f"{GATEWAY}.{number}"
         self.active[vt_orderid] = sent
         return [vt_orderid]
+
+    def _submit(self, sent: SentOrder, parts: list[offsets.Part], price: float | None) -> None:
+        contract = self._leg.watch.contract
+        side = DIRECTIONS[sent.direction]
+        for offset, lots in parts:
+            if sent.remainder:
+                lots = min(lots, contract.market_volume_max or contract.volume_max)
+            part = self._trader.submit(contract.instrument_id, side, offset, lots, price, {})
+            sent.parts.append(part)
+            self._owners[part] = sent
 
     def cancel(self, vt_orderid: str) -> None:
         """Cancel an order. If it can no longer trade, tell the template at once, as vn.py's backtesters do."""
         sent = self.active.get(vt_orderid)
         if sent is None:
             return
+        if sent.remainder:
+            sent.remainder.cancel()
         parts = [part for part in sent.parts if part.alive]
         if not parts or sent.from_stop or sent.fills or not self._leg.cancels_at_once():
             for part in parts:
@@ -119,11 +131,17 @@ class Orders:
             return
         del self._owners[part]
         sent.parts.remove(part)
+        if sent.remainder:
+            sent.remainder.subtract(part)
         if sent.parts:
             return
         if sent.fills:
             self._show_fills(sent)
-        if self.active.pop(f"{GATEWAY}.{sent.number}", None):
+        if sent.remainder and not sent.remainder.is_empty:
+            self.unfinished.append(sent)
+            if sent.status is _SUBMITTING:
+                self._show(sent, _NOT_TRADED)
+        elif self.active.pop(f"{GATEWAY}.{sent.number}", None):
             is_rejected = part.status == "Rejected" and sent.status is _SUBMITTING
             self._show(sent, Status.REJECTED if is_rejected else Status.CANCELLED)
 
@@ -140,6 +158,20 @@ class Orders:
         else:
             self._leg.counted += fill.volume if fill.direction == "BUY" else -fill.volume
             self._show_fills(sent)
+
+    def send_remainders(self) -> None:
+        """Go on with the triggered stops. The template has seen the tick first, and may have cancelled them."""
+        watch = self._leg.watch
+        for sent in list(self.unfinished):
+            assert sent.remainder is not None
+            side = DIRECTIONS[sent.direction]
+            if sent.remainder.is_empty:
+                self.unfinished.remove(sent)
+                del self.active[f"{GATEWAY}.{sent.number}"]
+                self._show(sent, Status.CANCELLED)
+            elif self._trader.host.quote(watch, side == "BUY") is not None:
+                self.unfinished.remove(sent)
+                self._submit(sent, sent.remainder.parts(self._trader, watch, side), None)
 
     def show_waiting_fills(self) -> None:
         for sent in list(self.active.values()):
