@@ -88,6 +88,7 @@ class Client:
         order = self.resting[name] = Body(
             order_id=(name := f"O{len(self.resting)}"), instrument_id=NAME, status="Accepted", volume=new.volume,
             filled_volume=0, price=new.price or None, cancel_reason=None, alive=True,
+            client_order_id=new.client_order_id, direction=new.direction, offset=new.offset,
         )  # fmt: skip
         return order
 
@@ -158,8 +159,7 @@ def test_on_start_can_cancel_the_orders_of_an_earlier_run() -> None:
             self.cancel_all()
 
     client: Any = Client()
-    old = client.submit(Body(volume=1, price=5))
-    old.direction, old.offset = "BUY", "OPEN"
+    old = client.submit(Body(volume=1, price=5, client_order_id="", direction="BUY", offset="OPEN"))
     client.order = lambda _: Body(**vars(old) | {"status": "Cancelled", "alive": False})
     run(Tidy, client)
     assert client.resting == {}

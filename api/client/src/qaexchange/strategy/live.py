@@ -30,6 +30,7 @@ from qaexchange.strategy.base import Strategy
 from qaexchange.strategy.due_bars import DueBars, Row, period_end_ns
 from qaexchange.strategy.host import NEVER, Change, Request, Roll, Watch
 from qaexchange.strategy.listener import Listener
+from qaexchange.strategy.marks import Marks
 from qaexchange.strategy.products import evening_ns
 from qaexchange.strategy.records import (
     MINUTE_NS,
@@ -90,7 +91,8 @@ def run(
             values["period"] = period
     created = loading.create(kind, values, instruments, period or "", adjust)
     try:
-        Live(created, client, _account(client, account_id), roll=roll).run(step)
+        account_id = _account(client, account_id)
+        Live(created, client, account_id, roll=roll, class_name=kind.__name__, parameters=values).run(step)
     except (errors.Unauthenticated, errors.Forbidden):
         _log_wait(DENIED)
         raise
@@ -156,7 +158,16 @@ class _Postponed(Strategy):
 class Live:
     """The host of a strategy on a cluster."""
 
-    def __init__(self, strategy: Strategy, client: SyncClient, account_id: str, *, roll: bool = False) -> None:
+    def __init__(
+        self,
+        strategy: Strategy,
+        client: SyncClient,
+        account_id: str,
+        *,
+        roll: bool = False,
+        class_name: str = "",
+        parameters: Mapping[str, Any] | None = None,
+    ) -> None:
         self._client, self.account_id = client, account_id
         self._patient = client.with_options(timeout_s=HISTORY_TIMEOUT_S)
         self._rolls: dict[str, list[Roll]] = {}
@@ -168,6 +179,8 @@ class Live:
             raise StrategyError("name a contract with --trade, or in the strategy's `instruments`")
         contracts = {name: _as(Contract, self._ask(client.instrument, name)) for name in names}
         self._trader = Trader(strategy, self, contracts, roll=roll)
+        months = [name for name, watch in self._trader.watches.items() if watch.named]
+        self.marks = Marks(class_name, parameters or {}, [*months, *self._trader.products])
         self._trader.print_line = _queue_line
         self._trader.due_bars = partial(self._due_bars, for_all_bars=False)
         self._trader.due_all_bars = partial(self._due_bars, for_all_bars=True)
@@ -445,7 +458,8 @@ class Live:
             self.account_id,
         )
         if new is not None:
-            new = msgspec.structs.replace(new, account_id=account_id, client_order_id=random_id())
+            key = self.marks.next_id(for_target=order is self._trader.watches[order.instrument_id].order)
+            new = msgspec.structs.replace(new, account_id=account_id, client_order_id=key)
             order.order_id = self._ask(client.submit, new).order_id
             self._trader.placed[order.order_id] = order
             self._own.add(order)
