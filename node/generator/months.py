@@ -99,7 +99,7 @@ def overdue_rolls(state: State, listing: Listing) -> list[str]:
     for product, contracts in main_contracts.by_product(state).items():
         if (months := listing.products.get(product)) is not None:
             busiest = min(months.listed, key=lambda one: months.ranks[one.instrument_id])
-            if main_contracts.follows_main(state, contracts, busiest):
+            if main_contracts.may_roll_to(state, contracts, busiest):
                 overdue.append(busiest.instrument_id)
     return overdue[: main_contracts.ROLLS_MAX]
 

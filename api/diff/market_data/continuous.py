@@ -50,7 +50,7 @@ class Continuous(NamedTuple):
         product = self.product
         if self.is_index:
             return f"{self.name} {product.trading_day} {len(product.contracts)} {len(product.listed)}"
-        return f"{self.name} {len(product.rolls)}"
+        return f"{self.name} {len(product.rolls)} {product.rolls[-1][1]}"  # the last roll can be replaced
 
 
 Source = str | Continuous  # the data source of a series; a string is an instrument id

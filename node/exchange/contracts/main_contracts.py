@@ -16,6 +16,7 @@ from node.exchange.events import Event, MainContractsRolled
 from node.exchange.identity.logins import check_known
 from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
+from node.exchange.trading_day.calendar import trading_day_at
 from node.exchange.trading_day.sessions import expiry_cutoff
 
 NEVER: Final = 99_999_999  # sorts a contract without a last trading day after all others
@@ -85,17 +86,36 @@ def choose(state: State) -> None:
 
 
 def roll_main_contracts(state: State, command: RollMainContracts, raw: bytes, events: list[Event]) -> None:
-    """Roll to the given contracts, except those that do not follow their product's main contract."""
+    """Roll to the given contracts, except those that `may_roll_to` rules out."""
     check_known(state, command, state.rules.leaves_dying_months)
     count = len(command.instrument_ids)
     if not 1 <= count <= ROLLS_MAX:
         raise Refused(rejects.BAD_INSTRUMENT, state.rules.words.outside("instruments", count, 1, ROLLS_MAX))
     products, day = by_product(state), next(reversed(state.settlements.results), 0)
     for contract in [listed(state, name) for name in command.instrument_ids]:
-        if day and contract.terms.product and follows_main(state, products[contract.product_key], contract):
+        if day and contract.terms.product and may_roll_to(state, products[contract.product_key], contract):
             earlier = [roll for roll in rolls(products[contract.product_key]) if roll[0] < day]
-            contract.venue.rolls[contract.terms.product] = [*earlier, (day, contract.instrument_id)]
+            undoes_roll = state.rules.replaces_overdue_rolls and earlier[-1][1] == contract.instrument_id
+            roll = [] if undoes_roll else [(day, contract.instrument_id)]
+            contract.venue.rolls[contract.terms.product] = earlier + roll
     events.append(MainContractsRolled())
+
+
+def may_roll_to(state: State, contracts: Sequence[Instrument], contract: Instrument) -> bool:
+    """Return True if a contract may become the main one of `contracts` between two settlements.
+
+    A later month always may. A settlement that skips trading days chooses by stale open interest, and before the
+    missing months are listed. Any month from the previous main contract on may replace that choice.
+    """
+    if follows_main(state, contracts, contract):
+        return True
+    *earlier, (roll_day, main_id) = rolls(contracts)
+    if not (state.rules.replaces_overdue_rolls and earlier) or contract.instrument_id == main_id:
+        return False
+    if roll_day != next(reversed(state.settlements.results), 0):
+        return False
+    was_overdue = trading_day_at(state.calendars.values(), 0, after=roll_day) < state.trading_day
+    return was_overdue and _month(contract) >= _month(state.instruments[earlier[-1][1]])
 
 
 def follows_main(state: State, contracts: Sequence[Instrument], contract: Instrument) -> bool:

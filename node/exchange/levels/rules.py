@@ -197,6 +197,8 @@ class Rules(NamedTuple):
     removes_prices: bool = False  # RemoveSettlementPrice
     ignores_delisted_volume: bool = False  # trades of earlier days in a delisted month do not keep a holiday open
     opening_needs_role: bool = False  # a user without a trading role can only close positions
+    shares_halts: bool = False  # a contract stays suspended while any paused contest halts it
+    replaces_overdue_rolls: bool = False  # RollMainContracts may replace the choice of an overdue settlement
     forgets_entrants: bool = False  # audit rows omit entrants' names, and deleting a user removes them from contests
     renews_identity: bool = False  # RenewIdentity
 
@@ -488,6 +490,8 @@ THIRTEEN: Final = TWELVE._replace(
     corrects=(
         "a user whose roles no longer allow trading opens nothing (resting and conditional orders went on opening)",
         "an entrant can be deleted after a contest, and the name leaves its results (the name stayed)",
+        "a contract stays halted while any paused contest halts it (resuming one class restarted another's market)",
+        "the generator may replace the main contract that an overdue settlement chose (a quiet far month stayed)",
         "a liquidation that has placed no order ends below the liquidation level (a paid margin call was liquidated)",
         "settlement lists an account for liquidation at the configured level (it did so from 100% at the latest)",
         "a settlement price can be corrected once the trades since then are busted (any trade made it final)",
@@ -505,6 +509,8 @@ THIRTEEN: Final = TWELVE._replace(
     marks_key_logins=True,
     ignores_delisted_volume=True,
     opening_needs_role=True,
+    shares_halts=True,
+    replaces_overdue_rolls=True,
     forgets_entrants=True,
     renews_identity=True,
 )

@@ -9,7 +9,8 @@ from node.exchange import commands
 from node.exchange.levels.rules import NEWEST
 from node.exchange.machine import Machine
 from node.exchange.snapshots import snapshot
-from tests.node.exchange.driver import BUY, CLOSETODAY, OPEN, SELL, Driver, copper, trades
+from node.generator.months import Listing, overdue_rolls
+from tests.node.exchange.driver import BUY, CLOSETODAY, OPEN, SELL, Driver, copper, index_future, trades
 
 JAN, FEB, MAR = "SHFE.cu2701", "SHFE.cu2702", "SHFE.cu2703"
 MONDAY, TUESDAY = 20261123, 20261124
@@ -129,3 +130,53 @@ def test_a_roll_between_settlements_goes_only_forward() -> None:
     for name in (MAR, FEB):
         market.do(commands.RollMainContracts([name]))
     assert market.machine.venues["SHFE"].rolls == {"cu": [(0, JAN), (MONDAY, MAR)]}
+
+
+APR = "SHFE.cu2704"
+DAY_SECONDS = 24 * 3600
+
+
+def roll_from_february_to_april(days_off, level=NEWEST.level):
+    market = Market({**EXPIRY, APR: 20270415}, level)
+    market.trade(FEB, 2)
+    market.end_day()
+    market.trade(APR, 5)
+    market.let_pass(days_off * DAY_SECONDS)
+    market.end_day()
+    assert market.main == APR
+    return market
+
+
+@pytest.mark.parametrize(("wanted", "last"), [(MAR, [(TUESDAY, MAR)]), (FEB, []), (JAN, [(TUESDAY, APR)])])
+def test_the_choice_of_an_overdue_settlement_can_be_replaced(wanted, last):
+    market = roll_from_february_to_april(days_off=7)
+    market.do(commands.RollMainContracts([wanted]))
+    assert market.machine.venues["SHFE"].rolls == {"cu": [(0, JAN), (MONDAY, FEB), *last]}
+
+
+def test_nothing_else_rolls_back():
+    punctual = roll_from_february_to_april(days_off=0)
+    old_rules = roll_from_february_to_april(days_off=7, level=12)
+    chosen_earlier = roll_from_february_to_april(days_off=7)
+    chosen_earlier.let_pass(7 * DAY_SECONDS)
+    chosen_earlier.end_day()
+    for market in (punctual, old_rules, chosen_earlier):
+        market.do(commands.RollMainContracts([MAR]))
+        assert market.main == APR
+
+
+def test_the_generator_rolls_to_a_month_that_is_listed_after_the_overdue_settlement():
+    market = Driver(
+        index_future(instrument_id="CFFEX.IF2612", expiry_day=20261218),
+        index_future(instrument_id="CFFEX.IF2706", expiry_day=20270618),
+    )
+    market.begin_day()
+    market.let_pass(135 * DAY_SECONDS)  # until 7 April
+    market.settle({})
+    assert main_contracts(market.machine) == {"CFFEX.IF": "CFFEX.IF2706"}
+    market.do(index_future(instrument_id="CFFEX.IF2704", expiry_day=20270416))
+    listing = Listing()
+    listing.refresh(market.machine)
+    market.do(commands.RollMainContracts(overdue_rolls(market.machine, listing)))
+    assert main_contracts(market.machine) == {"CFFEX.IF": "CFFEX.IF2704"}
+    assert overdue_rolls(market.machine, listing) == []
