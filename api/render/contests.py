@@ -43,6 +43,7 @@ def contest_body(contest: Contest, user_id: str) -> dict[str, Any]:
         "entrants": len(listed_entrants(contest)),
         "account_id": None if own is None else own.account.account_id,
         "provisional": contest.provisional,
+        "halts_market": contest.halts_market,
     }
 
 

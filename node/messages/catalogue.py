@@ -422,6 +422,12 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "a contest may have at most {most} rounds; create a new contest",
         "每场比赛最多 {most} 轮，请新建比赛",
     ),
+    "contest_halted": (
+        "contest {name!r} cannot resume, because the pause of {others} halts its instruments; lift that halt first "
+        "(qaexchange contest pause {first} --keep-market), or give the contests different products",
+        "比赛 {name!r} 无法继续：{others} 暂停时已将其合约停牌。请先解除该停牌"
+        "（qaexchange contest pause {first} --keep-market），或让各比赛使用不同品种",
+    ),
     "contest_running": (
         "contest {name!r} is still running; finish it first",
         "比赛 {name!r} 正在进行，请先结束比赛",

@@ -75,12 +75,18 @@ async def modify(call: Call) -> Result:
 
 
 async def open_(call: Call) -> Result:
-    """Start a contest, or resume it after a pause."""
+    """Start a contest, or resume it after a pause.
+
+    A resume is rejected while the halts of other paused contests leave it no instrument to trade.
+    """
     return await _set_status(call, Status.OPEN)
 
 
 async def pause(call: Call) -> Result:
-    """Pause a trading contest. Its entrants cannot open positions, and by default its instruments stop trading too."""
+    """Pause a trading contest. Its entrants cannot open positions, and by default its instruments stop trading too.
+
+    To lift that halt and stay paused, pause it again with `halt_market` set to false.
+    """
     return await _set_status(call, Status.PAUSED)
 
 
@@ -119,7 +125,12 @@ async def _set_status(call: Call, status: Status) -> Result:
     found = named(call)
     number, halt = call.body.round or found.round, status == Status.PAUSED and call.body.halt_market
     playback, by = call.context.machine.playback, call.principal.user_id
-    resumes = status == Status.OPEN and found.status == Status.PAUSED and playback.active and playback.paused
+    lifts_halt = status == Status.PAUSED and found.halts_market and not halt
+    ends_pause = status == Status.OPEN and found.status == Status.PAUSED
+    if lifts_halt:  # a recording waits for the last halt
+        contests = call.context.machine.contests.by_id.values()
+        ends_pause = not any(other.halts_market for other in contests if other is not found)
+    resumes = ends_pause and playback.active and playback.paused
     done = await _change(call, commands.SetContestStatus(found.contest_id, number, status, halt, by))
     if resumes or (halt and playback.running):  # otherwise playback would continue during the halt
         await call.submit(commands.SetPace(paused=int(halt), by=by))

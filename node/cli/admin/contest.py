@@ -250,7 +250,7 @@ def pause(
         bool,
         typer.Option(
             "--keep-market",
-            help="Keep the instruments trading during the pause. Contest entrants still cannot open positions.",
+            help="Keep the instruments trading, or lift an earlier halt. Contest entrants still cannot open positions.",
         ),
     ] = False,
 ) -> Any:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from node.exchange import rejects
-from node.exchange.admin import contest_progress, contest_results
+from node.exchange.admin import contest_halts, contest_progress, contest_results
 from node.exchange.admin.contest_progress import changed
 from node.exchange.admin.contests import (
     ALL_ENTRANTS_MAX,
@@ -114,9 +114,12 @@ def create(state: State, command: CreateContest, raw: bytes, events: list[Event]
 def modify(state: State, command: ModifyContest, raw: bytes, events: list[Event]) -> None:
     contest = _find(state, command)
     _check_unfinished(contest)
+    instruments_before = contest.instruments
     contest.instruments = _checked_terms(state, command, contest)
     contest.name, contest.start_ns, contest.end_ns = command.name, command.start_ns, command.end_ns
     events.append(changed(contest))
+    if contest.halts_market and contest.instruments != instruments_before:
+        contest_halts.halt_market(state, contest, events)
     _cancel_forbidden(state, contest, events)
 
 
@@ -161,15 +164,17 @@ def set_status(state: State, command: SetContestStatus, raw: bytes, events: list
         _check_unfinished(contest)
         if contest.status == Status.PENDING and status != Status.OPEN:
             raise Refused(rejects.CONTEST_CONFLICT, Message("contest_not_started", name=contest.name))
+        if contest.status == Status.PAUSED and status == Status.OPEN:
+            contest_halts.check_resume(state, contest)
         if status == Status.FINISHED:
             contest_progress.finish(state, contest)
         contest.status = status
     events.append(changed(contest))
     contest_progress.clean_up(state, events)
-    if status != Status.PAUSED:
-        contest_progress.resume_market(state, contest, events)
-    elif command.halt_market:
-        contest_progress.halt_market(state, contest, events)
+    if status == Status.PAUSED and command.halt_market:
+        contest_halts.halt_market(state, contest, events)
+    elif status != Status.PAUSED or contest.halts_market:
+        contest_halts.resume_market(state, contest, events)
     _cancel_forbidden(state, contest, events)
 
 
@@ -210,7 +215,7 @@ def reset(state: State, command: ResetContest, raw: bytes, events: list[Event]) 
         new = _enter(state, contest, entrant.account.user, entrant.name, entrant.student_number, events)
         new.group = entrant.group
     contest_progress.clean_up(state, events)
-    contest_progress.resume_market(state, contest, events)
+    contest_halts.resume_market(state, contest, events)
 
 
 def delete(state: State, command: DeleteContest, raw: bytes, events: list[Event]) -> None:

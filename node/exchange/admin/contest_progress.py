@@ -9,8 +9,8 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
-from node.exchange.admin import contest_market, contest_results
-from node.exchange.admin.contests import Contest, Entrant, Status, public_id
+from node.exchange.admin import contest_halts, contest_market, contest_results
+from node.exchange.admin.contests import Contest, Entrant, Status
 from node.exchange.admin.equity_curve import EquityCurve
 from node.exchange.codes import BY_ADMINISTRATOR, LIQUIDATION, OPEN
 from node.exchange.contracts.instruments import Instrument
@@ -22,7 +22,6 @@ from node.exchange.events import (
     DaySettled,
     Event,
     FillReversed,
-    InstrumentStatusChanged,
     LiquidationEnded,
     SnapshotPlayed,
     StatementCorrected,
@@ -37,7 +36,6 @@ from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import State
 from node.exchange.stops import triggers
-from node.exchange.trading_day import sessions
 from node.exchange.types import MARKET_ACCOUNT, ConditionalState, FundsKind, InstrumentStatus, saturate
 
 SAMPLE_NS: Final = 5 * 10**9  # log time between periodic samples of the entrants' equity
@@ -194,7 +192,7 @@ def advance(state: State, events: list[Event]) -> None:
         else:
             contest.status = int(Status.OPEN)
         events.append(changed(contest))
-        resume_market(state, contest, events)
+        contest_halts.resume_market(state, contest, events)
     clean_up(state, events)
 
 
@@ -212,35 +210,6 @@ def finish(state: State, contest: Contest) -> None:
     contest.freeze(state.trading_day, state.time_ns)
     for entrant in contest.entrants.values():
         state.contests.cleanup[entrant.account.account_id] = entrant.account
-
-
-def halt_market(state: State, contest: Contest, events: list[Event]) -> None:
-    """Suspend trading in a contest's instruments, because the contest was paused."""
-    for instrument in state.instruments.values():
-        if instrument.status == InstrumentStatus.ACTIVE and contest.includes(instrument):
-            _set_status(state, instrument, InstrumentStatus.SUSPENDED, _halt_reason(contest), events)
-
-
-def resume_market(state: State, contest: Contest, events: list[Event]) -> None:
-    """Resume trading in the instruments that were suspended when a contest was paused, unless an administrator has
-    changed their status since.
-    """
-    reason = _halt_reason(contest)
-    for instrument in state.instruments.values():
-        if instrument.status == InstrumentStatus.SUSPENDED and instrument.status_reason == reason:
-            _set_status(state, instrument, InstrumentStatus.ACTIVE, "", events)
-
-
-def _halt_reason(contest: Contest) -> str:
-    return f"contest {public_id(contest.contest_id)} is paused"
-
-
-def _set_status(
-    state: State, instrument: Instrument, status: InstrumentStatus, reason: str, events: list[Event]
-) -> None:
-    instrument.status, instrument.status_reason = int(status), reason
-    events.append(InstrumentStatusChanged(instrument.instrument_id, int(status), reason))
-    sessions.refresh(state, instrument, events)
 
 
 def retire(state: State, entrant: Entrant) -> None:

@@ -290,6 +290,7 @@ class Contest:
         "entrants",
         "finished_day",
         "finished_ns",
+        "halts_market",
         "has_market",
         "instruments",
         "name",
@@ -324,6 +325,7 @@ class Contest:
         self.unopened: list[str] = []  # the instruments that it values at their previous settlement price
         self.tapes: dict[str, list[tuple[int, int]]] = {}  # uncontested instrument -> (id, price) of its latest trades
         self.shares_book = False  # this round was running at the upgrade to level 9, and keeps the rules of level 8
+        self.halts_market = False  # from level 13: it is paused, and keeps its instruments suspended
 
     @property
     def running(self) -> bool:

@@ -7,6 +7,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from node.exchange import rejects
+from node.exchange.admin import contest_halts
 from node.exchange.codes import (
     AUCTION_MATCH,
     AUCTION_NO_CANCEL,
@@ -249,6 +250,8 @@ def set_instrument_status(state: State, command: SetInstrumentStatus, raw: bytes
             rejects.BAD_INSTRUMENT, Message("instrument_status_invalid", status=command.status, allowed=list(SETTABLE))
         )
     check_note("reason", command.reason, rejects.BAD_INSTRUMENT)
+    if command.status == ACTIVE and (reason := contest_halts.waiting_halt_reason(state, instrument)):
+        command = replace(command, status=int(InstrumentStatus.SUSPENDED), reason=reason)
     held_in_auction = instrument.status == AUCTION and instrument.phase == AUCTION_ORDER
     instrument.status = command.status
     instrument.status_reason = command.reason

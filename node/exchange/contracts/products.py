@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import asdict, replace
 
 from node.exchange import rejects
+from node.exchange.admin import contest_halts
 from node.exchange.codes import AUCTION_NO_CANCEL, AUCTION_ORDER
 from node.exchange.commands import (
     ADDED,
@@ -167,7 +168,7 @@ def _store(month: Instrument, changes: ProductChanges) -> None:
 
 
 def list_month(state: State, command: ListInstrument, raw: bytes, events: list[Event]) -> None:
-    """List an instrument. A new month inherits its product's changes and suspension.
+    """List an instrument. A new month inherits its product's changes and suspension, and a contest's halt.
 
     An administrator's request keeps its terms, because the API has already filled in those that it left out.
     """
@@ -175,6 +176,8 @@ def list_month(state: State, command: ListInstrument, raw: bytes, events: list[E
     listing.list_instrument(state, command, raw, events)
     month = state.instruments[command.instrument_id]
     changes = changes_of(month)
+    if is_new and not changes.suspended:
+        contest_halts.halt_new(state, month, events)
     if not is_new or changes == NO_CHANGES:
         return
     if changes.suspended:

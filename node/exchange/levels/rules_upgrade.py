@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from node.exchange import rejects
+from node.exchange.admin import contest_halts
 from node.exchange.codes import AUCTION_NO_CANCEL, AUCTION_ORDER, CLOSE
 from node.exchange.commands import RaiseRules
 from node.exchange.contracts import main_contracts
@@ -70,6 +71,8 @@ def follow(state: State, rules: Rules) -> None:
     if rules.forgets_entrants and not before_rules.forgets_entrants:
         for contest in state.contests.by_id.values():
             contest.anonymise_deleted(state.users)
+    if rules.shares_halts and not before_rules.shares_halts:
+        contest_halts.adopt(state)
     if rules.shares_ids and not before_rules.shares_ids:
         for user in state.users.values():
             if user.requests.total:

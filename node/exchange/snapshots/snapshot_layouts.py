@@ -235,7 +235,7 @@ CONTESTS: Final = Layout(Contests, stored="count sample_ns", linked="by_id retir
 CONTEST: Final = Layout(
     Contest,
     stored="contest_id name capital_units scoring instruments start_ns end_ns status round finished_ns "
-    "has_market provisional finished_day unopened shares_book",
+    "has_market provisional finished_day unopened shares_book halts_market",
     linked="entrants results tapes",
 )
 ENTRANT: Final = Layout(

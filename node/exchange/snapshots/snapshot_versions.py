@@ -88,6 +88,7 @@ COLUMNS_SINCE: Final[Mapping[tuple[str, str], Since]] = {  # by section and colu
     **{("played", name): Since(12, 0) for name in ("low_ticks", "high_ticks")},
     ("market", "has_real_prices"): Since(12, False),
     ("contests", "shares_book"): Since(9, False),
+    ("contests", "halts_market"): Since(13, False),
     ("contests", "finished_day"): Since(8, 0),
     ("contests", "unopened"): Since(8, []),
     **{("entrants", name): Since(8, "") for name in ("group", "disqualified")},

@@ -179,6 +179,17 @@ async def test_a_recording_waits_during_a_pause(node: Node, root: str) -> None:
         assert (node.machine.instruments[COPPER].status == InstrumentStatus.ACTIVE) == playing
 
 
+async def test_lifting_a_halt_restarts_the_recording_and_keeps_the_class_paused(node: Node, root: str) -> None:
+    await open_cup(node, root)
+    await ask(node, root, "POST", f"{CUP}/reset", round=1)
+    await ask(node, root, "POST", f"{CUP}/open")
+    await node.apply(StartPlayback("0" * 64, "ticks", [COPPER], 10**18, 2 * 10**18, False, 1_000))
+    for halts in (True, False):
+        contest = await ask(node, root, "POST", f"{CUP}/pause", halt_market=halts)
+        assert (contest["status"], contest["halts_market"]) == ("paused", halts)
+        assert node.machine.playback.running != halts
+
+
 async def test_a_roster_tells_new_users_from_existing_ones(node: Node, root: str) -> None:
     await open_cup(node, root)
     await node.add_trader("010")

@@ -29,6 +29,7 @@ class Contest(msgspec.Struct, kw_only=True):
     account_id: str | None  # the caller's account in the contest; null if the caller is no entrant
     receipt: Receipt | None = None
     provisional: bool = False  # the round has finished, and its result can still be corrected
+    halts_market: bool = False  # it is paused, and keeps its instruments suspended; false below rules level 13
 
 
 class Contests(msgspec.Struct):
