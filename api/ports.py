@@ -136,6 +136,7 @@ class QueryOutput:
     pruned: dict[str, tuple[int, int]] = field(default_factory=dict)
     withheld: list[str] = field(default_factory=list)
     total: int = 0  # length of the list that a page belongs to
+    approximated: int = 0  # rows of a series that stand in for pruned trades
 
 
 @dataclass(frozen=True, slots=True)

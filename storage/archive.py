@@ -210,6 +210,15 @@ class Archive:
             else:
                 self._remove(days)
 
+    def finish_pruning(self) -> None:
+        """Delete the files of pruned days, which a crash in `prune` leaves behind. Raises WriteFailed.
+
+        A file that the manifest does not mention stays, because it may be the only copy of its day.
+        """
+        if self.pruned():
+            with self._locked():
+                self._remove([(table, day) for table, days in self.pruned().items() for day in days])
+
     def forget(self, table: str, trading_day: int) -> None:
         """Remove a trading day from the archive without marking it as pruned, so that new history rows for that day are
         visible to queries. Raises WriteFailed.

@@ -227,6 +227,7 @@ class QueryPool:
                 row_count=header.row_count,
                 truncated=header.truncated,
                 total=header.total,
+                approximated=header.approximated,
                 elapsed_ms=round((time.monotonic() - began) * 1000, 3),
                 log_index=index,
                 gaps=gaps,
@@ -273,19 +274,27 @@ class QueryPool:
     async def _answer_or_retry(
         self, request: bytes, scope: Scope, form: Form, routine: bool
     ) -> tuple[Header, list[bytes], int, list[tuple[int, int]]]:
-        """Run a query. Retry it once if one of its files was deleted meanwhile or turned out to be damaged."""
+        """Run a query. Retry it whenever one of its files was pruned meanwhile or turned out to be damaged.
+
+        Each retry has one such file less, and the query's time limit covers them all.
+        """
         archive = self._history.archive
         await trio.to_thread.run_sync(archive.refresh)
-        pruned = archive.pruned()
-        try:
-            return await self._answer(request, scope, form, routine)
-        except (QueryDamageError, QueryRefused) as error:
-            await trio.to_thread.run_sync(archive.refresh)
-            if archive.pruned() == pruned:
+        repaired: set[Path] = set()
+        while True:
+            pruned = archive.pruned()
+            try:
+                return await self._answer(request, scope, form, routine)
+            except (QueryDamageError, QueryRefused) as error:
+                await trio.to_thread.run_sync(archive.refresh)
+                if archive.pruned() != pruned:
+                    continue
                 if not isinstance(error, QueryDamageError):
                     raise
+                if error.path in repaired:
+                    raise QueryRefused("busy", "this node cannot read one of its history files; try again") from None
+                repaired.add(error.path)
                 await trio.to_thread.run_sync(self._history.repair, error.path)  # the result then reports the gap
-        return await self._answer(request, scope, form, routine)
 
     async def _answer(
         self, request: bytes, scope: Scope, form: Form, routine: bool

@@ -193,6 +193,7 @@ class History:
         self._archive = Archive(self.directory.with_name(ARCHIVE), on_damage=_log_damage, inventory=inventory)
         self.check_archive()
         self._archive.find_returned()
+        self._archive.finish_pruning()
 
     def check_archive(self) -> None:
         """Count the archived days whose files are gone as missing. Blocks. Raises StorageError."""
@@ -365,7 +366,7 @@ class History:
         if path.parent == self.directory:
             self.lsm.repair(damage)
         else:
-            self.check_archive()  # several files may be gone, and a query is retried only once
+            self.check_archive()  # finds all lost files at once
             self.archive.mark_if_damaged(path)
         _log_damage(damage)
 

@@ -93,6 +93,7 @@ class Header(msgspec.Struct, frozen=True, kw_only=True):
     row_count: int = 0
     truncated: bool = False
     total: int = 0  # length of the list or series that the rows are a part of
+    approximated: int = 0  # rows of that series that stand in for pruned trades
     file_bytes: int = 0  # size of an exported file
     file_digest: str = ""
     first_index: int = 0  # range of log entries that wrote the exported rows

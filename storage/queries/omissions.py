@@ -45,6 +45,7 @@ class Omissions:
         self.pruned: dict[str, tuple[int, int]] = {}
         self.withheld: list[str] = []
         self.notes: list[str] = []
+        self.approximated = 0  # rows of a series that stand in for pruned trades
 
     def note_pruned(self, table: Table, pruned: Iterable[int], days: DayRange) -> None:
         hit = sorted(day for day in pruned if days.first <= day <= days.last)

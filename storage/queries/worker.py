@@ -127,6 +127,7 @@ class JobRunner:
                 row_count=shown,
                 truncated=truncated or shown < frame.height,
                 total=total,
+                approximated=history.omissions.approximated,
                 notes=[*history.names.notes, *history.omissions.notes, *corrected],
                 pruned=history.omissions.pruned,
                 withheld=history.omissions.withheld,
