@@ -53,9 +53,10 @@ ROW_BYTES: Final = 100  # of a typical stored row
 FLUSH_ROWS: Final = 100_000
 
 
-def build(directory: Path, end_ns: int, hours: int, sample_s: int = 300) -> ClusterConfig:
+def build(directory: Path, end_ns: int, hours: int, sample_s: int = 300, *, quiet: bool = False) -> ClusterConfig:
     """Write an exchange that has run for `hours`, until the full hour before `end_ns`. `sample_s` must divide half an
-    hour. A `cluster.toml` in the directory is used in place of the shipped one.
+    hour. A `cluster.toml` in the directory is used in place of the shipped one. With `quiet`, nothing trades after a
+    day's sample.
     """
     directory.mkdir(parents=True, exist_ok=True)
     if not (directory / "cluster.toml").exists():
@@ -71,7 +72,7 @@ def build(directory: Path, end_ns: int, hours: int, sample_s: int = 300) -> Clus
     with closing(Lsm.open(first / DIRECTORY)) as tables:
         writer = _Writer(config, simulation, tables, Archive(first / ARCHIVE), end_ns)
         while simulation.now_ns < end_ns:
-            writer.add_day(sample_s * 10**9)
+            writer.add_day(sample_s * 10**9, quiet)
     for other in others:
         shutil.copytree(first / DIRECTORY, other / DIRECTORY)
         shutil.copytree(first / ARCHIVE, other / ARCHIVE)
@@ -96,7 +97,7 @@ class _Writer:
         self._keep_days = config.history.keep_days
         self._retention = config.history.retention(simulation.machine.created_at_level)
 
-    def add_day(self, sample_ns: int) -> None:
+    def add_day(self, sample_ns: int, quiet: bool) -> None:
         simulation = self._simulation
         day = simulation.machine.trading_day
         opened_ns = simulation.now_ns
@@ -105,6 +106,9 @@ class _Writer:
         closing_ns = moment(day_number(day), SETTLEMENT_S) if age else self._end_ns
         count = max(1, (closing_ns - opened_ns) // sample_ns)
         steps = simulation.trade(sample_ns)
+        if quiet:
+            simulation.now_ns += (count - 1) * sample_ns
+            count = 1
         simulation.skip(steps, count - 1)
         if age:
             simulation.settle()
