@@ -2,6 +2,9 @@
 
 The best bid and ask enclose the fair price. The closer it comes to one of them, the shorter that queue gets, so an
 unbalanced book predicts the next move, as on a real exchange. When the price passes a level, that level trades.
+
+Quotes move only once the fair price has passed them by `STICKINESS`. A queue stops shrinking when the fair price comes
+equally close, so the sizes never show that a quote is already worth taking.
 """
 
 from __future__ import annotations
@@ -35,9 +38,14 @@ def usual_open_interest(profile: Profile) -> int:
 class GeneratedBook:
     """The simulated order book of one contract."""
 
-    def __init__(self, rng: random.Random, price: float, open_interest: int) -> None:
-        """Create a simulated order book whose best bid and ask enclose `price`, which is in ticks."""
+    def __init__(self, rng: random.Random, price: float, open_interest: int, *, unbiased: bool = True) -> None:
+        """Create a simulated order book whose best bid and ask enclose `price`, which is in ticks.
+
+        Seeded backtests turn `unbiased` off, to keep their results. Their queues shrink until the quotes move, and
+        their first trade is at the ask.
+        """
         self._rng = rng
+        self._unbiased = unbiased
         self._floor = math.floor(price)  # the fair price is between this tick and the next
         self._gap = (0, 0)  # empty ticks below and above those two
         self._bid, self._ask = self._floor, self._floor + 1
@@ -62,7 +70,10 @@ class GeneratedBook:
         asks = self._side(SELL, self._ask, 1 - lean, profile, limits)
         trades = self._trades(old_bid, old_ask, price, activity, profile, steps)
         if self.must_trade and not trades:
-            trades = [(self._ask, 1, BUY) if asks else (self._bid, 1, SELL)]
+            buys = bool(asks)
+            if bids and asks and self._unbiased:  # a restart may continue from this price
+                buys = self._rng.uniform(self._bid, self._ask) < price
+            trades = [(self._ask, 1, BUY) if buys else (self._bid, 1, SELL)]
         self.must_trade = False
         trades = [trade for trade in trades if lower <= trade[0] <= upper]
         self._change_open_interest(sum(lots for _, lots, _ in trades), profile, steps)
@@ -90,6 +101,8 @@ class GeneratedBook:
         below, above = self._gap if limits[0] <= self._floor < limits[1] else (0, 0)
         self._bid = max(self._floor - below, min(self._floor, limits[0]))
         self._ask = min(self._floor + 1 + above, max(self._floor + 1, limits[1]))
+        if self._unbiased:
+            price = min(max(price, self._bid + STICKINESS), self._ask - STICKINESS)
         return min(0.95, max(0.05, (price - self._bid + STICKINESS) / (self._ask - self._bid + 2 * STICKINESS)))
 
     def _side(self, side: int, best: int, lean: float, profile: Profile, limits: tuple[int, int]) -> list[Level]:

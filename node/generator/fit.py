@@ -35,7 +35,7 @@ def simulate(
     if family is not None:
         common = FamilyPath(random.Random(family.seed))  # noqa: S311
         path = MemberPath(rng, common, family.correlation)
-    book = GeneratedBook(rng, price_ticks, usual_open_interest(profile))
+    book = GeneratedBook(rng, price_ticks, usual_open_interest(profile), unbiased=False)
     for step in range(minutes * STEPS_PER_MINUTE + 1):
         if common is not None:
             common.step()

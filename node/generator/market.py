@@ -274,13 +274,23 @@ class _Product:
             change = 1 if main.played is None else main.played.price_ticks / main.pre_settlement_ticks
             price = round(self._opening_ticks(months.listed, months.place(instrument), months.place(main)) * change)
         price = min(max(price, instrument.lower_limit_ticks, 1), instrument.upper_limit_ticks)
-        bid = played and (played.bid_ticks or max(played.bids.queues, default=0))
-        ask = played and (played.ask_ticks or -max(played.asks.queues, default=0))
-        below = price == ask or (price == instrument.lower_limit_ticks and not bid)  # a scenario's lock stays
-        fair = price + (-0.5 if below else 0.5)
+        fair = price + (-0.5 if self._starts_below(instrument, price) else 0.5)
         made = _Month(self._seed, instrument, fair, self._path.log_return, self.moment.step)
         made.number = max(made.number, 0 if month is None else month.number)
         return made
+
+    def _starts_below(self, instrument: Instrument, price: int) -> bool:
+        """Return True if a contract's fair price starts half a tick below `price`, and False if half a tick above."""
+        played = instrument.played
+        bid = played and (played.bid_ticks or max(played.bids.queues, default=0))
+        ask = played and (played.ask_ticks or -max(played.asks.queues, default=0))
+        if price == ask or (price == instrument.lower_limit_ticks and not bid):  # a scenario's lock stays
+            return True
+        if played is None or price in (bid, instrument.upper_limit_ticks):
+            return False
+        # The quotes do not tell, as after a settlement. A fixed choice would move prices one way at every restart.
+        rng = random.Random(f"{self._seed}/{instrument.instrument_id}/start")  # noqa: S311
+        return rng.random() < 0.5
 
     def _gap(self, instrument: Instrument, direction: int) -> float:
         """Return the distance from a contract's price to its upper (+1) or lower (-1) price limit, as a difference of
