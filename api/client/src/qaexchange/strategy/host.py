@@ -99,6 +99,7 @@ class Watch:
         self.bar_due_ns = NEVER  # a tick from this time on may follow a finished bar
         self.bar_start_ns = 0  # bars that start earlier were delivered, or belong to the history
         self.target: int | None = None
+        self.ignores_targets = False  # after a conflict with another run
         self.order: Order | None = None  # the live order for the target
         self.tried: int | None = None  # the target of the last such order
         self.retry_ns = 0  # after its rejection, only another target is tried before this time

@@ -27,10 +27,11 @@ from qaexchange.random_pool import random_id
 from qaexchange.rest import SyncClient
 from qaexchange.strategy import loading, retries
 from qaexchange.strategy.base import Strategy
+from qaexchange.strategy.conflicts import Conflicts
 from qaexchange.strategy.due_bars import DueBars, Row, period_end_ns
 from qaexchange.strategy.host import NEVER, Change, Request, Roll, Watch
 from qaexchange.strategy.listener import Listener
-from qaexchange.strategy.marks import Marks
+from qaexchange.strategy.marks import Mark, Marks, parse
 from qaexchange.strategy.products import evening_ns
 from qaexchange.strategy.records import (
     MINUTE_NS,
@@ -184,6 +185,7 @@ class Live:
         self._trader.print_line = _queue_line
         self._trader.due_bars = partial(self._due_bars, for_all_bars=False)
         self._trader.due_all_bars = partial(self._due_bars, for_all_bars=True)
+        self._conflicts = Conflicts(self._trader, self.marks.run, self._mark_of)
         self._postponed = _Postponed()
         self._guards_stops = False  # slow queries check the stops meanwhile
         self._advanced_at = 0.0  # the real time at which the current ticks arrived
@@ -516,7 +518,15 @@ class Live:
             held = {one.instrument_id: one.volume_long - one.volume_short for one in positions}
             for name, watch in self._trader.watches.items():
                 watch.position = held.get(name, 0)
-        return list(reversed(trades.values()))
+        oldest_first = list(reversed(trades.values()))
+        self._conflicts.check(oldest_first)
+        return oldest_first
+
+    def _mark_of(self, order_id: str) -> Mark | None:
+        try:
+            return parse(self._ask(self._client.order, order_id).client_order_id or "")
+        except errors.NotFound:  # an expiry has no order
+            return None
 
     def _past_trades(self) -> list[models.Trade]:
         trades = self._patient.iter_trades(self.account_id, allow_gaps=True)

@@ -534,6 +534,8 @@ class Trader:
         if (known := self._names.get(name)) and type(lots) is int and lots == known.target == known.position:
             return  # most strategies repeat their target at every bar
         watch, target = self._current(name), None if lots is None else _whole("lots", lots)
+        if watch.ignores_targets:
+            return
         watch.target = target
         if target is None:
             return
