@@ -72,6 +72,33 @@ def test_a_missing_value_of_pandas_is_named():
             first_request("submit_many", {"orders": [replace(ORDER, **{field: missing})]})
 
 
+@pytest.mark.parametrize("empty", [math.nan, numpy.float32("nan"), Decimal("NaN"), type("NAType", (), {})()])
+def test_an_empty_price_is_not_given_if_the_order_takes_none(empty):
+    for price_type in ("MARKET", "BEST", "FIVELEVEL"):
+        order = NewOrder("ACC_00000001", "cu", "BUY", "OPEN", 1, price_type=price_type)
+        expected = first_request("submit_many", {"orders": [order]})
+        assert first_request("submit_many", {"orders": [replace(order, price=empty)]}) == expected
+        with pytest.raises(BadRequest, match="price is inf"):
+            first_request("submit_many", {"orders": [replace(order, price=math.inf)]})
+    shared = {"account_id": "ACC_00000001", "instrument_id": "cu", "direction": "BUY", "volume": 1}
+    bracket = shared | {"price_type": "MARKET", "stop_loss": 1}
+    assert first_request("submit_bracket", bracket | {"price": empty}) == first_request("submit_bracket", bracket)
+    with pytest.raises(BadRequest, match="stop_loss is"):
+        first_request("submit_bracket", bracket | {"stop_loss": empty})
+    stop = shared | {"offset": "OPEN", "order_type": "MARKET"}
+    stop |= {"condition_type": "STOP_LOSS", "trigger_condition": "GE", "trigger_price": 1}
+    assert first_request("place_conditional", stop | {"limit_price": empty}) == first_request("place_conditional", stop)
+
+
+@pytest.mark.parametrize("packed", [False, True])
+async def test_a_socket_sends_a_market_order_without_its_empty_price(node, packed):
+    alice, account = await node.add_trader("alice")
+    async with socket(node, alice, packed=packed) as opened:
+        await opened.submit(replace(buy(account), price=math.nan, price_type="MARKET", time_condition="IOC"))
+        (placed,) = (await opened.query_orders(account)).items
+        assert (placed.price_type, placed.price) == ("MARKET", None)
+
+
 def test_narrow_floats_booleans_and_arrays():
     values = [numpy.float32(3800.2), numpy.bool_(True), numpy.array(["a"]), numpy.array([0.1], dtype="float32")]
     assert first_request("query", {"request": {"values": values}}).body == b'{"values":[3800.2,true,["a"],[0.1]]}'

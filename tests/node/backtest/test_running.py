@@ -374,3 +374,12 @@ def test_a_strategy_sees_each_days_limits_and_reference_prices(tmp_path: Path) -
     play(write(tmp_path / "a.csv", RISING, [14_010] * 10), lambda s, _: seen.append(s.day_prices("ru")))
     assert seen[:10] == [DayPrices(14_000, 14_000, 14_000, 13_000, 15_000)] * 10
     assert seen[10:] == [DayPrices(14_010, 14_045, 14_000, 13_000, 15_000)] * 10
+
+
+def test_a_market_order_may_have_nan_as_its_price(tmp_path):
+    def buy(strategy, number):
+        if number == 0:
+            strategy.submit("ru", "BUY", "OPEN", 1, float("nan"), price_type="MARKET")
+
+    result, _ = play(write(tmp_path / "a.csv", RISING), buy)
+    assert result.fills["price"].to_list() == [14_005]

@@ -1,6 +1,7 @@
 """Prepares a call's values for the exchange: numpy's numbers become Python's, and NaN and infinity are rejected.
 
-JSON has no NaN. It would be written as null, which a node reads as "not given".
+JSON has no NaN. It would be written as null, which a node reads as "not given". That is right only for the price of an
+order that takes none, which is NaN in a pandas table of orders.
 """
 
 from __future__ import annotations
@@ -19,6 +20,8 @@ from qaexchange.requests import Cancel, NewOrder
 
 _UNCHANGED: Final = frozenset((str, int, bool, type(None), UnsetType, bytes, bytearray, memoryview))
 _PANDAS_MISSING: Final = ("NAType", "NaTType")
+_WITHOUT_PRICE: Final = ("MARKET", "BEST", "FIVELEVEL")
+_PRICE_ARGUMENTS: Final = {"price": "price_type", "limit_price": "order_type"}  # with the type that decides
 _EXACT_MAX: Final = 2**53  # a larger float may be a rounded integer
 
 
@@ -32,6 +35,8 @@ def checked(value: Any, name: str) -> Any:
         if not (value.is_finite() if isinstance(value, Decimal) else math.isfinite(value)):
             raise BadRequest(f"{name} is {value}; it must be a finite number")
         return value
+    if isinstance(value, NewOrder) and is_unused_price(value.price, value.price_type):
+        value = structs.replace(value, price=UNSET)
     if isinstance(value, Struct):
         changes = _changes(structs.asdict(value), name)
         return structs.replace(value, **changes) if changes else value
@@ -43,6 +48,24 @@ def checked(value: Any, name: str) -> Any:
     if type(value).__name__ in _PANDAS_MISSING:
         raise BadRequest(f"{name} is {value}; it must not be a missing value")
     return value
+
+
+def checked_argument(value: Any, name: str, keywords: Mapping[str, Any]) -> Any:
+    """Do the same as `checked` for an argument of a call, whose `keywords` may give an order's type."""
+    if name in _PRICE_ARGUMENTS and is_unused_price(value, keywords.get(_PRICE_ARGUMENTS[name])):
+        return None
+    return checked(value, name)
+
+
+def is_unused_price(price: Any, price_type: Any) -> bool:
+    """Return True if a price is NaN or a missing value of pandas, and this type of order takes no price."""
+    if not isinstance(price_type, str) or price_type not in _WITHOUT_PRICE:
+        return False
+    if isinstance(price, Decimal):
+        return price.is_nan()
+    if isinstance(price, Real) and not isinstance(price, Integral):
+        return math.isnan(price)
+    return type(price).__name__ in _PANDAS_MISSING
 
 
 def checked_items(items: Sequence[Any], name: str) -> Sequence[Any]:

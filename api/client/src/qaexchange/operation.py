@@ -24,7 +24,7 @@ from urllib.parse import quote, urlencode
 import msgspec
 
 from qaexchange import errors, export_notes
-from qaexchange.arguments import checked
+from qaexchange.arguments import checked_argument
 from qaexchange.bodies.credentials import key_id_in
 from qaexchange.codec import decode, encode
 from qaexchange.models import Receipt
@@ -100,8 +100,8 @@ class Operation(Generic[P, T]):
 
         def call(*args: P.args, **kwargs: P.kwargs) -> Any:
             names = chain(self.__signature__.parameters, repeat("argument"))
-            values = list(map(checked, args, names))
-            named = {name: checked(value, name) for name, value in kwargs.items()}
+            values = list(map(checked_argument, args, names, repeat(kwargs)))
+            named = {name: checked_argument(value, name, kwargs) for name, value in kwargs.items()}
             return client.carry_out(self.start(client.caller(), *values, **named))
 
         call.__doc__, call.__name__, call.__signature__ = self.__doc__, self.__name__, self.__signature__  # type: ignore[attr-defined]

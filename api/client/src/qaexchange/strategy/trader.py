@@ -17,6 +17,7 @@ from typing import Any, Final, get_args
 
 import msgspec
 
+from qaexchange.arguments import is_unused_price
 from qaexchange.requests import Direction, NewOrder, Offset
 from qaexchange.strategy.base import Strategy
 from qaexchange.strategy.host import Change, DayPlayer, Host, Request, Watch
@@ -470,6 +471,8 @@ class Trader:
         plain = not terms or terms is _IOC
         if not plain and (unknown := terms.keys() - TERMS):
             raise TypeError(f"an order has no term {min(unknown)!r}; the terms are {', '.join(TERMS)}")
+        if not plain and is_unused_price(price, terms.get("price_type")):
+            price = None
         watch, volume = self.traded(name), _whole("volume", volume)
         if watch.carry and offset in ("CLOSE", "CLOSEYESTERDAY"):
             watch, price = self.rolling.route(watch, direction, volume, price)
