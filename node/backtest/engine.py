@@ -281,6 +281,16 @@ class Engine(BacktestHost):
         self.sample(self._minute_end_ns)
         self._minute_end_ns = (next_ns // MINUTE_NS + 1) * MINUTE_NS
 
+    def sample(self, time_ns: int) -> None:
+        """Value a contract at its close until it trades again. The exchange uses the settlement price meanwhile."""
+        equity = self.account.balance()
+        for position in self.account.positions.values():
+            instrument = position.instrument
+            if not instrument.day_volume:
+                lots = position.long.volume - position.short.volume
+                equity += (instrument.pre_close_ticks - instrument.last_ticks) * lots * instrument.tick_value
+        self.equity.extend((time_ns, equity, self.account.margin))
+
     def _close_bars(self) -> None:
         """Finish the current minute's bars. An auction's trades wait for the first minute of trading."""
         for feed in self.feeds.values():

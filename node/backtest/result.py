@@ -45,6 +45,7 @@ class Result:
     """
 
     _pairs: Sequence[roll_trades.Pair] = ()  # a pickled result of 0.12.0 has none
+    _last_close: int | None = None  # on ticks, the final equity at market prices
 
     def __init__(
         self,
@@ -63,6 +64,8 @@ class Result:
         self._fills, self._orders, self._samples = engine.fills, engine.orders, engine.equity
         self._statements, self._closes, self._order_fees = engine.statements, engine.closing_equity, engine.order_fees
         self._settled_ns = engine.settled_ns
+        if isinstance(engine, Engine):
+            self._last_close = engine.closing_equity[engine.statements[-1].trading_day]
         self._contracts = {name: watch.contract for name, watch in watches.items()}
         self._rolls: dict[str, list[Roll]] = {}
         for product in engine.trader.products.values():
@@ -98,7 +101,7 @@ class Result:
         ticks = sum(own[name] * one.price_tick * one.volume_multiple for name, one in self._contracts.items())
         whole = [trip.profit for trip in self._product_trips()] if self._pairs else profits
         total, meanwhile = engine.market_volumes()
-        drawdown: Any = _drawdowns(_column(self._samples, 1, 3)).max()
+        drawdown: Any = _drawdowns(_column(self._samples, 1, 3), self._last_close).max()
         if weekly_contracts(engine):
             days_per_year = statistics.bars_per_year([one.trading_day for one in self._statements], days_per_year)
         return statistics.Statistics(
@@ -158,7 +161,7 @@ class Result:
     def equity(self) -> pl.DataFrame:
         """The account's equity, margin and drawdown at the end of each minute or bar, and of each day."""
         times, equity, margin = (_column(self._samples, place, 3) for place in range(3))
-        columns = [times, _money(equity), _money(margin), _drawdowns(equity)]
+        columns = [times, _money(equity), _money(margin), _drawdowns(equity, self._last_close)]
         return _frame(columns, {"time_ns": int, "equity": float, "margin": float, "drawdown": float}, "col")
 
     @cached_property
@@ -279,8 +282,13 @@ def _money(units: pl.Series) -> pl.Series:
     return (units / MONEY_SCALE).round(4)
 
 
-def _drawdowns(equity: pl.Series) -> pl.Series:
-    """Return how far each value lies below the highest one so far, as a fraction of that one."""
+def _drawdowns(equity: pl.Series, last_close: int | None) -> pl.Series:
+    """Return how far each value lies below the highest one so far, as a fraction of that one.
+
+    The equity ends with the final balance, which is at settlement prices. `last_close` replaces that value.
+    """
+    if last_close is not None:
+        equity = equity.clone().scatter(len(equity) - 1, last_close)
     return 1 - equity / equity.cum_max()
 
 
