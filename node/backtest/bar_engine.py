@@ -48,9 +48,17 @@ class BarEngine(BacktestHost):
     """The host of a strategy whose contracts have only bars. `file` is the market's `bar_store`."""
 
     def __init__(
-        self, strategy: Strategy, market: Market, file: BinaryIO, cash_units: int, latency_ns: int, costs: Costs
+        self,
+        strategy: Strategy,
+        market: Market,
+        file: BinaryIO,
+        cash_units: int,
+        latency_ns: int,
+        costs: Costs,
+        *,
+        rules_level: int | None = None,
     ) -> None:
-        super().__init__(market, latency_ns, costs)
+        super().__init__(market, latency_ns, costs, rules_level)
         self._file, self._index = file, market.index.bars
         self.account = self.exchange.open_account(cash_units)
         self.machine.trading_day = self._index.days[0]

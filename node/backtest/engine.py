@@ -56,8 +56,9 @@ class Engine(BacktestHost):
         costs: Costs | None = None,
         *,
         shortcuts: bool = True,
+        rules_level: int | None = None,
     ) -> None:
-        super().__init__(market, latency_ns, costs or Costs())
+        super().__init__(market, latency_ns, costs or Costs(), rules_level)
         self._shortcuts = shortcuts
         exchange, machine, manifest = self.exchange, self.machine, market.manifest
         for command in (

@@ -30,6 +30,7 @@ from node.exchange.commands import (
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import Event, TradeExecuted
 from node.exchange.funds.ledger import Account
+from node.exchange.levels.rules import NEWEST
 from node.exchange.types import MONEY_SCALE
 from node.market.tape import expiry_trade
 from qaexchange.codec import encode
@@ -52,9 +53,9 @@ class BacktestHost(Host, ABC):
     account: Account
     trader: Trader
 
-    def __init__(self, market: Market, latency_ns: int, costs: Costs) -> None:
+    def __init__(self, market: Market, latency_ns: int, costs: Costs, rules_level: int | None = None) -> None:
         self.market, self.latency_ns, self.costs = market, latency_ns, costs
-        self.exchange = LocalExchange()
+        self.exchange = LocalExchange(level=rules_level or NEWEST.level)
         self.machine = self.exchange.machine
         self.fills: list[Fill] = []
         self.orders: list[tuple[int, Order]] = []  # with the times at which they were sent

@@ -21,6 +21,7 @@ from node.backtest.statistics import DAYS_PER_YEAR
 from node.exchange.types import MONEY_SCALE
 from node.recordings import frames
 from node.recordings.errors import RecordingError
+from node.terms import rules_choice
 from qaexchange.strategy import StrategyError, loading
 
 CASH: Final = 1_000_000
@@ -47,8 +48,11 @@ class Setup:
     costs: Costs = field(default_factory=Costs)
     adjust: str | None = None
     days_per_year: float = DAYS_PER_YEAR
+    rules_level: int | None = None
 
     def __post_init__(self) -> None:
+        if problem := rules_choice.problem_with(self.rules_level):
+            raise StrategyError(problem)
         values = vars(self) | vars(self.costs)
         for name, (least, most) in RANGES.items():
             if (value := values[name]) is None and name in ("fee_rate", "fee_per_lot"):
@@ -73,9 +77,9 @@ class Setup:
             if seen.index.bars.contracts.keys() >= set(traded):
                 market = seen
                 file = stack.enter_context(bar_store.opened(market.folder, market.index.bars))
-                engine = BarEngine(strategy, market, file, *options)
+                engine = BarEngine(strategy, market, file, *options, rules_level=self.rules_level)
             else:
-                engine = Engine(strategy, market, *options)
+                engine = Engine(strategy, market, *options, rules_level=self.rules_level)
             engine.run(lambda done, total: progress and progress("Playing", done, total))
         negative_prices.check(market, {order.instrument_id for _, order in engine.orders})
         return Result(kind.__name__, values, engine, market, self.days_per_year)
@@ -120,6 +124,7 @@ def backtest(
     fee_per_lot: float | None = None,
     adjust: str | None = None,
     days_per_year: float = DAYS_PER_YEAR,
+    rules_level: int | None = None,
 ) -> Result:
     """Run a strategy, given as a class or a file, on files or frames of ticks or bars, or on other `Data`. Without
     data, the market is generated. `latency` delays each order and cancel by that many seconds.
@@ -129,11 +134,12 @@ def backtest(
 
     `adjust` is "difference" or "ratio", and removes the gaps at rolls from the prices that a vn.py template sees.
     `days_per_year` is the number of trading days in the annual figures.
+    `rules_level` selects the exchange's rules of an earlier release, from 11 on. The default is the newest.
 
     Raises StrategyError, OperatorError if the files cannot be used, or whatever the strategy raises.
     """
     costs = Costs(slippage, fee_multiple, fee_rate, fee_per_lot)
-    setup = Setup(instruments, cash, latency, costs, adjust, days_per_year)
+    setup = Setup(instruments, cash, latency, costs, adjust, days_per_year, rules_level)
     kind = fresh(strategy)
     values = loading.parameters(kind, parameters or {})
     return setup.run(kind, values, market_of(data, progress), progress)

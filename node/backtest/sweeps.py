@@ -68,6 +68,7 @@ def sweep(
     executor: Executor | None = None,
     adjust: str | None = None,
     days_per_year: float = DAYS_PER_YEAR,
+    rules_level: int | None = None,
 ) -> pl.DataFrame:
     """Backtest every combination of the values in `grid`, and return one row for each, best Sharpe ratio first.
 
@@ -83,7 +84,7 @@ def sweep(
         raise StrategyError(f"the sweep has {total:,} combinations ({sizes}); the limit is {COMBINATIONS_MAX:,}")
     columns = {name: f"{name}_set" if name in (*Statistics.__struct_fields__, *FLAGS) else name for name in grid}
     costs = Costs(slippage, fee_multiple, fee_rate, fee_per_lot)
-    setup = Setup(instruments, cash, latency, costs, adjust, days_per_year)
+    setup = Setup(instruments, cash, latency, costs, adjust, days_per_year, rules_level)
     kind = loading.load(strategy)
     combinations = [
         loading.parameters(kind, {**(parameters or {}), **dict(zip(grid, values, strict=True))})

@@ -62,6 +62,7 @@ class MemberVersions:
     def __init__(self, others: Callable[[], Sequence[Member]], trust: ssl.SSLContext) -> None:
         self._others = others
         self._trust = trust
+        self.initial_level_max = rules.NEWEST.level  # a test exchange may lower it
 
     async def ask(self) -> list[MemberRules]:
         """Query the status of every other Raft member, including learners, and return the results in membership
@@ -95,7 +96,7 @@ class MemberVersions:
         while True:
             responses = await self.ask()
             if trio.current_time() >= end or all(one.known for one in responses):
-                return min([rules.NEWEST.level, *(one.known for one in responses if one.known)])
+                return min([self.initial_level_max, *(one.known for one in responses if one.known)])
             await trio.sleep(RETRY_S)
 
 

@@ -1,4 +1,4 @@
-"""The parent of a test exchange's nodes: `python -m node.testing.host DIRECTORY NODES TRADING_DAY`.
+"""The parent of a test exchange's nodes: `python -m node.testing.host DIRECTORY NODES TRADING_DAY [RULES_LEVEL]`.
 
 It runs the CTP front and, for several nodes, the address that follows the leader. It writes a line of JSON when the
 exchange is ready, and one in answer to each fault or plan that it reads. It kills the nodes at an empty line, or when
@@ -27,6 +27,7 @@ from node.local import fault_socket, faults
 from node.local.cluster import Launch, LocalCluster, loopback_nodes
 from node.runtime import processes
 from node.security import disk_identity, secrets
+from node.terms import rules_choice
 from node.terms.listings import state_day
 from node.testing import plan
 from node.testing.clock import ShiftedClock, opening_ns
@@ -135,13 +136,18 @@ async def _run(cluster: LocalCluster, password: str) -> None:
 
 
 def main() -> None:
-    directory, nodes, day = sys.argv[1:]
+    directory, nodes, day, *levels = sys.argv[1:]
+    environ = {faults.SWITCH: "yes"}
+    if levels:
+        if problem := rules_choice.problem_with(int(levels[0])):
+            return _say(invalid=problem)
+        environ[plan.RULES_LEVEL_VARIABLE] = levels[0]
     try:
         config, password = configure(Path(directory), int(nodes), date.fromisoformat(day))
     except OperatorError as error:
         return _say(error=str(error))
     cluster = LocalCluster(config)
-    launch = Launch(module="node.testing.serve", environ={faults.SWITCH: "yes"})
+    launch = Launch(module="node.testing.serve", environ=environ)
     cluster.launches = {node.name: launch for node in config.nodes}
     try:
         cluster.start()

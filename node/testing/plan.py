@@ -13,6 +13,9 @@ import msgspec
 from storage import system
 
 FILE: Final = "plan.json"  # beside cluster.toml
+RULES_LEVEL_VARIABLE: Final = (
+    "_QAEXCHANGE_TEST_RULES_LEVEL"  # the level never changes, so each node gets it at its start
+)
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):

@@ -7,6 +7,7 @@ follow the system's.
 from __future__ import annotations
 
 import argparse
+import os
 import random
 import time
 from collections.abc import Awaitable, Callable, Sequence
@@ -49,6 +50,8 @@ class ShiftedNode(Node):
         self._directory = config.path.parent
         self._shifted = ShiftedClock(self._directory)
         super().__init__(config, name, clock=self._shifted, rng=random.SystemRandom())
+        if level := os.environ.get(plan.RULES_LEVEL_VARIABLE):
+            self._member_versions.initial_level_max = int(level)
         self._caught_up_day = 0
         quotes = _Quotes(self._live, self.machine, self._catch_up, self._submit)
         self.context = replace(self.context, clock=SystemClock(), live=quotes)

@@ -98,6 +98,9 @@ def backtest(
     days_per_year: Annotated[
         int, typer.Option("--days-per-year", metavar="N", help="Trading days of a year, for the annual figures.")
     ] = DAYS_PER_YEAR,
+    rules_level: Annotated[
+        int | None, typer.Option("--rules-level", metavar="N", help="Rules level of the exchange; default: the newest.")
+    ] = None,
 ) -> None:
     """Test a strategy on recorded ticks or bars, or on a generated market, and write a report. Needs no cluster."""
     if more and (history or not play):
@@ -116,6 +119,7 @@ def backtest(
         "slippage": slippage,
         "adjust": adjust,
         "days_per_year": days_per_year,
+        "rules_level": rules_level,
     }
     shared |= {"fee_multiple": fee_multiple, "fee_rate": fee_rate, "fee_per_lot": fee_per_lot}
     try:

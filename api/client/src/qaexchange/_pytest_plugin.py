@@ -41,7 +41,9 @@ def _fixture_names(plugin: object) -> Iterator[str]:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "qaexchange(nodes=1, trading_day=...): options of the test exchange")
+    config.addinivalue_line(
+        "markers", "qaexchange(nodes=1, trading_day=..., rules_level=...): options of the test exchange"
+    )
 
 
 def exchange(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Exchange]:

@@ -45,6 +45,7 @@ class Exchange:
     * `nodes`: 1, or 3 for failovers.
     * `trading_day`: the first trading day, as a date or as YYYY-MM-DD.
     * `directory`: a new or empty directory for its files, which stay there. By default they are deleted at the end.
+    * `rules_level`: the exchange's rules of an earlier release, from 11 on. The default is the newest.
 
     Once it runs, it has these attributes:
 
@@ -63,10 +64,18 @@ class Exchange:
     admin: SyncClient
 
     def __init__(
-        self, *, nodes: int = 1, trading_day: date | str = TRADING_DAY, directory: str | os.PathLike[str] | None = None
+        self,
+        *,
+        nodes: int = 1,
+        trading_day: date | str = TRADING_DAY,
+        directory: str | os.PathLike[str] | None = None,
+        rules_level: int | None = None,
     ) -> None:
         if type(nodes) is not int or nodes not in (1, 3):
             raise ValueError(f"nodes must be 1 or 3, not {nodes!r}")
+        if rules_level is not None and type(rules_level) is not int:
+            raise ValueError(f"rules_level must be a whole number, not {rules_level!r}")
+        self._rules_level = rules_level  # only the server knows the range
         self._nodes = nodes
         self._first_day = _day(trading_day)
         self._directory = directory
@@ -77,7 +86,7 @@ class Exchange:
             raise RuntimeError("this exchange is already running")
         with ExitStack() as stack:
             directory = self._directory or stack.enter_context(tempfile.TemporaryDirectory(prefix="qaexchange-"))
-            host = Host(_empty_directory(directory), self._nodes, self._first_day)
+            host = Host(_empty_directory(directory), self._nodes, self._first_day, self._rules_level)
             stack.callback(host.stop)
             ready = host.ask()
             self.url, self.urls = ready["url"], ready["urls"]

@@ -22,9 +22,11 @@ TAIL_LINES: Final = 20  # of each log
 class Host:
     """The process that runs the nodes. Raises RuntimeError if this installation cannot run a node."""
 
-    def __init__(self, directory: Path, nodes: int, trading_day: date) -> None:
+    def __init__(self, directory: Path, nodes: int, trading_day: date, rules_level: int | None = None) -> None:
         self._directory = directory
         command = [sys.executable, "-P", "-m", "node.testing.host", str(directory), str(nodes), str(trading_day)]
+        if rules_level is not None:
+            command.append(str(rules_level))
         environ = _environment()
         with (directory / "host.log").open("wb") as log:
             self._process = subprocess.Popen(  # noqa: S603 (our own module)
@@ -41,7 +43,7 @@ class Host:
             )
 
     def ask(self, *request: object) -> dict[str, Any]:
-        """Send a request, if there is one, and return the next answer. Raises RuntimeError."""
+        """Send a request, if there is one, and return the next answer. Raises RuntimeError or ValueError."""
         assert self._process.stdin is not None and self._process.stdout is not None
         if request:
             with suppress(OSError):  # it has exited
@@ -50,6 +52,8 @@ class Host:
         if not line:
             raise RuntimeError(f"the test exchange has stopped\n{self.log_tail()}")
         answer: dict[str, Any] = json.loads(line)
+        if "invalid" in answer:
+            raise ValueError(answer["invalid"])
         if "error" in answer:
             raise RuntimeError(answer["error"])
         return answer
