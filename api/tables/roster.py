@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from itertools import takewhile
 from typing import Final
 
 from api.identity.names import reads_like_an_id
 from api.identity.normalization import canonical_name
+from api.tables import roster_gaps
 from api.tables.problems import Unreadable, problem
-from api.tables.reader import Column, Row, find_header, read_table, rows_below
+from api.tables.reader import Column, Header, Row, find_header, read_table, rows_below
 from api.tables.text import Record, decode
+from api.tables.text import records as read_records
 from node.exchange.admin.contests import ENTRANTS_MAX
 from node.exchange.texts import is_label
 from node.exchange.types import TEXT_MAX
@@ -20,7 +24,7 @@ from qaexchange.bodies.contests import Roster, RosterRow
 
 BYTES_MAX: Final = 1024 * 1024
 CELLS_PER_PERSON_MAX: Final = 100
-COLUMNS: Final = {
+_FORMER_COLUMNS: Final = {
     "name": Column(
         ("name", "full name", "student name", "real name", "姓名", "学生姓名", "真实姓名", "选手姓名", "学员姓名"),
         ("student", "entrant", "participant", "名字", "学生", "选手", "学员", "参赛者"),
@@ -37,6 +41,12 @@ COLUMNS: Final = {
     "given_name": Column(("first name", "given name", "forename", "名")),
     "family_name": Column(("last name", "family name", "surname", "姓")),
 }
+# Releases up to 0.15.0 ignored these titles, and so chose other user names.
+_ADDED_TITLES: Final = {"student_number": ("学号/工号", "工号/学号"), "family_name": ("姓氏",)}
+COLUMNS: Final = {
+    name: Column((*column.titles, *_ADDED_TITLES.get(name, ())), column.fallbacks)
+    for name, column in _FORMER_COLUMNS.items()
+}
 _SEPARATORS: Final = "\t;；|,，、"
 _HAN: Final = "[\u3400-\u9fff]"
 _PADDING: Final = re.compile(f"(?<={_HAN}) (?={_HAN})")  # two-character names are often padded to the width of three
@@ -52,29 +62,48 @@ _LIST_MARK: Final = re.compile(r"^\d{1,4}[.、)]\s*(?=\D|\d{4})")
 _NUMBER_IN_TEXT: Final = re.compile(r"[A-Za-z]{0,4}\d[\dA-Za-z-]{2,}")
 
 
+@dataclass
+class _Sheet:
+    """The rows of a roster, and what was left out of them."""
+
+    rows: list[Row]
+    unused: dict[str, dict[int, str]] = field(default_factory=dict)  # cells by title and line
+    titles: Mapping[str, str] = field(default_factory=dict)
+
+
 def read_roster(source: bytes | str) -> Roster:
     """Parse a list of students, and choose a user name for each.
 
     That is the user name in the list if there is one, else the student number, else the person's name.
     """
+    return _read(source, COLUMNS)
+
+
+def read_with_former_titles(source: bytes | str) -> Roster:
+    """Parse a roster as releases up to 0.15.0 did, to find the users that they created from it."""
+    return _read(source, _FORMER_COLUMNS)
+
+
+def _read(source: bytes | str, columns: Mapping[str, Column]) -> Roster:
     try:
         text, encoding = decode(source, BYTES_MAX)
         roster = Roster(encoding=encoding)
         _check_size(text)
-        header = find_header(text, COLUMNS)
+        header = find_header(text, columns)
+        if header is not None and any(len(places) > 1 for places in header.positions.values()):
+            columns = _FORMER_COLUMNS  # 学号 wins over 学号/工号
+            header = find_header(text, columns)
         if (
             header is None
             or set(header.positions) == {"group"}
             or any(re.fullmatch(r"[A-Za-z]{0,2}\d{5,}", cell) for cell in header.record.cells)
         ):
-            rows = _without_header(text)
+            sheet = _without_header(text)
         else:
-            table = read_table(text, COLUMNS, rows_max=ENTRANTS_MAX + 1)
-            if not {"name", "given_name", "family_name"} & table.titles.keys():
-                raise Unreadable("no column is titled Name or 姓名", "找不到“姓名”列", table.header_line)
-            rows, roster.problems, roster.unknown_columns = [*table.rows], [*table.problems], [*table.unused]
+            sheet = _with_header(text, columns, header, roster)
     except Unreadable as error:
         return Roster(problems=[error.at()])
+    rows = sheet.rows
     people = []
     last_person = max((row.line for row in rows if _is_person(row)), default=0)
     for row in rows:
@@ -89,8 +118,38 @@ def read_roster(source: bytes | str) -> Roster:
             people.append(_person(row))
     roster.problems = sorted((*roster.problems, *_problems(people)), key=lambda one: one.line)
     roster.warnings += _short_numbers(people)
+    roster.warnings += roster_gaps.in_columns(people, sheet.unused)
+    roster.warnings += roster_gaps.in_names(people, sheet.titles)
+    roster.warnings += roster_gaps.in_classes(people)
     roster.rows = [] if roster.problems else people
     return roster
+
+
+def _with_header(text: str, columns: Mapping[str, Column], header: Header, roster: Roster) -> _Sheet:
+    """Read the rows below a header, and report the table's faults in `roster`. Raises Unreadable."""
+    table = read_table(text, columns, rows_max=ENTRANTS_MAX + 1)
+    if not {"name", "given_name", "family_name"} & table.titles.keys():
+        raise Unreadable("no column is titled Name or 姓名", "找不到“姓名”列", table.header_line)
+    roster.problems = [*table.problems]
+    roster.unknown_columns = [*table.unused]
+    above = takewhile(lambda record: record.line < table.header_line, read_records(text, header.separator))
+    below = rows_below(text, header.separator, header.record, ENTRANTS_MAX + 1)
+    nameless = {row.line for row in table.rows if row.cells.keys() <= {"group"}}
+    skipped = [*above, *(record for record in below if record.line in nameless)]
+    roster.warnings += roster_gaps.in_rows(skipped, table.header_line)
+    used = [places[0] for places in header.positions.values()]
+    return _Sheet([*table.rows], _unused_cells(below, used, header.record.cells), table.titles)
+
+
+def _unused_cells(records: list[Record], used: Collection[int], heads: list[str]) -> dict[str, dict[int, str]]:
+    """Return the cells of the columns that were not read, by title and line. A third column without a title is #3."""
+    titles = dict(enumerate(heads))
+    unused: dict[str, dict[int, str]] = {}
+    for record in records:
+        for at, cell in enumerate(record.cells[:CELLS_PER_PERSON_MAX]):
+            if cell and at not in used:
+                unused.setdefault(titles.get(at) or f"#{at + 1}", {})[record.line] = cell
+    return unused
 
 
 def _check_size(text: str) -> None:
@@ -180,16 +239,17 @@ def _short_numbers(people: list[RosterRow]) -> list[TableProblem]:
     ][:1]  # fmt: skip
 
 
-def _without_header(text: str) -> list[Row]:
+def _without_header(text: str) -> _Sheet:
     """Read a roster that has no header, telling the columns apart by their contents. Raises Unreadable."""
     lines = [line for line in text.splitlines() if line.strip()]
     separator = next((one for one in "\t;；|,，" if sum(one in line for line in lines) * 2 > len(lines)), "\t")
     if len(lines) == 1 and not re.search(r"\d", text):  # names in one line
         listed = [name for name in map(str.strip, re.split("[\t;；,，、]", lines[0])) if name]
-        return [Row(1, {"name": name}) for name in listed[: ENTRANTS_MAX + 1]]  # one too many is enough to reject it
+        del listed[ENTRANTS_MAX + 1 :]  # one too many is enough to reject it
+        return _Sheet([Row(1, {"name": name}) for name in listed])
     records = rows_below(text, separator, None, ENTRANTS_MAX + 1)
     if all(len(record.cells) == 1 for record in records):
-        return [row for record in records for row in _typed(record)]
+        return _Sheet([row for record in records for row in _typed(record)])
     columns = [[record.cells[at] if at < len(record.cells) else "" for record in records]
                for at in range(max(len(record.cells) for record in records))]  # fmt: skip
     varied = {at: cells for at, cells in enumerate(columns) if len({*cells} - {""}) * 2 > len(cells)}
@@ -208,10 +268,11 @@ def _without_header(text: str) -> list[Row]:
     places = dict(zip(("name", "student_number"), names + numbers, strict=False))
     if groups and groups[0] not in names:
         places["group"] = groups[0]
-    return [
+    rows = [
         Row(record.line, {key: columns[at][index] for key, at in places.items() if columns[at][index]})
         for index, record in enumerate(records)
     ]
+    return _Sheet(rows, _unused_cells(records, places.values(), []))
 
 
 def _mostly(cells: list[str], pattern: re.Pattern[str]) -> bool:

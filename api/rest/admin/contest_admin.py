@@ -12,6 +12,7 @@ from api.commands.trading import check_rules
 from api.errors import Refused
 from api.identity.permissions import P, any_of
 from api.render import contests as views
+from api.rest.admin.roster_users import keep_user_names
 from api.rest.admin.serial import serial
 from api.rest.identity.auth import register_user
 from api.rest.route import Access, Call, Result, Route, write
@@ -154,7 +155,11 @@ async def read_roster(call: Call) -> Result:
     Invalid lines are listed in `problems`.
     """
     found = named(call)
-    roster: Roster = await trio.to_thread.run_sync(roster_table.read_roster, source_of(call.body))
+    source = source_of(call.body)
+    roster: Roster = await trio.to_thread.run_sync(roster_table.read_roster, source)
+    if roster.rows:
+        former = await trio.to_thread.run_sync(roster_table.read_with_former_titles, source)
+        await keep_user_names(call, found, roster, former)
     for row in roster.rows:
         try:
             await _look_up(call, found, row)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import csv
+import random
 from decimal import Decimal
 
 import pytest
@@ -89,6 +90,70 @@ def test_totals_and_signatures_below_the_list_are_skipped(text: str) -> None:
 def test_a_huge_line_of_names_is_rejected_without_reading_each(separator: str, count: int) -> None:
     roster = read_roster(separator.join(["ab"] * count))
     assert "at most 1000 entrants" in roster.problems[0].message and len(roster.problems) <= 1_001
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "学号/工号,学生姓名\n2024001,张三",
+        "编号,学号/工号,姓名\n1,2024001,张三",
+        "名字,姓氏,学号\n三,张,2024001",
+        "姓名,姓氏,学号\n张三,张,2024001",
+        "学号/工号,学号,姓名,手机\n9999,2024001,张三,13800000001",
+    ],
+)
+def test_the_titles_of_learning_platforms_are_read(text):
+    roster = read_roster(text)
+    assert [(row.student_number, row.name) for row in roster.rows] == [("2024001", "张三")]
+    assert roster.warnings == []
+
+
+@pytest.mark.parametrize(
+    ("text", "line", "message"),
+    [
+        ("2024001,张三\n学号,姓名\n2024002,李四", 1, "above the header"),
+        ("学号,姓名,备注\n2024001,张三\n,,2024002", 3, "without a name"),
+        ("First name,Nachname\nAda,Lovelace", 2, "part of a name"),
+        ("班级,姓名\n1班,张三\n,李四", 3, "no class for 1 of 2"),
+    ],
+)
+def test_a_warning_names_the_line_that_was_not_read_in_full(text, line, message):
+    (warning,) = read_roster(text).warnings
+    assert warning.line == line and message in warning.message
+
+
+def test_a_random_roster_is_read_in_full_or_warns_of_each_missing_part():
+    people = {
+        "student_number": ["2024001", "2024002", "2024003", "2024004"],
+        "name": ["张三", "李思思", "王五", "欧阳娜娜"],
+        "group": ["1班", "1班", "2班", "2班"],
+    }
+    words = {"student_number": "student number", "name": "part of a name", "group": "class"}
+    rng = random.Random(1)
+    outcomes = set()
+    for _ in range(200):
+        columns = [
+            [rng.choice(["学号", "学号/工号", "一卡通", "SIS ID"]), *people["student_number"]],
+            [rng.choice(["班级", "所在单位"]), *rng.choice([people["group"], ["1班", "", "2班", ""]])],
+            *rng.sample([["编号", *"1234"], ["性别", *"男女男女"], ["年级", *["2024"] * 4]], rng.randint(0, 3)),
+        ]
+        if rng.random() < 0.5:
+            columns.append(["姓名", *people["name"]])
+        else:
+            columns.append([rng.choice(["姓", "姓氏", "贵姓"]), "张", "李", "王", "欧阳"])
+            columns.append([rng.choice(["名", "名字"]), "三", "思思", "五", "娜娜"])
+        rng.shuffle(columns)
+        lines = list(map(rng.choice(",\t").join, zip(*columns, strict=True)))
+        has_header = rng.random() < 0.8
+        roster = read_roster("\n".join(lines if has_header else lines[1:]))
+        if roster.problems:
+            assert not has_header, lines
+            continue
+        for part, right in people.items():
+            is_whole = [getattr(row, part) for row in roster.rows] == right
+            assert is_whole != any(words[part] in warning.message for warning in roster.warnings), (part, lines)
+            outcomes.add((part, is_whole))
+    assert len(outcomes) == 6
 
 
 def test_a_student_called_sum_is_not_a_totals_row() -> None:

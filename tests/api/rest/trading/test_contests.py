@@ -190,6 +190,33 @@ async def test_lifting_a_halt_restarts_the_recording_and_keeps_the_class_paused(
         assert node.machine.playback.running != halts
 
 
+async def test_a_roster_that_gains_numbers_or_family_names_creates_no_second_user(node: Node, root: str) -> None:
+    await open_cup(node, root)
+
+    async def paste(text):
+        (row,) = (await ask(node, root, "POST", f"{CUP}/read-roster", text=text))["rows"]
+        fields = {key: row[key] for key in ("username", "name", "student_number", "group")}
+        if row["status"] == "new":
+            fields["password"] = "correct horse 7"
+        await ask(node, root, "POST", f"{CUP}/entrants", **fields)
+        return row["username"], row["status"]
+
+    for first, later in [
+        ("张三", "学号,姓名\n2024001,张三"),
+        ("编号,姓名\n101,李四", "编号,学号/工号,姓名\n101,2024002,李四"),
+        ("名字\n小五", "名字,姓氏\n小五,王"),
+    ]:
+        username, _ = await paste(first)
+        assert [await paste(later), await paste(later)] == [(username, "entered")] * 2
+    assert await paste("学号,姓名\n2024009,张三") == ("2024009", "new")
+    await paste("姓名,班级\n赵六,1班")
+    for doubtful in ("学号,姓名,班级\n2024004,赵六,2班", "学号,姓名\n2024004,赵六\n2024005,赵六"):
+        read = await ask(node, root, "POST", f"{CUP}/read-roster", text=doubtful)
+        assert {row["status"] for row in read["rows"]} == {"new"}
+        assert "has this name already" in read["warnings"][0]["message"]
+    assert await paste("学号/工号,姓名\n2024010,张三") == ("2024010", "new"), "the first 张三 has another number"
+
+
 async def test_a_roster_tells_new_users_from_existing_ones(node: Node, root: str) -> None:
     await open_cup(node, root)
     await node.add_trader("010")
