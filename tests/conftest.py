@@ -189,6 +189,15 @@ def processes_are_forked(request: pytest.FixtureRequest) -> Iterator[ForkServerP
     pool.close()
 
 
+@pytest.fixture(scope="session", autouse=True)
+def saved_stops_are_temporary(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Keep the stops of strategies in this process out of the home directory. A subprocess needs XDG_STATE_HOME."""
+    folder = tmp_path_factory.mktemp("stops")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("qaexchange.strategy.stop_file.folder", lambda: folder)
+        yield
+
+
 @pytest.fixture
 def qaexchange(processes_are_forked: ForkServerPool) -> Iterator[Path]:
     """Yield a fast-starting `qaexchange` executable. Processes that it leaves running are killed after the test."""

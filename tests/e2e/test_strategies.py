@@ -87,7 +87,8 @@ async def running(
     qaexchange: Path, cluster: LocalCluster, admin: TrioClient, file: Path, *more: str
 ) -> AsyncIterator[trio.Process]:
     """Start `qaexchange run`, which prints to the file `output` beside the strategy."""
-    words = ["env", f"QAEXCHANGE_TOKEN={admin.token}", str(qaexchange), "run", str(file), *more]
+    variables = [f"QAEXCHANGE_TOKEN={admin.token}", f"XDG_STATE_HOME={file.parent}"]
+    words = ["env", *variables, str(qaexchange), "run", str(file), *more]
     with file.with_name("output").open("w") as output:
         process = await trio.lowlevel.open_process(
             [*words, "--config", str(cluster.config.path)], stdout=output, stderr=subprocess.STDOUT

@@ -10,6 +10,7 @@ from vnpy_portfoliostrategy.utility import PortfolioBarGenerator
 
 from qaexchange.strategy import live
 from tests.api.client.test_live_bars import NAME, Closed, at, run
+from tests.api.client.test_saved_stops import Market
 
 MINUTES = ["old 08 14:58", "new 08 14:59"]
 DAYS = ["old 07 00:00", "new 08 00:00"]
@@ -119,6 +120,30 @@ def test_a_minute_that_ends_during_the_first_query_arrives_once(base):
             return super().klines(*arguments, **named)
 
     assert bars_of(base, Slow({"1m": ["11 11:29"]})) == ["11 11:29", "11 13:33"]
+
+
+def test_a_restarted_portfolio_counts_the_fills_of_its_earlier_orders():
+    seen = []
+
+    class Bidder(StrategyTemplate):
+        def on_init(self):
+            pass
+
+        def on_bars(self, bars):
+            pass
+
+        def on_tick(self, tick):
+            seen.append((self.get_pos(tick.vt_symbol), self.get_target(tick.vt_symbol)))
+            self.sync_data()
+            self.buy(tick.vt_symbol, 50, 5)
+
+    market = Market()
+    market.run(Bidder, 100, Market.kill)
+    market.fill("O0", 1)
+    market.buy(4)
+    market.run(Bidder, 100, Market.kill)
+    assert seen == [(2, 2), (3, 3)]
+    assert [order.order_id for order in market.orders().items] == ["O1"]
 
 
 def test_a_template_that_assigns_its_tick_callback_gets_no_bars_beside_its_ticks(capsys):

@@ -73,7 +73,18 @@ def test_stock_strategies_agree_with_the_exchange(tmp_path: Path, tqsdk_python: 
 
 
 def test_cta_strategies_run_in_a_backtest(tmp_path: Path) -> None:
-    run_with((*PACKAGES, *CTA_PACKAGES), tmp_path, "tests/install/cta_backtests.py tests/install/cta_remainders.py")
+    run_with(
+        (*PACKAGES, *CTA_PACKAGES),
+        tmp_path,
+        "tests/install/cta_backtests.py tests/install/cta_remainders.py tests/install/cta_restarts.py",
+    )
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.slow
+def test_a_template_trades_alike_with_and_without_restarts(tmp_path: Path) -> None:
+    seeds = os.environ.get("QAEXCHANGE_SEEDS", "1..2")
+    run_with((*PACKAGES, *CTA_PACKAGES), tmp_path, "tests/install/restarted_templates.py", f"QAEXCHANGE_SEEDS={seeds}")
 
 
 @pytest.mark.slow

@@ -7,6 +7,7 @@ import signal
 import threading
 from collections.abc import Callable
 from contextlib import redirect_stdout
+from itertools import count
 from types import SimpleNamespace as Body
 from typing import Any
 
@@ -17,6 +18,7 @@ from qaexchange import errors
 from qaexchange.strategy import Fill, Strategy, StrategyError, Tick, live
 
 NAME = "SHFE.ru2105"
+EXCHANGES = count(1)
 
 
 class Client:
@@ -27,14 +29,18 @@ class Client:
         self.traded: list[Body] = []
         self.resting: dict[str, Body] = {}
         self.failures: list[errors.ClientError] = []  # of the next cancels
+        self.user = Body(created_at_ns=next(EXCHANGES))
         self.buy(2)
+
+    def me(self) -> Body:
+        return self.user
 
     def buy(self, lots: int, *, busted: bool = False) -> None:
         self.index += 1
         trade = Body(
             instrument_id=NAME, exchange_id="SHFE", trade_id=str(self.index), order_id="", direction="BUY",
-            offset="OPEN", price=1, volume=lots, commission=0, is_taker=True, trade_time_ns=0, log_index=self.index,
-            busted=busted,
+            offset="OPEN", price=1, volume=lots, commission=0, is_taker=True, trade_time_ns=self.index, busted=busted,
+            log_index=self.index,
         )  # fmt: skip
         self.traded.insert(0, trade)
 

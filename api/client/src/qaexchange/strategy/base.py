@@ -81,7 +81,8 @@ class Strategy:
         the returned stop at once.
 
         The stop waits in this process, also overnight. When it triggers, it ends the contract's `target`. A closing
-        stop closes at most the lots that you hold, of any day, and cancels the orders that reserve them.
+        stop closes at most the lots that you hold, of any day, and cancels the orders that reserve them. A live run
+        saves its closing stops, and restores them before its next `on_start`.
         """
         return self._trader.submit_stop(instrument_id, direction, offset, volume, price)
 

@@ -10,11 +10,11 @@ import signal
 import threading
 import time
 from collections import defaultdict, deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from datetime import date, timedelta
-from functools import partial
-from itertools import count, takewhile
+from functools import cache, partial
+from itertools import count, dropwhile, takewhile
 from typing import Any, Final, TypeVar
 
 import httpx
@@ -27,6 +27,7 @@ from qaexchange.random_pool import random_id
 from qaexchange.rest import SyncClient
 from qaexchange.strategy import loading, retries
 from qaexchange.strategy.base import Strategy
+from qaexchange.strategy.bookmarks import Bookmark
 from qaexchange.strategy.conflicts import Conflicts
 from qaexchange.strategy.due_bars import DueBars, Row, period_end_ns
 from qaexchange.strategy.host import NEVER, Change, Request, Roll, Watch
@@ -46,6 +47,8 @@ from qaexchange.strategy.records import (
     Tick,
     time_of,
 )
+from qaexchange.strategy.stop_file import StopFile
+from qaexchange.strategy.stop_keeper import StopKeeper
 from qaexchange.strategy.trader import Trader, checked_period, print_line
 
 T = TypeVar("T")
@@ -75,7 +78,8 @@ def run(
     adjust: str | None = None,
     period: str | None = None,
 ) -> None:
-    """Run a strategy with a logged-in client until Ctrl-C, and then cancel its live orders. Positions stay.
+    """Run a strategy with a logged-in client until Ctrl-C, and then cancel its live orders. Positions stay, and
+    the strategy's next run restores their closing stops.
 
     `strategy` is a class or its file. `account_id` may be an account's name, or empty if the user has only one.
     With `step`, an administrator advances a paused recording by that many seconds whenever the strategy is done, to its
@@ -93,7 +97,7 @@ def run(
     created = loading.create(kind, values, instruments, period or "", adjust)
     try:
         account_id = _account(client, account_id)
-        Live(created, client, account_id, roll=roll, class_name=kind.__name__, parameters=values).run(step)
+        Live(created, client, account_id, roll=roll, kind=kind, parameters=values).run(step)
     except (errors.Unauthenticated, errors.Forbidden):
         _log_wait(DENIED)
         raise
@@ -166,7 +170,7 @@ class Live:
         account_id: str,
         *,
         roll: bool = False,
-        class_name: str = "",
+        kind: type = Strategy,
         parameters: Mapping[str, Any] | None = None,
     ) -> None:
         self._client, self.account_id = client, account_id
@@ -181,7 +185,15 @@ class Live:
         contracts = {name: _as(Contract, self._ask(client.instrument, name)) for name in names}
         self._trader = Trader(strategy, self, contracts, roll=roll)
         months = [name for name, watch in self._trader.watches.items() if watch.named]
-        self.marks = Marks(class_name, parameters or {}, [*months, *self._trader.products])
+        self.marks = Marks(kind.__name__, parameters or {}, [*months, *self._trader.products])
+        self._is_template = not issubclass(kind, Strategy)
+        # Addresses change, and account ids repeat. The real time of the user's registration tells exchanges apart.
+        exchange = self._ask(client.me).created_at_ns
+        file = StopFile(f"{kind.__name__}-{account_id}-{exchange:x}", self.marks, self._trader.log)
+        self.stops = StopKeeper(self, self._trader, file)
+        self.bookmark = Bookmark(0)  # after the last trade that was read
+        self.inherited: list[Order] = []  # the orders of the strategy's earlier runs that were live at the start
+        self._trader.before_stops = self.stops.trim
         self._trader.print_line = _queue_line
         self._trader.due_bars = partial(self._due_bars, for_all_bars=False)
         self._trader.due_all_bars = partial(self._due_bars, for_all_bars=True)
@@ -212,6 +224,9 @@ class Live:
                 self._refresh()
                 self._run_on_stop()
                 self._execute()
+            except BaseException:
+                self.stops.save(after_error=True)
+                raise
             finally:
                 self._cancel_own()
 
@@ -224,13 +239,16 @@ class Live:
 
     def _cancel_own(self) -> None:
         for order in self._own:
-            try:
-                self._ask(self._client.cancel, self.account_id, order.order_id)
-            except errors.NotFound:
-                pass  # it ended long ago
-            except errors.Rejected as error:
-                if error.code != errors.ORDER_NOT_CANCELLABLE:
-                    self._trader.log(f"order {order.order_id} is still live: {error.message}")
+            self._cancel(order.order_id)
+
+    def _cancel(self, order_id: str) -> None:
+        try:
+            self._ask(self._client.cancel, self.account_id, order_id)
+        except errors.NotFound:
+            pass  # it ended long ago
+        except errors.Rejected as error:
+            if error.code != errors.ORDER_NOT_CANCELLABLE:
+                self._trader.log(f"order {order_id} is still live: {error.message}")
 
     @contextmanager
     def _stopped_by_signals(self) -> Iterator[None]:
@@ -254,6 +272,12 @@ class Live:
     def _begin(self) -> None:
         for name in self._trader.watches:
             self._tick(name)  # sets the clock
+        self.bookmark = Bookmark(self._now_ns)
+        earlier = self._earlier_orders()
+        if self._is_template:  # it has forgotten their ids
+            for order_id in earlier:
+                self._trader.log(f"cancelling order {order_id} of an earlier run")
+                self._cancel(order_id)
         while self._new_trades(complete=False):  # they precede this run
             pass
         trader = self._trader
@@ -261,11 +285,48 @@ class Live:
         self._find_first_bars(due)  # the market may open during `on_start`
         self._advanced_at = time.monotonic()
         trader.history_end_ns = due.history_end_ns
-        trader.start(self._orders())
+        trader.adopt(self._orders())
+        self.inherited = [trader.placed[order_id] for order_id in earlier if order_id in trader.placed]
+        self._own.update(self.inherited)
+        if not self._is_template:  # its adapter does that once `pos` is known
+            self.stops.restore()
+        trader.start()
         trader.history_end_ns = None
         self._find_first_bars(due)  # `on_start` may have chosen the period
         self._refresh()
         self._execute()
+
+    def _earlier_orders(self) -> list[str]:
+        orders = self._pages(partial(self._client.orders, alive=True))
+        return sorted({order.order_id for order in orders if self.marks.is_same_strategy(order.client_order_id)})
+
+    def trades_after(self, bookmark: Bookmark, *, complete: bool) -> list[models.Trade]:
+        """Return the trades from a bookmark to the last one that this run has read, oldest first. With `complete`, wait
+        for the history if the leader's memory does not reach back that far.
+        """
+        found: dict[tuple[str, str], models.Trade] = {}
+
+        def collect(trades: Iterable[models.Trade]) -> bool:
+            for trade in trades:
+                if bookmark.is_reached(trade):
+                    return True
+                found.setdefault((trade.exchange_id, trade.trade_id), trade)
+            return False
+
+        if not collect(self._pages(self._client.trades)) and complete:
+            past = partial(self._patient.iter_trades, self.account_id, start_ns=bookmark.time_ns, allow_gaps=True)
+            self._query(lambda: collect(past()), guard=None)
+        newest_first = dropwhile(lambda trade: not self.bookmark.is_reached(trade), found.values())
+        return [trade for trade in newest_first if not trade.busted][::-1]
+
+    def own_trades(self, trades: Iterable[models.Trade]) -> Iterator[tuple[models.Trade, Mark]]:
+        """Yield the trades that any run of this strategy has made, each with its order's mark."""
+        mark_of = cache(self._mark_of)
+        for trade in trades:
+            if trade.order_id:
+                mark = mark_of(trade.order_id)
+                if mark is not None and mark.strategy == self.marks.strategy:
+                    yield trade, mark
 
     def _find_first_bars(self, due: DueBars) -> None:
         trader = self._trader
@@ -317,6 +378,9 @@ class Live:
                 self._previous_ticks[name] = tick
         self.has_held_bars = False
         self._trader.ticks(fresh)
+        for watch in fresh:
+            if watch.triggers and not watch.key and watch.tick.volume:  # its lots stay in a former main contract
+                self._trader.fire_stops(watch, watch.tick.last_price)
         if self.has_held_bars:
             self._trader.expect_bars()
         self._deliver_postponed()
@@ -330,13 +394,21 @@ class Live:
         )
         if checked == self._rolls_checked:
             return False
-        guards_stops = self._guards_stops
-        self._guards_stops = False  # a roll needs its queries to price the stops in the new month
-        has_rolled = self._trader.roll()
-        self._guards_stops = guards_stops
+        with self.unguarded():
+            has_rolled = self._trader.roll()
         if has_rolled:
             self._refresh()  # the account may hold the new contract already
         return has_rolled
+
+    @contextmanager
+    def unguarded(self) -> Iterator[None]:
+        """Trigger no stop during the block's queries, which price the stops in a new month."""
+        guards_stops = self._guards_stops
+        self._guards_stops = False
+        try:
+            yield
+        finally:
+            self._guards_stops = guards_stops
 
     def _read_rolls(self, product: str) -> list[Roll]:
         known = self._rolls.get(product)
@@ -436,6 +508,7 @@ class Live:
 
     def _execute(self) -> None:
         while self._requests:
+            self.stops.save()  # a request may wait for a long time
             request = self._requests.popleft()
             order = request.order
             try:
@@ -452,6 +525,7 @@ class Live:
             self._trader.watches[order.instrument_id].tick = _as(Tick, tick)
             self._seen[order.instrument_id] = tick.log_index, tick.time_ns
             self._refresh()
+        self.stops.save()
 
     def _request(self, request: Request) -> None:
         (order, new, price, volume, _), client, account_id = (
@@ -477,7 +551,9 @@ class Live:
         trader, changes = self._trader, self._orders()
         trades = self._new_trades(complete=True)
         fills = [_as(Fill, one) for one in trades if one.instrument_id in trader.watches and not one.busted]
+        self.stops.count(trade for trade in trades if not trade.busted)
         trader.report(fills, changes)
+        self.stops.save()
 
     def _orders(self) -> list[Change]:
         """Return the state of the orders that are live, or were at the last call."""
@@ -514,7 +590,10 @@ class Live:
                     trades.setdefault((trade.exchange_id, trade.trade_id), trade)
         if trades:
             self._fills_index = max(trade.log_index for trade in trades.values())
+            newest = next(iter(trades.values()))
+            self.bookmark = Bookmark(newest.trade_time_ns, newest.instrument_id, newest.trade_id)
         else:
+            self.stops.set_positions(positions)
             held = {one.instrument_id: one.volume_long - one.volume_short for one in positions}
             for name, watch in self._trader.watches.items():
                 watch.position = held.get(name, 0)

@@ -99,6 +99,7 @@ class Trader:
         self.print_line: Callable[[str], None] = print_line  # a live host queues the lines
         # Set only during a live run's `on_start`. It returns the time from which a period's bars are still due.
         self.history_end_ns: Callable[[Watch, str], int] | None = None
+        self.before_stops: Callable[[], None] | None = None  # a live host trims the restored ones there
         self._all_due_ns = 0
         self._given = list(contracts)
         for name, contract in sorted(contracts.items(), key=lambda item: item[1].instrument_id):
@@ -154,10 +155,14 @@ class Trader:
             error.add_note(f"Market time: {self._clock()}")
             raise
 
-    def start(self, orders: Sequence[Change] = ()) -> None:
-        """Adopt the account's live orders, and call `on_start`."""
+    def adopt(self, orders: Sequence[Change]) -> None:
+        """Take over the account's live orders, without a callback."""
         for change in orders:
             self._update(change)
+
+    def start(self, orders: Sequence[Change] = ()) -> None:
+        """Adopt the account's live orders, and call `on_start`."""
+        self.adopt(orders)
         for name, watch in self.watches.items():
             if self.takes_bars or self.takes_all_bars:
                 watch.bar_due_ns = 0
@@ -204,6 +209,8 @@ class Trader:
             self.pursue(watch)
 
     def fire_stops(self, watch: Watch, price: float) -> None:
+        if self.before_stops:
+            self.before_stops()
         for key, trigger in list(watch.triggers.items()):
             reached = key in watch.triggers and (price - trigger.price) * trigger.sign >= 0
             if reached and self.host.quote(watch, trigger.sign > 0) is not None:

@@ -16,11 +16,12 @@ from vnpy.trader.utility import BarGenerator
 from vnpy_ctastrategy import TargetPosTemplate
 from vnpy_ctastrategy.base import STOPORDER_PREFIX, EngineType, StopOrder, StopOrderStatus
 
-from qaexchange.strategy import Bar, StrategyError
+from qaexchange.strategy import Bar, Order, StrategyError
 from qaexchange.strategy.host import Trigger, Watch
 from qaexchange.strategy.live import Live
 from qaexchange.vnpy.legs import Adapter, Leg, assigns, is_empty, rounded, time_of
 from qaexchange.vnpy.live_data import LiveData
+from qaexchange.vnpy.restored_stops import TemplateStops, end_restored
 from qaexchange.vnpy.variables import Variables
 
 # Reading a member of an enum is slow, and most templates replace their stops at every bar.
@@ -52,6 +53,8 @@ class CtaAdapter(Adapter):
         self.begin_trading()
         if self.live:
             self.live.begin([[engine] for engine in self._engines])
+        if isinstance(host, Live):
+            host.stops.restore(TemplateStops(self))
         for engine in self._engines:
             engine.template.on_start()
             engine.template.trading = True
@@ -88,6 +91,7 @@ class _Engine(Leg):
         template.pos = self.watch.position
         for name, value in self._variables.saved.items():
             setattr(template, name, value)
+        template.pos += self._variables.missed_lots[self]
 
     @property
     def pos(self) -> float:
@@ -145,6 +149,8 @@ class _Engine(Leg):
         name, now = f"{STOPORDER_PREFIX}.{next(adapter.stop_numbers)}", adapter.time()
         shown = real = rounded(price, watch.contract.price_tick)
         order = waiting = StopOrder(cta.vt_symbol, direction, offset, shown, volume, name, cta.strategy_name, now)
+        if lock and adapter.live:
+            order.lock = True  # to be saved with it
         if adapter.adjust:
             self._shown_stops[name], waiting, real = order, copy(order), self.real_price(price)
         fire = partial(self._fire, lock=lock, net=net) if lock or net else self._fire
@@ -161,6 +167,9 @@ class _Engine(Leg):
         self._end_stop(stop.stop_orderid, StopOrderStatus.TRIGGERED)
 
     def _end_stop(self, name: Any, status: StopOrderStatus) -> None:
+        if type(name) is Order:
+            end_restored(self.watch, name, "by_client")
+            return
         stop = self._shown_stops.pop(name, self.watch.triggers.pop(name).stop)
         stop.status = status
         self.template.on_stop_order(stop)

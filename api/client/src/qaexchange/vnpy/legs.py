@@ -106,6 +106,7 @@ class Adapter(Strategy):
         self.has_events = True  # since the last bars, so a leg may need `check_pos`
         self._started_ns, self._started = _BASE_NS, _BASE  # the last result of `begin_bar`
         self._has_rounded = False
+        self.last_fill: Fill | None = None  # every `pos` includes the account's fills up to this one
         self.legs: dict[str, Leg] = {}  # by each contract that they have traded
 
     def on_start(self) -> None:
@@ -200,6 +201,7 @@ class Adapter(Strategy):
         if leg := self.legs.get(fill.instrument_id):
             self.enter_bar(fill.instrument_id)
             leg.orders.on_fill(fill)
+        self.last_fill = fill
 
 
 class Leg(ABC):

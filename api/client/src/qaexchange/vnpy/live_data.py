@@ -28,6 +28,7 @@ class LiveData:
         self._warm_up_periods: set[str] = set()
         self._due_in_warm_up: dict[str, int] = {}  # the start of the due bar, by `vt_symbol`
         self._feeds: dict[Leg, list[generators.GeneratorFeed]] = {}
+        self._inherited: dict[Leg, list[str]] = {}  # earlier orders whose cancel was rejected, as in an auction
         self._undecided: set[Leg] = set()  # no trade has shown yet whether their market is a recording of bars
 
     def warm_up(self, leg: Leg, period: str) -> tuple[str, int]:
@@ -56,6 +57,9 @@ class LiveData:
                 self._undecided.update(legs)
         self._stop_unused_bars()
         self._announce()
+        for order in self._host.inherited:
+            if leg := adapter.legs.get(order.instrument_id):
+                self._inherited.setdefault(leg, []).append(leg.orders.adopt(order))
 
     def _stop_unused_bars(self) -> None:
         if not (self._adapter.only_bars or self._feeds):
@@ -87,6 +91,8 @@ class LiveData:
                 feed.add(bars)
 
     def on_tick(self, leg: Leg, tick: Tick) -> None:
+        for vt_orderid in self._inherited.pop(leg, ()):
+            leg.orders.cancel(vt_orderid)
         awaits_due_bar = self._host.has_held_bars and not (tick.bid_volume or tick.ask_volume)
         if leg in self._undecided and tick.volume and not awaits_due_bar:
             self._decide(leg, plays_bars=self._host.plays_bars(tick.instrument_id))

@@ -60,6 +60,22 @@ class Orders:
         self._owners: dict[Order, SentOrder] = {}  # by each of their parts
         self.unfinished: list[SentOrder] = []  # the triggered stops whose remainders wait for a tick
 
+    def adopt(self, part: Order) -> str:
+        """Take over a live order of an earlier run, so that its fills count. Return its `vt_orderid`."""
+        direction = Direction.LONG if part.direction == "BUY" else Direction.SHORT
+        offset = Offset.OPEN if part.offset == "OPEN" else Offset.CLOSE
+        price = part.price or 0
+        if self._leg.scale:
+            price = self._leg.scale.shown(price)
+        sent = SentOrder(part.order_id, direction, offset, price, part.volume, self._adapter.time(), from_stop=False)
+        sent.status = _NOT_TRADED
+        sent.traded = part.filled_volume
+        sent.parts.append(part)
+        self._owners[part] = sent
+        vt_orderid = f"{GATEWAY}.{sent.number}"
+        self.active[vt_orderid] = sent
+        return vt_orderid
+
     # Called by the template
 
     def send(
@@ -212,6 +228,7 @@ class Orders:
                 volume=lots,
                 datetime=time,
             )
+            self._adapter.last_fill = fill
             leg.on_trade(trade)
             leg.save()
 

@@ -147,6 +147,13 @@ class _Engine:
                 own.update(value)  # it may be a defaultdict
             else:
                 setattr(template, name, value)
+        for name, leg in self.legs.items():
+            lots = self.variables.missed_lots[leg]
+            if not lots:
+                continue
+            if template.target_data[name] == leg.pos:  # an outdated target would undo those fills
+                template.target_data[name] += lots
+            leg.set_pos(leg.pos + lots)
 
     def _leg(self, vt_symbol: str) -> _Leg:
         if vt_symbol not in self.legs:

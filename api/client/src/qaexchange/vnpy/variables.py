@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import zlib
+from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
@@ -12,6 +13,7 @@ import msgspec
 from vnpy.trader.utility import get_folder_path
 
 from qaexchange.strategy import StrategyError
+from qaexchange.strategy.bookmarks import Bookmark
 from qaexchange.strategy.live import Live
 from qaexchange.vnpy.legs import Leg, Scale
 
@@ -32,12 +34,15 @@ class Variables:
         self._template, self._legs, self._trader = template, legs, legs[0].trader
         self._path: Path | None = None
         self.saved: dict[str, Any] = {}  # the values to restore, after `load`
+        self.missed_lots = Counter[Leg]()  # to add to the saved `pos`: the template's fills since the save
+        self._start = Bookmark(0)
 
     def load(self, lots_of: Callable[[dict[str, Any], Leg], float]) -> None:
         """Read the variables and restore the legs, if they fit the account. `lots_of` finds a leg's `pos` in them."""
         template, legs, trader = self._template, self._legs, self._trader
         if not isinstance(trader.host, Live):
             return
+        self._start = trader.host.bookmark
         setting = repr(template.get_parameters()) + legs[0].adapter.adjust + "".join(leg.key for leg in legs[1:])
         name = f"{template.strategy_name}-{trader.host.account_id}-{legs[0].key}-{zlib.crc32(setting.encode()):08x}"
         self._path = path = get_folder_path("qaexchange") / f"{self._prefix}{name}.json"
@@ -46,10 +51,13 @@ class Variables:
             values, later = saved["variables"], saved["time_ns"] > trader.host.now_ns()
             states = msgspec.convert(saved.get("legs") or [saved], list[_SavedLeg])  # 0.12.0 had no list
             found = [(leg, state, float(lots_of(values, leg))) for leg, state in zip(legs, states, strict=True)]
+            bookmark = msgspec.convert(saved.get("bookmark", {"time_ns": saved["time_ns"]}), Bookmark)  # from 0.16.0
         except FileNotFoundError:
             return
         except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
             raise StrategyError(f"cannot read {path}: {error}; delete it to start afresh") from None
+        missed = self._count_missed(trader.host, bookmark, states)
+        found = [(leg, state, lots + missed[leg]) for leg, state, lots in found]
         if later or not all(self._holds(state.contract, lots) for _, state, lots in found):
             trader.log(f"ignoring {path}, which does not fit the account's position or the market's time")
             return
@@ -58,6 +66,25 @@ class Variables:
             leg.held_in = state.contract if lots else leg.held_in
             leg.scale, leg.scaled_ns = state.scale, state.scaled_ns
             leg.close_gaps()
+            if missed[leg]:
+                trader.log(f"pos in {leg.key} is {lots:g}, including {missed[leg]:+} from orders of an earlier run")
+        self.missed_lots = missed
+
+    def _count_missed(self, host: Live, bookmark: Bookmark, states: Sequence[_SavedLeg]) -> Counter[Leg]:
+        """Count the lots that the template has traded since a bookmark, and note the month that holds them now."""
+        owners = {}
+        for leg, state in zip(self._legs, states, strict=True):
+            owners[state.contract] = leg, state
+            owners[leg.watch.contract.instrument_id] = leg, state
+        trades = [trade for trade in host.trades_after(bookmark, complete=True) if trade.instrument_id in owners]
+        missed = Counter[Leg]()
+        for trade, mark in host.own_trades(trades):
+            leg, state = owners[trade.instrument_id]
+            if trade.offset == "OPEN":
+                state.contract = trade.instrument_id
+            if not mark.for_target:  # a roll leaves `pos` as it is
+                missed[leg] += trade.volume if trade.direction == "BUY" else -trade.volume
+        return missed
 
     def _holds(self, name: str, lots: float) -> bool:
         trader = self._trader
@@ -67,7 +94,11 @@ class Variables:
         if self._path is None:
             return
         names = [name for name in self._template.variables if name not in ("inited", "trading")]
+        bookmark = self._start
+        if fill := self._legs[0].adapter.last_fill:
+            bookmark = Bookmark(fill.time_ns, fill.instrument_id, fill.trade_id)
         saved = {
+            "bookmark": msgspec.to_builtins(bookmark),
             "legs": msgspec.to_builtins(
                 [_SavedLeg(one.holding_month(), one.scale, one.scaled_ns) for one in self._legs]
             ),

@@ -1,0 +1,88 @@
+"""A template's closing stops survive a restart, like those of a `Strategy`.
+
+A restored stop never reaches `on_stop_order`, because templates look its id up among those that they have placed. Its
+order and trades are reported as usual.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vnpy.trader.constant import Direction, Offset
+
+from qaexchange.strategy import Order
+from qaexchange.strategy.host import Trigger, Watch
+from qaexchange.strategy.stop_file import SavedStop
+from qaexchange.strategy.stop_keeper import Side, StopOwner
+from qaexchange.vnpy.legs import Adapter, Leg
+from qaexchange.vnpy.orders import SentOrder
+from qaexchange.vnpy.translation import DIRECTIONS
+
+
+class TemplateStops(StopOwner):
+    """Among a contract's triggers, a restored stop is an `Order`, and any other is vn.py's `StopOrder`."""
+
+    def __init__(self, adapter: Adapter) -> None:
+        super().__init__(adapter._trader)
+        self._adapter = adapter
+        self._locking: set[Order] = set()
+
+    def closing_stops(self, watch: Watch) -> dict[object, SavedStop]:
+        name = watch.contract.instrument_id
+        leg = self._adapter.legs.get(name)
+        found: dict[object, SavedStop] = {}
+        if leg is None or leg.watch is not watch:
+            return found
+        for key, trigger in watch.triggers.items():
+            stop = trigger.stop
+            lots = int(round(stop.volume))  # noqa: RUF046 (it may be one of NumPy's numbers)
+            if lots > 0 and stop.offset not in (Offset.OPEN, Offset.NONE):
+                locks = stop in self._locking if isinstance(stop, Order) else bool(stop.lock)
+                found[key] = SavedStop(name, "BUY" if trigger.sign > 0 else "SELL", "CLOSE", lots, float(trigger.price))
+                found[key].lock = locks
+        for sent, lots in _triggered(leg):
+            price = leg.real_price(sent.price)
+            found[sent] = SavedStop(name, DIRECTIONS[sent.direction], "CLOSE", lots, price, is_firing=True)
+        return found
+
+    def own_lots(self, side: Side, held: int) -> int:
+        name, direction = side
+        sign = 1 if direction == "SELL" else -1
+        return max(0, min(held, sign * round(self._adapter.legs[name].pos)))
+
+    def add(self, stop: Order, saved: SavedStop) -> None:
+        assert stop.price is not None
+        if saved.lock:
+            self._locking.add(stop)
+        sign = 1 if stop.direction == "BUY" else -1
+        self._trader.watches[stop.instrument_id].triggers[stop] = Trigger(stop, sign, stop.price, self._fire)
+
+    def remove(self, stop: Order, reason: str) -> None:
+        end_restored(self._trader.watches[stop.instrument_id], stop, reason)
+
+    def _fire(self, stop: Order) -> None:
+        """Close at most the template's lots that no other stop is closing."""
+        assert stop.price is not None
+        leg = self._adapter.legs[stop.instrument_id]
+        if leg.counted != leg.watch.position:
+            leg.check_pos()
+        self.remove(stop, "triggered")
+        direction = Direction.LONG if stop.direction == "BUY" else Direction.SHORT
+        closing = sum(lots for sent, lots in _triggered(leg) if sent.direction is direction)
+        lots = self.own_lots((stop.instrument_id, stop.direction), stop.volume + closing) - closing
+        if lots > 0:
+            price = leg.scale.shown(stop.price) if leg.scale else stop.price
+            leg.orders.send(direction, Offset.CLOSE, price, lots, lock=stop in self._locking, net=False, stop=True)
+
+
+def end_restored(watch: Watch, stop: Order, reason: str) -> None:
+    del watch.triggers[stop]
+    stop.status = "Cancelled"
+    stop.reason = reason
+
+
+def _triggered(leg: Leg) -> Iterator[tuple[SentOrder, int]]:
+    """Yield the orders of triggered stops, with the lots that they have yet to close."""
+    for sent in leg.orders.active.values():
+        if sent.remainder and sent.remainder.closing > 0:
+            yield sent, sent.remainder.closing

@@ -1,0 +1,221 @@
+"""The rules for the stops and orders of an earlier run, against a scripted exchange."""
+
+from contextlib import suppress
+from types import SimpleNamespace as Body
+
+import pytest
+
+from qaexchange.strategy import Strategy, live, stop_file
+from tests.api.client.test_live_strategy import NAME, Client
+
+
+class Killed(BaseException):
+    pass
+
+
+class Market(Client):
+    """Holds two lots at a price of 100. An order without a price fills up to `depth` lots at once; others rest."""
+
+    price = 100
+    depth = 9
+    main = NAME
+    leader_url = ""
+    kills_after_order = False
+
+    def run(self, kind, *steps, trade=NAME, **options):
+        """Run a strategy. A step is a new price, or a function of the market."""
+        self.script = [step if callable(step) else lambda _, to=step: setattr(self, "price", to) for step in steps]
+        with pytest.MonkeyPatch.context() as self.patch, suppress(Killed):
+            live.run(kind, self, instruments=[trade], step=1, **options)
+
+    def kill(self):
+        self.patch.setattr(stop_file.StopFile, "write", lambda *_: None)
+        self.patch.setattr(self, "cancel", lambda *_: None)
+        raise Killed
+
+    @property
+    def lots(self):
+        return sum(trade.volume if trade.direction == "BUY" else -trade.volume for trade in self.traded)
+
+    def sell(self, lots):
+        self.buy(lots)
+        vars(self.traded[0]).update(direction="SELL", offset="CLOSE")
+
+    def fill(self, order_id, lots):
+        order = self.resting[order_id]
+        self.buy(lots)
+        vars(self.traded[0]).update(direction=order.direction, offset=order.offset, order_id=order_id)
+        order.filled_volume += lots
+        if order.filled_volume == order.volume:
+            vars(order).update(status="Filled", alive=False)
+
+    @property
+    def _http(self):
+        rolls = [["2021-01-04", NAME]] + [["2021-03-02", self.main]] * (self.main != NAME)
+        return Body(get=lambda _: Body(is_success=True, json=lambda: {"SHFE.ru": rolls}))
+
+    def instrument(self, name):
+        return super().instrument(self.main if name.endswith("ru") else name)
+
+    def tick(self, name):
+        return Body(**vars(super().tick(name)) | {"last_price": self.price})
+
+    def positions(self, account_id):
+        (position,) = super().positions(account_id)
+        position.volume_long = position.volume_long_today = self.lots
+        return [position]
+
+    def orders(self, *_, **__):
+        return Body(items=[order for order in self.resting.values() if order.alive])
+
+    def order(self, order_id):
+        return self.resting[order_id]
+
+    def submit(self, new):
+        order = super().submit(new)
+        if order.price is None:
+            vars(order).update(status="Cancelled", alive=False)
+            self.fill(order.order_id, min(new.volume, self.depth))
+        if self.kills_after_order:
+            self.kills_after_order = False
+            self.kill()
+        return order
+
+    def cancel(self, _, order_id, **__):
+        if self.failures:
+            raise self.failures.pop(0)
+        vars(self.resting[order_id]).update(status="Cancelled", alive=False)
+
+
+def placing(*stops, **members):
+    """Return a strategy that starts by placing stops, given as lots and price. All such classes have one name."""
+
+    def on_start(self):
+        for lots, price in stops:
+            self.submit_stop(NAME, "SELL", "CLOSE", lots, price)
+
+    return type("Guarded", (Strategy,), {"on_start": on_start, "risk": 1} | members)
+
+
+def restored(market, **options):
+    seen = []
+    market.run(placing(on_start=lambda self: seen.extend((o.volume, o.price) for o in self.orders())), **options)
+    return sorted(seen)
+
+
+@pytest.fixture
+def market():
+    """Return a market whose strategy was killed with a stop for both lots at 90."""
+    market = Market()
+    market.run(placing((2, 90)), Market.kill)
+    return market
+
+
+def test_a_restored_stop_closes_its_lots(market, capsys):
+    statuses = []
+    market.run(placing(on_order=lambda _, order: statuses.append(order.status)), 95, 90)
+    assert (market.lots, statuses) == (0, ["Filled", "Filled"])
+    assert f"restored the stop SELL 2 {NAME} at 90" in capsys.readouterr().out
+    assert restored(market) == []
+    assert capsys.readouterr().out == ""
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        ([(2, 90)], [(2, 80)], [(2, 80)]),
+        ([(2, 90)], [(1, 80)], [(1, 80), (1, 90)]),
+        ([(1, 90)], [(1, 80)], [(1, 80), (1, 90)]),
+        ([(1, 70), (1, 90)], [(1, 95)], [(1, 70), (1, 95)]),
+        ([(2, 70), (2, 90)], [], [(2, 70), (2, 90)]),
+    ],
+)
+def test_restored_stops_cover_only_what_new_ones_leave(old, new, expected):
+    market = Market()
+    market.run(placing(*old))
+    market.run(placing(*new))
+    assert restored(market) == expected
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+@pytest.mark.parametrize("reopens", [False, True])
+def test_a_stop_ends_with_its_position(market, is_running, reopens, capsys):
+    def close(_):
+        market.sell(2)
+        if reopens:
+            market.buy(2)
+
+    if is_running:
+        market.run(placing(), close)
+    else:
+        close(market)
+    assert restored(market) == []
+    assert capsys.readouterr().out.count("dropped the saved stop") == 1
+
+
+@pytest.mark.parametrize("callback", ["on_start", "on_tick", "on_stop"])
+def test_cancel_all_ends_a_restored_stop(market, callback):
+    market.run(placing(**{callback: lambda self, *_: self.cancel_all()}), 95)
+    assert restored(market) == []
+
+
+def test_a_crash_before_the_new_stop_keeps_the_old_one(market):
+    def on_tick(self, tick):
+        self.cancel_all()
+        raise ZeroDivisionError
+
+    with pytest.raises(ZeroDivisionError):
+        market.run(placing(on_tick=on_tick), 95)
+    assert restored(market) == [(2, 90)]
+
+
+@pytest.mark.parametrize(("depth", "expected"), [(9, []), (1, [(1, 90)])])
+def test_a_stop_that_traded_just_before_a_kill_does_not_trade_twice(market, depth, expected):
+    market.buy(3)
+    market.depth = depth
+    market.kills_after_order = True
+    market.run(placing(), 90)
+    assert restored(market) == expected
+
+
+def test_stops_belong_to_one_exchange_and_one_set_of_parameters(market, capsys):
+    assert restored(Market()) == []
+    assert capsys.readouterr().out == ""
+    assert restored(market, parameters={"risk": 2}) == []
+    assert "other parameters" in capsys.readouterr().out
+    assert restored(market, parameters={"risk": "1"}) == [(2, 90)]
+
+
+def test_a_stop_guards_lots_that_stay_in_a_former_main_contract():
+    market = Market()
+    market.run(placing((2, 90)), trade="ru")
+    market.main = "SHFE.ru2109"
+    market.run(placing(), 95, trade="ru")
+    assert market.resting == {}
+    market.run(placing(), 90, trade="ru")
+    assert market.lots == 0
+
+
+def test_a_failed_save_warns_once_and_the_stop_still_works(tmp_path, monkeypatch, capsys):
+    (tmp_path / "file").touch()
+    monkeypatch.setattr(stop_file, "folder", lambda: tmp_path / "file" / "stops")
+    market = Market()
+    market.run(placing((2, 90)), 95, 90)
+    assert market.lots == 0
+    assert capsys.readouterr().out.count("warning: cannot save") == 1
+
+
+def test_a_damaged_file_warns(market, capsys):
+    (path,) = stop_file.folder().glob(f"Guarded-A1-{market.user.created_at_ns:x}-*")
+    path.write_text("{")
+    assert restored(market) == []
+    assert "warning: cannot restore" in capsys.readouterr().out
+
+
+def test_a_clean_exit_cancels_the_orders_of_a_killed_run_and_no_others():
+    bidder = placing(on_start=lambda self: self.submit(NAME, "BUY", "OPEN", 1, 5 * self.risk))
+    market = Market()
+    market.run(bidder, Market.kill)
+    market.run(bidder, Market.kill, parameters={"risk": 2})
+    assert restored(market) == [(1, 5), (1, 10)]
+    assert [order.price for order in market.orders().items] == [10]

@@ -1,0 +1,95 @@
+"""A template and its earlier run, against a scripted exchange. `test_vnpy.py` runs this file with vn.py installed."""
+
+import pytest
+from vnpy_ctastrategy import CtaTemplate
+
+from qaexchange import errors
+from tests.api.client.test_saved_stops import Market
+
+
+@pytest.fixture(autouse=True)
+def own_variables(tmp_path, monkeypatch):
+    monkeypatch.setattr("vnpy.trader.utility.TEMP_DIR", tmp_path)
+
+
+def run(market, *steps, first=id, **members):
+    """Run a template that calls `first` at its first tick, and return its `pos` at each tick."""
+    positions = []
+
+    def on_tick(self, tick):
+        if not positions:
+            first(self)
+        positions.append(self.pos)
+
+    kind = type("Dip", (CtaTemplate,), {"on_init": lambda _: None, "on_tick": on_tick} | members)
+    market.run(kind, 100, *steps)
+    return positions
+
+
+def bid(template):
+    template.sync_data()
+    template.buy(50, 5)
+
+
+def guard(template):
+    template.sell(90, 2, stop=True)
+
+
+@pytest.mark.parametrize("manual_trades", [1, 1_100])
+def test_a_restart_cancels_earlier_orders_and_counts_each_of_their_fills_once(manual_trades):
+    market = Market()
+    run(market, lambda _: market.fill("O0", 1), Market.kill, first=bid)
+    market.fill("O0", 2)
+    for _ in range(manual_trades):
+        market.buy(1)
+    assert run(market, Market.kill) == [5]
+    assert market.orders().items == []
+    assert run(market) == [5]
+    assert run(market) == [5]
+
+
+def test_a_kill_between_two_fills_of_one_moment_loses_neither():
+    def fill_twice(market):
+        market.fill("O0", 1)
+        market.fill("O0", 2)
+
+    market = Market()
+    run(market, fill_twice, first=bid, on_trade=lambda _, trade: trade.volume == 2 and market.kill())
+    assert run(market) == [5]
+
+
+def test_an_order_that_cannot_be_cancelled_at_the_start_still_counts():
+    market = Market()
+    run(market, Market.kill, first=bid)
+    market.failures = [errors.Rejected("the auction takes no cancels")]
+    assert run(market, Market.kill, on_start=lambda _: market.fill("O0", 1)) == [3]
+    assert market.orders().items == []
+
+
+@pytest.mark.parametrize(
+    ("first", "left"),
+    [(id, 0), (CtaTemplate.cancel_all, 2), (lambda template: template.sell(70, 1, stop=True), 1)],
+    ids=["alone", "cancelled", "half covered"],
+)
+def test_a_restored_stop(first, left):
+    market = Market()
+    run(market, Market.kill, first=guard)
+    reported = []
+    positions = run(market, 90, 85, first=first, on_stop_order=lambda _, stop: reported.append(stop.price))
+    assert positions[-1] == market.lots == left
+    assert 90 not in reported
+
+
+def test_restored_stops_close_only_the_lots_of_their_template():
+    market = Market()
+    run(market, first=lambda template: [guard(template), guard(template)])
+    market.buy(5)
+    assert run(market, 90, 85)[-1] == 0
+    assert market.lots == 5
+
+
+def test_the_remainder_of_a_triggered_stop_is_restored():
+    market = Market()
+    market.depth = 1
+    run(market, 90, Market.kill, first=guard)
+    assert run(market, 90, 85) == [1, 1, 0]
