@@ -244,7 +244,7 @@ class Node:
         self.machine = Machine()
         self._collector = Collector()
         candles, quotes = Candles(), Quotes()
-        tape, hub, meter = Tape(), Hub(self.machine, candles, quotes), OrderMeter(clock)
+        tape, hub, meter = Tape(self.machine), Hub(self.machine, candles, quotes), OrderMeter(clock)
         entries = EntryMeter(clock)
         history_config = config.history
         rows = history_pipeline.create_row_builder(config, name, candles)
@@ -332,7 +332,7 @@ class Node:
             self.replica.on_note(tracer.on_note)
             self.replica.on_sync(tracer.synced)
         self._checkpoints = SnapshotScheduler(
-            exchange, self.history, self.replica.take_snapshot, self.replica.snapshot_turn
+            exchange, self.history, self.replica.take_snapshot, self.replica.snapshot_turn, lambda: tape.packed_bytes
         )
         self._history_repair = HistoryRepairer(self.history, self._others, self._own_token, client_tls.trust(config))
         self._archiver = Archiver(

@@ -83,7 +83,7 @@ def _busted(context: ApiContext, query: backend_queries.PortfolioOf) -> list[Fil
 def ended(context: ApiContext, query: backend_queries.EndedSince) -> Ended:
     machine = context.machine
     account = machine.accounts[query.account_id]
-    fills = context.tape.fills(query.account_id)
+    fills = list(context.tape.fills(query.account_id))
     # An order creates a position even if it never trades.
     ordered = {order.instrument.instrument_id for order in _finished_after(account, query.positions_ns)}
     traded = {fill.trade.instrument_id for fill in fills if fill.time_ns > query.positions_ns}

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from itertools import takewhile
 from operator import attrgetter
 from typing import Any, Final, Generic, Protocol, TypeVar
 
@@ -24,7 +25,7 @@ from node.exchange.machine import Machine
 from node.market.tape import Fill
 
 T = TypeVar("T")
-ROWS_PER_SLICE: Final = 10_000  # rows examined before yielding: a millisecond or two
+ROWS_PER_SLICE: Final = 2_000  # rows examined before yielding: a millisecond or two
 _INSERTED: Final = attrgetter("insert_ns")
 _INDEX: Final = attrgetter("log_index")
 _TIME: Final = attrgetter("time_ns")
@@ -114,8 +115,15 @@ def trades(context: ApiContext, asked: PageRequest) -> Listing[Fill]:
     return Listing(
         "trades",
         asked,
-        lambda account: between(fills(account.account_id), _TIME, asked.start_ns, asked.end_ns),
+        lambda account: between(_since(fills(account.account_id), asked.start_ns), _TIME, asked.start_ns, asked.end_ns),
         lambda account: len(fills(account.account_id)) if needs_all else 0,
         _INDEX,
         lambda account, fill: render.own_trade(fill, account.account_id, instruments[fill.trade.instrument_id]),
     )
+
+
+def _since(fills: Run[Fill], start_ns: int) -> Run[Fill]:
+    """Return the trades from `start_ns` on, without unpacking the earlier ones."""
+    if start_ns <= 0:
+        return fills
+    return list(takewhile(lambda fill: fill.time_ns >= start_ns, reversed(fills)))[::-1]

@@ -11,7 +11,7 @@ from api.errors import Malformed
 from api.identity import actions
 from api.limits import request_cost
 from api.limits.quote_wait import CONTRACTS_MAX
-from api.queries import products
+from api.queries import history_pages, products, public_trades
 from api.queries import state as queries_state
 from api.render import book
 from api.render import objects as render
@@ -140,12 +140,12 @@ async def trades(call: Call) -> Result:
     """List an instrument's recent trades, newest first."""
     query: trading_schemas.LimitQuery = call.query
     found = await _quoted(call)
-    fills = call.context.tape.public(found.instrument_id, query.limit)
-    request_cost.count(len(fills))
-    bodies = await call.written(
-        fills, lambda fill: render.public_trade(fill.trade, found, fill.time_ns, fill.log_index, fill.busted)
-    )
-    return Result({"instrument_id": found.instrument_id, "trades": bodies, "total": len(fills)})
+    latest = await public_trades.latest(call.context, found, query.limit)
+    bodies = await call.written(latest, lambda trade: public_trades.body(found, trade))
+    result = Result({"instrument_id": found.instrument_id, "trades": bodies, "total": len(latest)})
+    if len(latest) < query.limit and call.context.tape.has_shortened_instrument(found.instrument_id):
+        result.headers.update(history_pages.gaps(call.context))
+    return result
 
 
 ROUTES: Final[tuple[Route, ...]] = (

@@ -49,7 +49,7 @@ class Rebuilt:
         """Create an empty state. If `tables` is given, the history rows of replayed entries are written to it."""
         self._tables = tables
         self.machine = Machine()
-        self.tape = Tape()
+        self.tape = Tape(self.machine)
         self.candles, self.quotes = Candles(), Quotes()
         self.hub = Hub(self.machine, self.candles, self.quotes)
         self._recorder = Recorder(self.candles)

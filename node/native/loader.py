@@ -50,7 +50,8 @@ OTHER_MODULES: Final = (
     "api.render.fields", "api.sockets.encoding", "api.sockets.outbox", "api.ws.dispatch", "api.ws.json_events",
     "api.ws.packed_events", "api.ws.packing", "api.ws.pipeline", "api.ws.private_events", "api.ws.throttle",
     "consensus.group_commit", "consensus.latency", "node.history.row_writer", "node.market.quotes",
-    "node.market.summary", "node.market.tape", "node.market.trade_index", "qaexchange.frame_reader",
+    "node.market.summary", "node.market.tape", "node.market.trade_index", "node.market.trade_list",
+    "qaexchange.frame_reader",
 )  # fmt: skip
 ALL_MODULES: Final = (*(f"{PACKAGE}.{name}" for name in MODULES), *OTHER_MODULES)
 SOURCES: Final = Path(__file__).parent.with_name("exchange")

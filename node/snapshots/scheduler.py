@@ -3,7 +3,8 @@
 A restarting node replays the log after its newest snapshot. `consensus.snapshotting.snapshots` triggers a snapshot by
 entry count, to limit the log, but an entry may hold one order or five hundred. This scheduler uses the CPU time spent
 applying entries instead, and takes a snapshot before a replay would become slow. It limits the total cost of snapshots
-to about a tenth of the time spent applying.
+to about a tenth of the time spent applying. Packed trades cost almost no CPU time to write, so their size delays a
+snapshot too, which spares the disk.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ REPLAY_S: Final = 3.0  # CPU time of replay at which a snapshot is due
 # Replay time must also exceed this multiple of the CPU time of the last snapshot's child process. The node itself
 # spends almost as much again, on copied pages and the file's checksum.
 REPLAY_FACTOR: Final = 20
+PACKED_BYTES_PER_REPLAY_S: Final = 1_500_000  # a snapshot waits for a second of replay time per this many packed bytes
 POLL_S: Final = 1.0
 RETRY_S: Final = 60.0
 SLICE_S: Final = 0.005  # time slice for building rows
@@ -56,17 +58,22 @@ class SnapshotScheduler:
         history: History,
         take: Callable[[], Awaitable[int]],
         turn: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
+        packed_bytes: Callable[[], int] = lambda: 0,
     ) -> None:
         """Create the snapshot scheduler. The callback `take` writes a snapshot and returns its log index, or raises
-        ConsensusError. The callback `turn` waits until no other node is writing one.
+        ConsensusError. The callback `turn` waits until no other node is writing one. `packed_bytes` returns the size of
+        the packed trades.
         """
         self._turn = turn
+        self._packed_bytes = packed_bytes
         self._applied = applied
         self._history = history
         self._take = take
 
     def due(self) -> bool:
-        return self._applied.replay_s > max(REPLAY_S, REPLAY_FACTOR * self._applied.snapshot_s)
+        for_cpu_s = REPLAY_FACTOR * self._applied.snapshot_s
+        for_disk_s = self._packed_bytes() / PACKED_BYTES_PER_REPLAY_S
+        return self._applied.replay_s > max(REPLAY_S, for_cpu_s, for_disk_s)
 
     async def run(self) -> None:
         """Take snapshots when they are due. Raises Fatal if the history cannot be written."""

@@ -3,6 +3,7 @@ the state machine's data.
 
     length u32 | MessagePack        a block; the first holds the counters, the others trades; an empty one ends the list
 
+Below rules level 13, a block of trades is a list of `Fill` in log order. From then on, it holds one `_PackedTrades`.
 If there are FIX sessions, a second such list follows with their sequence numbers and reports.
 
 The views are the sequence numbers of private streams and books, the newest trades and state hashes, the open bars, and
@@ -19,11 +20,14 @@ from typing import Final
 import msgspec
 
 from api.backend.publishing.hub import Hub
+from node.exchange.events import TradeExecuted
 from node.market.candles import Bar, Candles
+from node.market.fill import PackedList
 from node.market.quotes import Quotes
 from node.market.tape import Fill, Tape
 
 FILLS_BLOCK: Final = 1_000
+PACKED_BLOCK_TRADES: Final = 20_000  # a block of packed lists ends once it may hold this many trades
 BLOCK_BYTES_MAX: Final = 64 * 1024 * 1024
 _LENGTH_BYTES: Final = 4
 
@@ -40,6 +44,21 @@ class Counters(msgspec.Struct, frozen=True):
     books_seen_ns: dict[str, int] = {}  # instrument -> when the newest snapshot of its book was taken
     bars_begin_ns: int = 0  # earliest start of a clock-aligned bar
     has_fix: bool | msgspec.UnsetType = msgspec.UNSET  # set only from rules level 7 on
+    has_packed_trades: bool | msgspec.UnsetType = msgspec.UNSET  # set from rules level 13 on
+
+
+class _PackedTrades(msgspec.Struct):
+    """Some packed lists of recent trades.
+
+    The unused fields let earlier releases read it as a `Fill`. They then reach the state, and report that its rules
+    level needs a later release, instead of calling the snapshot damaged.
+    """
+
+    lists: list[PackedList]
+    trade_count: int  # `Tape.count`
+    trade: TradeExecuted = TradeExecuted(-1, "", 0, 0, 0, "", 0, 0, 0, 0, 0, "", 0, 0, 0, 0, 0)
+    time_ns: int = 0
+    log_index: int = 0
 
 
 class ViewsError(ValueError):
@@ -49,6 +68,7 @@ class ViewsError(ValueError):
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_counters: Final = msgspec.msgpack.Decoder(Counters).decode
 _decode_fills: Final = msgspec.msgpack.Decoder(list[Fill]).decode
+_decode_packed: Final = msgspec.msgpack.Decoder(tuple[_PackedTrades]).decode
 
 
 def write(hub: Hub, tape: Tape, candles: Candles, quotes: Quotes) -> Iterator[bytes]:
@@ -61,11 +81,16 @@ def write(hub: Hub, tape: Tape, candles: Candles, quotes: Quotes) -> Iterator[by
         quotes.held(),
         candles.opened_ns,
         has_fix=True if hub.fix.count else msgspec.UNSET,
+        has_packed_trades=tape.has_packed_snapshots or msgspec.UNSET,
     )
     yield _block(_encode(counters))
-    fills = tape.encodable()
-    while block := list(islice(fills, FILLS_BLOCK)):
-        yield _block(_encode(block))
+    if tape.has_packed_snapshots:
+        for lists in _grouped(tape.packed()):
+            yield _block(_encode([_PackedTrades(lists, tape.count)]))
+    else:
+        fills = tape.encodable()
+        while block := list(islice(fills, FILLS_BLOCK)):
+            yield _block(_encode(block))
     yield _block(b"")
     if hub.fix.count:
         yield from map(_block, hub.fix.blocks())
@@ -84,12 +109,29 @@ def restore(hub: Hub, tape: Tape, candles: Candles, quotes: Quotes, chunks: Iter
         candles.restore(counters.bars, counters.bars_begin_ns)
         quotes.restore(counters.books_seen_ns)
         while data := source.block():
-            tape.restore(_decode_fills(data))
+            if counters.has_packed_trades is True:
+                (packed,) = _decode_packed(data)
+                tape.restore_packed(packed.lists, packed.trade_count)
+            else:
+                tape.restore(_decode_fills(data))
         while counters.has_fix is True and (data := source.block()):
             hub.fix.restore(data)
     except msgspec.MsgspecError as error:
         raise ViewsError(f"the market data in the snapshot cannot be decoded: {error}") from error
     return source.rest()
+
+
+def _grouped(lists: Iterable[PackedList]) -> Iterator[list[PackedList]]:
+    group: list[PackedList] = []
+    trades = 0
+    for packed in lists:
+        if trades >= PACKED_BLOCK_TRADES:
+            yield group
+            group = []
+            trades = 0
+        group.append(packed)
+        trades += packed.length_max
+    yield group
 
 
 def _block(data: bytes) -> bytes:

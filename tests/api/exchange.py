@@ -117,7 +117,7 @@ class Applied:
 
     def __init__(self, directory: Path) -> None:
         self.machine = Machine()
-        self.tape = Tape()
+        self.tape = Tape(self.machine)
         self.candles, self.quotes = Candles(), Quotes()
         self.hub = Hub(self.machine, self.candles, self.quotes)
         self.history = History(directory, self.machine, self.candles, self.quotes)

@@ -29,10 +29,17 @@ async def of_account(call: Call) -> Result:
 
 async def _listed(call: Call, accounts: list[Account]) -> Result:
     query: trading_schemas.TradeQuery = call.query
-    if query.of_history:
+    if query.of_history or _have_left_memory(call, accounts):
         found = await history_lists.fills(call.context, [account.account_id for account in accounts], query)
         return Result(found, headers=gaps(call.context))
     return Result(await pagination.trades(call.context, query).of_accounts(accounts))
+
+
+def _have_left_memory(call: Call, accounts: list[Account]) -> bool:
+    """Return True if all the accounts are closed, and one of them may have lost trades from memory for that reason."""
+    if not all(account.closed for account in accounts):
+        return False
+    return any(call.context.tape.has_shortened_account(account.account_id) for account in accounts)
 
 
 ROUTES: Final[tuple[Route, ...]] = (

@@ -68,6 +68,12 @@ async def test_a_snapshot_is_due_when_replay_is_slow_and_outweighs_its_cost(
     assert node.taken == due
 
 
+@pytest.mark.parametrize(("replay_s", "due"), [(19, False), (21, True)])
+def test_many_packed_trades_delay_a_cheap_snapshot(replay_s, due):
+    node = Node(replay_s, snapshot_s=0.1)
+    assert SnapshotScheduler(node, cast(History, node), node.take, packed_bytes=lambda: 30_000_000).due() == due
+
+
 async def test_a_failed_snapshot_is_retried_after_a_delay(autojump_clock: trio.testing.MockClock) -> None:
     node = Node(replay_s=100.0, notes=1, fails=True)
     with trio.move_on_after(2 * RETRY_S):

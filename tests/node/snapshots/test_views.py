@@ -30,7 +30,7 @@ class Exchange:
 
     def __init__(self, directory: Path) -> None:
         self.machine = Machine()
-        self.tape = Tape()
+        self.tape = Tape(self.machine)
         self.candles, self.quotes = Candles(), Quotes()
         self.hub = Hub(self.machine, self.candles, self.quotes)
         self.history = History(directory, self.machine, self.candles, self.quotes)
@@ -112,7 +112,7 @@ async def test_restored_views_match_views_that_saw_the_whole_log(tmp_path: Path,
         assert restored.tape.public(instrument_id, 50) == whole.tape.public(instrument_id, 50)
         assert restored.hub.market.version(instrument_id) == whole.hub.market.version(instrument_id)
     for account_id in whole.machine.accounts:
-        assert restored.tape.fills(account_id) == whole.tape.fills(account_id)
+        assert list(restored.tape.fills(account_id)) == list(whole.tape.fills(account_id))
     assert restored.hub.digest_at(log[half - 1][0]) == whole.hub.digest_at(log[half - 1][0]) is not None
 
 

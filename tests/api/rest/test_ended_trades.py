@@ -1,0 +1,46 @@
+"""Expired contracts and closed accounts still list their trades, although most of those have left memory."""
+
+from __future__ import annotations
+
+import pytest
+
+from node.exchange.commands import CloseAccount, PlaceOrder, SettleDay, Withdraw
+from node.exchange.types import Role
+from tests.api.exchange import client, copper
+from tests.api.rest.admin.test_settlement import data_of
+from tests.api.rest.admin.test_trade_corrections import BUST, newest_exchange
+
+LAST = "SHFE.cu2612"
+
+
+@pytest.mark.integration
+async def test_the_lists_are_the_same_after_expiry_and_closing(tmp_path):
+    async with newest_exchange(tmp_path) as cluster:
+        node = await cluster.leader()
+        admin, _ = await node.add_trader("root", role=Role.ADMIN, cash=0)
+        alice, hers = await node.add_trader("alice")
+        _, his = await node.add_trader("bob")
+        await node.apply(copper(instrument_id=LAST, expiry_day=node.machine.trading_day))
+        for ticks in range(7_000, 7_015):
+            sell = PlaceOrder(his, LAST, -1, 0, 1, 0, ticks)
+            buy = PlaceOrder(hers, LAST, 1, 0, 1, 0, ticks)
+            await node.apply(sell, buy, buy, sell, sell, buy)
+        async with client(node, alice) as http, client(node, admin) as office:
+            for trade_id in (3, 44):
+                busted = await office.post(BUST, json={"instrument_id": LAST, "trade_id": trade_id, "reason": "typo"})
+                assert busted.status_code == 200, busted.text
+            paths = [f"/api/market/trades/{LAST}?limit={limit}" for limit in (5, 20, 21, 30, 1_000)]
+            before = [await data_of(http, path) for path in paths]
+            assert before[-1]["total"] == 45
+            await node.apply(SettleDay(node.machine.trading_day))
+            assert len(node.context.tape.public(LAST, 1_000)) == 20
+            assert [await data_of(http, path) for path in paths] == before
+
+            own = await data_of(http, f"/api/trades/account/{hers}")
+            await node.apply(Withdraw(hers, node.machine.accounts[hers].pre_balance), CloseAccount(hers))
+            await node.apply(SettleDay(node.machine.trading_day))
+            assert len(node.context.tape.fills(hers)) == 20
+            stored = await data_of(http, f"/api/trades/account/{hers}")
+            assert stored["total"] == own["total"] == 46
+            for trade, earlier in zip(stored["trades"], own["trades"], strict=True):
+                assert trade == trade | earlier
