@@ -16,8 +16,11 @@ import signal
 import subprocess
 import sys
 import tempfile
+import time
+from datetime import UTC, datetime
 from pathlib import Path
 
+from benchmarks import repeats
 from benchmarks.catalogue import BENCHMARKS
 from benchmarks.results import BUSY_CORES, HERE, PAGE, Results
 from benchmarks.run import BenchmarkFailed, run
@@ -28,6 +31,8 @@ def measure(names: list[str], quick: bool, published: Path = HERE) -> bool:
     """Run the benchmarks and save their results. Return True if all of them were measured properly."""
     good, aside = True, None
     for name in names:
+        if not quick:
+            _wait_for_turn(name, published)
         print(f"{name}: running", flush=True)
         try:
             done = run(BENCHMARKS[name], quick=quick)
@@ -49,11 +54,19 @@ def measure(names: list[str], quick: bool, published: Path = HERE) -> bool:
     return good
 
 
+def _wait_for_turn(name: str, published: Path) -> None:
+    seconds = repeats.wait_s(Results(published).runs.get(name), datetime.now(UTC))
+    if seconds:
+        print(f"{name}: waiting {seconds / 60:.0f} min, so that its runs are half an hour apart", flush=True)
+        time.sleep(seconds)
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(
         prog="python -m benchmarks", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--only", nargs="+", choices=tuple(BENCHMARKS), metavar="NAME", help=", ".join(BENCHMARKS))
+    parser.add_argument("--part", type=int, choices=range(1, repeats.PARTS + 1), help="run a third of a full run")
     parser.add_argument("--quick", action="store_true", help="run short versions, whose results are not published")
     parser.add_argument("--page", action="store_true", help="run nothing; rewrite the page from the saved runs")
     options = parser.parse_args()
@@ -67,7 +80,10 @@ def main() -> int:
             parser.error(f"published results are those of compiled nodes; unset {native_loader.SWITCH}")
         if subprocess.run([sys.executable, "-m", "node", "compile"], check=False).returncode:
             return 1
-    names = options.only or Results().to_publish()
+    parts = repeats.parts(Results().to_publish())
+    if options.part:
+        parts = [parts[options.part - 1]]
+    names = options.only or [name for part in parts for name in part]
     return 0 if measure(names, options.quick) else 1
 
 

@@ -78,13 +78,13 @@ RATE: Final = Row("Requests, 48 in flight", "alternatives", "cluster: throughput
 LONE: Final = Row(
     "One request at a time, median", "alternatives", "cluster: one at a time p50", "etcd: one at a time p50"
 )
-FAR: Final = Row("The same at 100 ms", "distance", "cluster: one at a time at 100 ms", "etcd: one at a time at 100 ms")
 KILL: Final = Row("Outage when the leader is killed, median", "failover", "SIGKILL, p50", "etcd, SIGKILL, p50")
 PAUSE: Final = Row("Outage when it is paused, median", "failover", "SIGSTOP, p50", "etcd, SIGSTOP, p50")
 HUNG_DISK: Final = Row("Outage when its disk hangs, median", "hung_disk", "hung disk, p50", "etcd, hung disk, p50")
-IN_README: Final = (RATE, LONE, FAR, KILL, PAUSE, HUNG_DISK)
+BATCHES: Final = Row("Orders and cancels in batches of 100", "headline", "batches of 100")
+IN_README: Final = (RATE, BATCHES, LONE, KILL, PAUSE, HUNG_DISK)
 IN_SHORT: Final = (
-    Row("Orders and cancels in batches of 100", "headline", "batches of 100"),
+    BATCHES,
     Row("A node's memory after three minutes of that", "headline", "batches of 100: memory of a node at the end"),
     Row("Single orders through the Python client, 400 in flight", "headline", "single orders on 50 sockets"),
     Row("Median latency of 1,000 orders per second from 10,000 subscribers", "users", "10,000 .*: median latency"),

@@ -24,10 +24,6 @@ def measured(figure: Figure) -> str:
     return f"{amount(figure)} (**misses** the goal of {number(figure.gate)})"
 
 
-def ratio(ours: Figure, theirs: Figure) -> str:
-    return f"{ours.value / theirs.value:.2f}" if theirs.value else ""
-
-
 def section(title: str, rows: Iterable[Sequence[str]], head: Sequence[str], text: str = "") -> list[str]:
     """Return the paragraphs of a section with one table, or none if the table would be empty."""
     listed = list(rows)

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from benchmarks import repeats
 from benchmarks.catalogue import BESIDE_CLAIMS, BESIDE_ETCD, BLOCKED, OTHERS
 from benchmarks.markdown import amount, capital
 from benchmarks.report import Figure, number
@@ -34,7 +35,7 @@ def rows(runs: Mapping[str, Run], *, within_noise: bool) -> Iterator[Sequence[st
     names = [name for name in dict.fromkeys([*_SUBJECTS, *runs]) if name in runs]
     for name in sorted(names, key=lambda name: name in _COMPONENTS):
         subject = f"[{_SUBJECTS.get(name, name)}](results/{name}.json)"
-        for figure in runs[name].report.figures:
+        for figure in repeats.medians(runs[name]):
             if figure.misses_goal and figure.misses_within_noise == within_noise:
                 yield subject, _label(name, figure), amount(figure), _goal(figure)
 

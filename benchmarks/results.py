@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from benchmarks import chart, misses, newer, readme
+from benchmarks import chart, misses, newer, readme, repeats
 from benchmarks.catalogue import (
     BENCHMARKS,
     BESIDE_CLAIMS,
@@ -26,7 +26,7 @@ from benchmarks.catalogue import (
     OVERLOAD,
     Row,
 )
-from benchmarks.markdown import capital, measured, ratio, section, table
+from benchmarks.markdown import capital, measured, section, table
 from benchmarks.report import Figure, number
 from benchmarks.run import Run
 from benchmarks.users import plot
@@ -52,7 +52,8 @@ class Results:
         return self._folder / "results" / f"{name}.json"
 
     def save(self, run: Run) -> None:
-        """Replace the benchmark's saved run, and rewrite the page."""
+        """Replace the benchmark's saved run, or add to its repeated runs, and rewrite the page."""
+        run = repeats.add(self.runs.get(run.name), run)
         self.runs[run.name] = run
         self._path(run.name).parent.mkdir(parents=True, exist_ok=True)
         self._path(run.name).write_bytes(msgspec.json.format(msgspec.json.encode(run), indent=1) + b"\n")
@@ -73,7 +74,7 @@ class Results:
         """Return the headline figures for each of the project's READMEs, if they were measured."""
         if "headline" not in self.runs:
             return {}
-        return readme.sections(self.figure, self.runs["headline"].machine, self._older())
+        return readme.sections(self.figure, self.runs, self._older())
 
     def _older(self) -> set[str]:
         """Return the benchmarks whose saved runs precede the changes in `benchmarks.newer`."""
@@ -88,7 +89,7 @@ class Results:
         pairs = dict.fromkeys((*BESIDE_ETCD, *IN_README))
         rows = (*pairs, *IN_SHORT, *BESIDE_CLAIMS, *OVERLOAD, *OTHERS)
         wanted = [(row.benchmark, row.figure) for row in dict.fromkeys(rows)]
-        wanted += [(row.benchmark, row.beside) for row in pairs]
+        wanted += [(row.benchmark, row.beside) for row in pairs if row.beside]
         return [name for source, name in wanted if source == benchmark and self.figure(source, name) is None]
 
     def to_publish(self) -> list[str]:
@@ -98,7 +99,7 @@ class Results:
 
     def origins(self) -> list[str]:
         """Return each commit and machine on which a saved run was measured. The published page has only one."""
-        return sorted({_origin(run) for run in self.runs.values()})
+        return sorted({run.origin for run in self.runs.values()})
 
     def page(self) -> str:
         parts = [
@@ -125,7 +126,8 @@ class Results:
 
     def _in_short(self) -> str:
         machines = sorted({run.machine for run in self.runs.values()})
-        return _IN_SHORT.format(machine=" or ".join(machines))
+        text = _IN_SHORT.format(machine=" or ".join(machines))
+        return text + readme.about_repeats(self.runs, readme.ENGLISH)
 
     def _failed_orders(self) -> Iterator[str]:
         """Say at which load orders failed, if any did."""
@@ -141,7 +143,7 @@ class Results:
         links: defaultdict[str, list[str]] = defaultdict(list)
         for name in filter(self.runs.__contains__, BENCHMARKS):
             run = self.runs[name]
-            links[f"{capital(_origin(run))}, {run.report.build}"].append(f"[{name}](results/{name}.json)")
+            links[f"{capital(run.origin)}, {run.report.build}"].append(f"[{name}](results/{name}.json)")
         yield "## How they were measured"
         yield _RUNS
         yield "\n".join(f"* {conditions}: {', '.join(names)}." for conditions, names in links.items())
@@ -212,7 +214,7 @@ class Results:
         yield table(("minute", *map(str, minutes)), rows)
 
     def _figures(self, benchmark: str) -> list[Figure]:
-        return self.runs[benchmark].report.figures if benchmark in self.runs else []
+        return repeats.medians(self.runs[benchmark]) if benchmark in self.runs else []
 
     def _rows(self, rows: Iterable[Row]) -> Iterator[Sequence[str]]:
         for row in rows:
@@ -232,7 +234,7 @@ class Results:
                 continue
             theirs = self.figure(row.benchmark, row.beside)
             if theirs is not None:
-                yield row.label, measured(ours), measured(theirs), ratio(ours, theirs)
+                yield row.label, measured(ours), measured(theirs), repeats.ratio(self.runs[row.benchmark], row)
             elif not row.beside:
                 yield row.label, measured(ours), "", ""
             if row.benchmark in self._older() and row in newer.OUTAGES:
@@ -247,10 +249,6 @@ class Results:
         for row in OTHERS:
             if ours := self.figure(row.benchmark, row.figure):
                 yield row.label, measured(ours), ours.beside
-
-
-def _origin(run: Run) -> str:
-    return f"commit {run.commit} on {run.machine}, with Python {run.python}"
 
 
 def _claim(figure: Figure, claim: str) -> str:

@@ -28,7 +28,7 @@ class BenchmarkFailed(Exception):
     """A benchmark produced no results. The message gives the reason."""
 
 
-class Run(msgspec.Struct, frozen=True, kw_only=True):
+class Run(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A benchmark's report, with its command and the conditions it ran under."""
 
     name: str
@@ -40,6 +40,15 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     seconds: float
     others: float  # cores used by other processes during the run
     report: Report
+    earlier: tuple[Run, ...] = ()  # see `benchmarks.repeats`
+
+    @property
+    def all_runs(self) -> tuple[Run, ...]:
+        return *self.earlier, self
+
+    @property
+    def origin(self) -> str:
+        return f"commit {self.commit} on {self.machine}, with Python {self.python}"
 
 
 def run(benchmark: Benchmark, *, quick: bool) -> Run:

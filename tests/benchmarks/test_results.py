@@ -7,7 +7,7 @@ import random
 import re
 import tempfile
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -15,7 +15,7 @@ import pytest
 from msgspec import structs
 
 from benchmarks import __main__ as runner
-from benchmarks import newer
+from benchmarks import newer, repeats
 from benchmarks.catalogue import BENCHMARKS, BESIDE_ETCD
 from benchmarks.headline import summary
 from benchmarks.headline.load import Sample
@@ -76,36 +76,44 @@ def test_the_page_has_the_same_headline_figures_without_a_release(tmp_path: Path
     assert pages[0] == pages[1] and "| Single orders on 50 sockets | 30,000 per s |" in pages[0]
 
 
-def test_the_readmes_lead_with_the_ratios_to_etcd_and_name_the_machine(tmp_path: Path) -> None:
+def test_the_readmes_give_the_ratios_to_etcd_and_name_the_machine(tmp_path: Path) -> None:
     results = Results(tmp_path)
     results.save(headline())
     for name in ("alternatives", "failover"):
         rows = [row for row in BESIDE_ETCD if row.benchmark == name]
         figures = [Figure(*pair, "") for row in rows for pair in ((row.figure, 4_500), (row.beside, 3_000))]
         results.save(made(name, Report("", figures)))
-    assert [0 < text.find(" 1.50 ") < text.find("2 × CPU") for text in results.summaries().values()] == [True] * 2
-    assert "| Outage when its disk hangs | not measured |" in results.summaries()["README.md"]
+    assert [0 < text.find("2 × CPU") < text.find(" 1.50 ") for text in results.summaries().values()] == [True] * 2
+    assert "| Outage: its disk hangs | not measured |" in results.summaries()["README.md"]
     hung = [Figure("hung disk, p50", 1.8, "s"), Figure("etcd, hung disk, p50", 0.36, "s")]
     results.save(made("hung_disk", Report("", hung)))
     assert all("| 1.8 s | 0.36 s | 5.00 |" in text for text in results.summaries().values())
 
 
-def test_the_readmes_mark_a_missed_goal(tmp_path: Path) -> None:
-    results = Results(tmp_path)
-    results.save(headline())
-    slow = Figure("hung disk, p50", 3.5, "s", gate=3.0, less_is_better=True)
-    results.save(made("hung_disk", Report("", [slow, Figure("etcd, hung disk, p50", 0.35, "s")])))
-    assert "| 3.5 s (misses the goal of 3) | 0.35 s |" in results.summaries()["README.md"]
-    assert "| 3.5 s（未达到目标 3） | 0.35 s |" in results.summaries()["README.zh.md"]
+def hung_disk(ours: float, theirs: float) -> Run:
+    figures = [Figure("hung disk, p50", ours, "s"), Figure("etcd, hung disk, p50", theirs, "s")]
+    return made("hung_disk", Report("", figures))
 
 
-def test_the_readmes_give_a_goal_beside_etcd_as_a_ratio(tmp_path: Path) -> None:
+def test_a_ratio_to_etcd_is_the_median_and_range_of_all_runs_of_a_commit(tmp_path: Path) -> None:
+    Results(tmp_path).save(headline())
+    Results(tmp_path).save(structs.replace(hung_disk(9, 0.1), commit="older"))
+    for ours, theirs in ((1.2, 0.2), (1.5, 0.5), (0.8, 0.4)):
+        Results(tmp_path).save(hung_disk(ours, theirs))
     results = Results(tmp_path)
-    results.save(headline())
-    slow = Figure("hung disk, p50", 1.4, "s", gate=1.05, less_is_better=True, peer="etcd", peer_value=0.35)
-    results.save(made("hung_disk", Report("", [slow, Figure("etcd, hung disk, p50", 0.35, "s")])))
-    assert "| 1.4 s (misses the goal of 3 times etcd's) |" in results.summaries()["README.md"]
-    assert "etcd 的 3 倍" in results.summaries()["README.zh.md"]
+    for text in (results.page(), *results.summaries().values()):
+        assert "| 1.2 s | 0.4 s | 3.00 (2.00\N{EN DASH}6.00) |" in text
+    assert "range of 3 runs" in results.summaries()["README.md"]
+
+
+def test_a_full_run_repeats_the_ratios_to_etcd_half_an_hour_apart() -> None:
+    names = list(itertools.chain(*repeats.parts(list(BENCHMARKS))))
+    assert set(names) == set(BENCHMARKS)
+    assert (names.count("hung_disk"), names.count("headline")) == (3, 1)
+    saved = hung_disk(1, 1)
+    assert repeats.wait_s(saved, saved.began + timedelta(minutes=20)) == 612.3
+    assert repeats.wait_s(saved, saved.began + timedelta(minutes=31)) == 0
+    assert repeats.wait_s(headline(), saved.began) == 0
 
 
 def section(page: str, title: str) -> str:
@@ -219,8 +227,8 @@ def test_quick_and_busy_runs_are_not_published(
 def test_a_full_run_measures_every_row_of_the_readmes_table(tmp_path: Path) -> None:
     results = Results(tmp_path)
     results.save(made("settlement", Report("", [])))
-    assert results.to_publish() == ["alternatives", "failover", "distance", "hung_disk", "settlement"]
-    assert results.missing("distance") == ["cluster: one at a time at 100 ms", "etcd: one at a time at 100 ms"]
+    assert results.to_publish() == ["headline", "alternatives", "failover", "hung_disk", "settlement"]
+    assert results.missing("hung_disk") == ["hung disk, p50", "etcd, hung disk, p50"]
 
 
 def test_the_page_is_generated_from_the_saved_runs() -> None:

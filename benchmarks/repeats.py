@@ -1,0 +1,78 @@
+"""The median and the range of a benchmark's runs.
+
+A virtual machine's speed drifts over hours, and etcd's differently from ours, so the ratio of one run does not
+reproduce. These benchmarks therefore keep every run of one commit on one machine, and none is dropped for its result.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from datetime import datetime, timedelta
+from statistics import median
+from typing import Final
+
+from msgspec import structs
+
+from benchmarks.catalogue import Row
+from benchmarks.report import Figure
+from benchmarks.run import Run
+
+REPEATED: Final = ("alternatives", "failover", "hung_disk")
+APART: Final = timedelta(minutes=30)  # from the end of one run to the start of the next
+PARTS: Final = 3
+
+
+def parts(names: list[str]) -> list[list[str]]:
+    """Split a full run into parts, each of which starts with the repeated benchmarks."""
+    others = [name for name in names if name not in REPEATED]
+    return [[*REPEATED, *others[first::PARTS]] for first in range(PARTS)]
+
+
+def add(saved: Run | None, run: Run) -> Run:
+    """Return the run to save, with the earlier runs that still count."""
+    if saved is None or run.name not in REPEATED or saved.origin != run.origin:
+        return run
+    return structs.replace(run, earlier=(*saved.earlier, structs.replace(saved, earlier=())))
+
+
+def wait_s(saved: Run | None, now: datetime) -> float:
+    """Return the time until a benchmark's next run may start."""
+    if saved is None or saved.name not in REPEATED:
+        return 0
+    return max(0, (saved.began + APART - now).total_seconds() + saved.seconds)
+
+
+def medians(saved: Run) -> list[Figure]:
+    """Return the newest run's figures, with the medians of all runs as their values."""
+    if not saved.earlier:
+        return saved.report.figures
+    figures = []
+    for newest in saved.report.figures:
+        measured = [figure for run in saved.all_runs for figure in run.report.figures if figure.name == newest.name]
+        middle = {}
+        for field in ("value", "peer_value", "gate", "aim"):  # a goal may be a multiple of the peer's value
+            values = [value for figure in measured if (value := getattr(figure, field)) is not None]
+            if values:
+                middle[field] = median(values)
+        figures.append(replace(newest, **middle))
+    return figures
+
+
+def ratio(saved: Run, row: Row) -> str:
+    """Format the median and the range of our ratio to etcd. Each ratio compares two figures of the same run."""
+    ratios = []
+    for run in saved.all_runs:
+        ours = _value(run, row.figure)
+        theirs = _value(run, row.beside)
+        if ours is not None and theirs:
+            ratios.append(ours / theirs)
+    if not ratios:
+        return ""
+    if len(ratios) == 1:
+        return f"{ratios[0]:.2f}"
+    return f"{median(ratios):.2f} ({min(ratios):.2f}\N{EN DASH}{max(ratios):.2f})"
+
+
+def _value(run: Run, name: str) -> float | None:
+    return next((figure.value for figure in run.report.figures if re.fullmatch(name, figure.name)), None)
