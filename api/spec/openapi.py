@@ -273,7 +273,7 @@ def _responses(route: Route, data: dict[str, Any]) -> dict[str, Any]:
     return responses
 
 
-_LOGIN: Final = ("/api/auth/login",)
+_LOGIN: Final = ("/api/auth/login", "/auth/realms/shinnytech/protocol/openid-connect/token")
 # Example values by field name.
 _EXAMPLES: Final[dict[str, Any]] = {
     "username": "ada",
