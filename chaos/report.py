@@ -226,7 +226,10 @@ class Report:
         lines += ["", "Seconds without an acknowledgement after a leader fault (goal, stretch goal):", ""]
         lines += ["| leader fault | times | p50 | p99 | max | slowest in |", "|---|---|---|---|---|---|"]
         for kind in self.silences:
-            cells = [kind.name, str(len(kind.seconds)), *kind.words(), self._slowest_scenario(kind)]
+            times = kind.words()
+            if len(kind.seconds) == 1:  # one sample has no percentiles
+                times = [times[0], "", ""]
+            cells = [kind.name, str(len(kind.seconds)), *times, self._slowest_scenario(kind)]
             lines.append(f"| {' | '.join(cells)} |")
         for one in self.runs:
             why = one.run.skipped or one.run.broken or one.run.stuck

@@ -1,7 +1,8 @@
 """Ranks the voters that could lead next. Every handover that names no node takes its target from here.
 
 Each rule decides only when a leader should leave. The leader then hands over to a node whose faults are all milder than
-its own, so the leadership cannot circle among faulty nodes.
+its own, so the leadership cannot circle among faulty nodes. A leader that shuts down, or whose log hangs, sets no such
+limit.
 
 The leader sees for itself which followers keep up with its log. They report the rest (`round_trips.Report`).
 """
