@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from chaos.checkers.base import Checker
-from chaos.checkers.played_fills import Range, bound_of, limits_of, prices_of
+from chaos.checkers.played_fills import Range, bounds_after, is_fill_of_passed, limits_of, prices_of
 from chaos.checkers.private_fills import Copies, quotes_of
 from chaos.checkers.trade_prices import TradePrices
 from chaos.evidence import Begin, Step
@@ -144,6 +144,7 @@ class Book(Checker):
         self._copies: dict[tuple[str, int], Copies] = {}
         self._terms: dict[str, tuple[int, ...]] = {}  # each instrument's margins, fees and price limits
         self._bounds: dict[str, list[Range]] = {}  # the price bounds that may have held during the current entry
+        self._fills_passed = False  # the rules fill an order whole when a played market passes it by ten ticks
 
     def begin(self, begin: Begin) -> None:
         self._prices.read_missing(begin.machine)
@@ -225,7 +226,9 @@ class Book(Checker):
     def _follow_bound(self, snapshot: PlaySnapshot, machine: Machine) -> None:
         name, prices = snapshot.instrument_id, prices_of(snapshot)
         if prices and machine.rules.bounds_prices:
-            self._bounds.setdefault(name, []).append(bound_of(prices, limits_of(machine.instruments[name])))
+            bounds = self._bounds.setdefault(name, [])
+            bounds += bounds_after(snapshot, bounds, machine.instruments[name])
+            self._fills_passed = machine.rules.fills_passed_orders
 
     def _is_beyond_bound(self, order: _Order) -> bool:
         bounds = self._bounds.get(order.instrument_id, ())
@@ -504,12 +507,24 @@ class Book(Checker):
                 *_quotes(command, name, way),
             ]
             allowed += [range(price, price + 1) for price in own if way * (price - maker.price) >= 0]
+        snapshots = _snapshots(command, event.instrument_id)
+        if self._fills_passed and any(is_fill_of_passed(event, snapshot) for snapshot in snapshots):
+            allowed += [range(price, price + 1) for price in self._best_within_bounds(maker)]
         if not any(event.price_ticks in prices for prices in allowed):
             due = " or ".join(sorted({f"{one[0]} to {one[-1]}" if len(one) > 1 else str(one[0]) for one in allowed}))
             self._report_entry(
                 f"trade {event.trade_id} was priced at {event.price_ticks}, but order {maker.number} rests at "
                 f"{maker.price} and should trade at {due}"
             )
+
+    def _best_within_bounds(self, order: _Order) -> Iterator[int]:
+        """Yield, for each possible bound, the best price on an order's side that is not beyond it."""
+        way = order.direction
+        for bound in self._bounds.get(order.instrument_id, ()):
+            edge_key = max(way * edge for edge in bound)
+            keys = [way * price for price in self._side(order).levels if way * price <= edge_key]
+            if keys:
+                yield way * max(keys)
 
     def _allowed(self, event: TradeExecuted, maker: _Order, command: Command) -> list[range]:
         """Return the prices at which a trade's taker may fill `maker`, for each limit price that it may have."""

@@ -2,6 +2,7 @@
 
 In a call auction, that is a price which the source traded or quoted (RULES.md, played-auctions). In continuous trading,
 it may also be the resting order's own price, or the median with the last price (market-snapshots, trade-price).
+Orders beyond the bound may take the price of an order behind them that the market has passed (price-bound).
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from __future__ import annotations
 from collections import defaultdict
 from dataclasses import dataclass, field
 
-from chaos.checkers.played_fills import Range, bound_of, limits_of, prices_of
+from chaos.checkers.played_fills import Range, bounds_after, is_fill_of_passed, prices_of
 from chaos.checkers.private_fills import quotes_of
 from chaos.checkers.trade_prices import TradePrices
 from node.exchange import events
@@ -94,9 +95,10 @@ class MarketPrices:
         market.play(snapshot, replaces=phase in _COLLECTING, trims=phase == Phase.CONTINUOUS)
         prices = prices_of(snapshot)
         if prices and machine.rules.bounds_prices:
+            bounds = bounds_after(snapshot, market.bounds, instrument)
             if phase == Phase.CONTINUOUS:
                 market.bounds.clear()
-            market.bounds.add(bound_of(prices, limits_of(instrument)))
+            market.bounds.update(bounds)
         last = snapshot.trades[-1][0] if snapshot.trades else 0
         is_allowed = instrument.lower_limit_ticks <= last <= instrument.upper_limit_ticks
         market.auction_ticks = last if is_allowed and phase in _COLLECTING else 0
@@ -162,10 +164,19 @@ class MarketPrices:
         else:
             self.continuous_fills += 1
             is_right = self._is_continuous_price(trade, direction, self._limits.get(order_id, 0))
+            if not is_right and machine.rules.fills_passed_orders:
+                is_right = self._is_passed_price(trade, direction, self._limits.get(order_id, 0))
         if is_right:
             return ""
         prices = ", ".join(map(str, sorted(resting[-direction]))) or "no price"
         return f"order {order_id} filled at {price} against the market of {name}, whose source showed {prices}"
+
+    def _is_passed_price(self, trade: events.TradeExecuted, direction: int, limit: int) -> bool:
+        """Return True if a snapshot may fill an order whole at this price. The book checker knows the exact one."""
+        snapshot = self._snapshots.get(trade.instrument_id)
+        if snapshot is None or not is_fill_of_passed(trade, snapshot):
+            return False
+        return limit != 0 and direction * (limit - trade.price_ticks) >= 0
 
     def _is_continuous_price(self, trade: events.TradeExecuted, direction: int, limit: int) -> bool:
         """`direction` and `limit` are those of the user's order. The limit is 0 if the log does not give it."""

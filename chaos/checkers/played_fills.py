@@ -2,13 +2,13 @@
 price-bound). The reopening checker runs this, and tells it about pauses.
 
 It knows nothing of matching. It reads the snapshots, orders and trades from the log, and takes only the instruments'
-terms and phases, and who is an entrant, from the replayed state.
+terms, phases and pauses, and who is an entrant, from the replayed state.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -16,6 +16,7 @@ from node.exchange import commands, events
 from node.exchange.commands import Command, PlaySnapshot, Terms
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.contracts.listing import identity_changes
+from node.exchange.levels.rules import FIRST, LEVELS
 from node.exchange.machine import Machine
 from node.exchange.types import MARKET_ACCOUNT, Phase, PriceType
 
@@ -42,6 +43,44 @@ def limits_of(instrument: Instrument) -> Range:
     return instrument.lower_limit_ticks, instrument.upper_limit_ticks
 
 
+def kept_prices(snapshot: PlaySnapshot, previous: Sequence[int], limits: Range) -> list[int]:
+    """Return the previous prices that still count for the bound, because a side of the snapshot has no quotes."""
+    lower, upper = limits
+    if upper in dict(snapshot.bids[:1]) or lower in dict(snapshot.asks[:1]):
+        return []
+    prices = prices_of(snapshot)
+    kept = []
+    if not snapshot.bids:
+        kept.append(min(*previous, *prices))
+    if not snapshot.asks:
+        kept.append(max(*previous, *prices))
+    return kept
+
+
+def bounds_after(snapshot: PlaySnapshot, previous: Iterable[Range], instrument: Instrument) -> set[Range]:
+    """Return the bounds that a snapshot with prices may set, for a checker that does not follow pauses."""
+    limits = limits_of(instrument)
+    own = bound_of(prices_of(snapshot), limits)
+    bounds = {own}
+    if instrument.rules.keeps_bound_edges:
+        for bound in previous:
+            edges = [*own, *kept_prices(snapshot, bound, limits)]
+            bounds.add((min(edges), max(edges)))
+    return bounds
+
+
+def has_passed(snapshot: PlaySnapshot, direction: int, price: int) -> bool:
+    """Return True if a snapshot's best opposite quote has passed an order's price by ten ticks."""
+    quotes = snapshot.asks if direction > 0 else snapshot.bids
+    return bool(quotes) and direction * (price - quotes[0][0]) >= MARGIN_TICKS
+
+
+def is_fill_of_passed(trade: events.TradeExecuted, snapshot: PlaySnapshot) -> bool:
+    """Return True if the market takes a resting order at a price that its quote has passed by ten ticks."""
+    taker = trade.buy_account_id if trade.taker_direction > 0 else trade.sell_account_id
+    return taker == MARKET_ACCOUNT and has_passed(snapshot, -trade.taker_direction, trade.price_ticks)
+
+
 @dataclass(slots=True)
 class _Source:
     """What an instrument's source has shown last. The dictionaries are keyed by the direction of the users' orders."""
@@ -61,7 +100,14 @@ class PlayedFills:
         """`goes_on` says whether an instrument's source will send more snapshots."""
         self.trades = 0  # of users, checked against a bound
         self.waits = 0  # entries after which only a bound kept two orders apart
+        self.passed_orders = 0  # that had to fill whole
+        self.kept_edges = 0  # snapshots whose bound was wider than their own prices
         self._goes_on = goes_on
+        self._rules = FIRST  # of the current command
+        self._paused: set[str] = set()  # the played markets that had no quotes after the previous entry, and still none
+        self._contested: set[str] = set()  # before the current entry
+        self._knows_pauses = True  # no earlier command of the entry can have withdrawn quotes unseen
+        self._due: list[tuple[str, int]] = []  # the instruments and ids of the orders that the entry must fill whole
         self._sources: dict[str, _Source] = {}
         self._orders: dict[str, dict[int, tuple[int, int]]] = defaultdict(dict)  # direction and limit, by order id
         self._limits: dict[str, Range] = {}  # before the current entry
@@ -83,17 +129,48 @@ class PlayedFills:
         if not prices:
             self._forget_quotes(name)
             self._forget_ended([name])
+            self._paused.add(name)
         elif not self._knows_phases:
+            self._paused.discard(name)
             if before is not None:
                 self._sources[name] = _Source([min(before.prices), max(before.prices), *prices], is_certain=False)
         elif phase in _TAKES_SNAPSHOTS or self._starts_matching(name):
             source = self._sources[name] = _Source(prices)
+            was_quoting = name not in self._paused
+            self._paused.discard(name)
             if phase == Phase.CONTINUOUS:
                 source.snapshot = snapshot
+                if before is not None and was_quoting:
+                    self._keep_edges(snapshot, before, machine.instruments[name])
+                    self._expect_fills(snapshot, before, machine.instruments[name])
                 if not reopens:
                     self._passed[name] = before.prices if before else list(limits_of(machine.instruments[name]))
                 if before is not None and before.snapshot is not None:
                     source.new_quotes = _new_quotes(before.snapshot, snapshot)
+
+    def _keep_edges(self, snapshot: PlaySnapshot, before: _Source, instrument: Instrument) -> None:
+        source = self._sources[snapshot.instrument_id]
+        kept = kept_prices(snapshot, before.prices, limits_of(instrument))
+        if self._rules.keeps_bound_edges and not set(kept) <= set(source.prices):
+            source.prices += kept
+            source.is_certain = before.is_certain and self._knows_pauses
+            self.kept_edges += 1
+
+    def _expect_fills(self, snapshot: PlaySnapshot, before: _Source, instrument: Instrument) -> None:
+        """Note the orders that the previous bound did not hold back, and that a snapshot has passed by ten ticks."""
+        name = snapshot.instrument_id
+        if not (self._rules.fills_passed_orders and before.is_certain and self._knows_pauses):
+            return
+        if instrument.contested or name in self._contested:
+            return
+        lower, upper = limits_of(instrument)
+        bottom, top = bound_of(before.prices, (lower, upper))
+        for order_id, (direction, limit) in self._orders[name].items():
+            edge, quotes = (top, snapshot.asks) if direction > 0 else (bottom, snapshot.bids)
+            was_within = direction * limit <= direction * edge
+            if was_within and has_passed(snapshot, direction, limit) and lower <= quotes[0][0] <= upper:
+                self._due.append((name, order_id))
+                self.passed_orders += 1
 
     def _starts_matching(self, name: str) -> bool:
         """Return True if an auction matches after the current command's snapshot."""
@@ -103,7 +180,11 @@ class PlayedFills:
 
     def follow(self, event: events.Event, command: Command, machine: Machine) -> str:
         """Follow an event, and return what is wrong with it, or an empty string."""
+        if not isinstance(command, (*_KEEPS_PHASES, commands.PlayMoment)):
+            self._knows_pauses = False
         match event:
+            case events.RulesRaised():
+                self._rules = LEVELS[event.level - 1]
             case events.OrderAccepted():
                 self._passed.pop(event.instrument_id, None)  # a stop that the snapshot has fired
                 if event.price_type == PriceType.LIMIT and not _is_entrant(machine, event.account_id):
@@ -118,6 +199,7 @@ class PlayedFills:
             case events.TradeExecuted():
                 return self._check_trade(event, machine)
             case events.MarketOrdersCleared():
+                self._knows_pauses = False
                 self._forget_quotes(event.instrument_id)
             case events.InstrumentRelisted():
                 self._sources.pop(event.instrument_id, None)
@@ -177,6 +259,11 @@ class PlayedFills:
         """Return a text for each order that waits although it could trade, or that has outlived its bound."""
         wrong = list(self._check_ended(machine))
         self._ended.clear()
+        for name, order_id in self._due:
+            if order_id in self._orders[name]:
+                wrong.append(f"in {name}, order {order_id} waits, although the market has passed it by ten ticks")
+        self._due.clear()
+        self._read_state(machine)
         for name, source in self._sources.items():
             instrument = machine.instruments[name]
             if self._limits.get(name) != limits_of(instrument):
@@ -187,6 +274,13 @@ class PlayedFills:
             if instrument.phase == Phase.CONTINUOUS and source.is_certain:
                 wrong += self._check_waiting(name, source)
         return wrong
+
+    def _read_state(self, machine: Machine) -> None:
+        instruments = machine.instruments.items()
+        self._rules = machine.rules
+        self._paused = {name for name, held in instruments if held.played and not held.played.is_quoting}
+        self._contested = {name for name, held in instruments if held.contested}
+        self._knows_pauses = True
 
     def _check_waiting(self, name: str, source: _Source) -> Iterator[str]:
         orders = self._orders[name].values()

@@ -133,11 +133,8 @@ class Feed:
                     played.add(side.direction, side.direction * key, missing, now_ns)
                 elif missing:
                     played.remove(side, key, -missing)
-        for snapshot in reversed(self.skimmed):
-            if played.follow_range(with_lists(snapshot)):
-                break
-        last = self.skimmed[-1]
-        played.is_quoting = bool(last.bids or last.asks or last.trades)
+        for snapshot in _since_both_sides(self.skimmed):
+            played.is_quoting = played.follow_range(with_lists(snapshot))
         played.number += len(self.skimmed)
         self.skimmed.clear()
 
@@ -192,6 +189,14 @@ class Feed:
             [(turnover + one) * value / MONEY_SCALE for one in columns.turnovers[totals]],
             [interest + one for one in columns.interests[rows]],
         )  # fmt: skip
+
+
+def _since_both_sides(snapshots: Sequence[PlaySnapshot]) -> Sequence[PlaySnapshot]:
+    """Return the last snapshots, which alone decide the price bound. A side without quotes keeps an earlier edge."""
+    for place in range(len(snapshots) - 1, 0, -1):
+        if snapshots[place].bids and snapshots[place].asks:
+            return snapshots[place:]
+    return snapshots
 
 
 def _relevant(snapshots: Sequence[PlaySnapshot], direction: int) -> Sequence[PlaySnapshot]:

@@ -160,6 +160,10 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "the market is locked, and its order is in the queue at the limit of {price}",
         "行情已封板，其委托正在停板价 {price} 排队",
     ),
+    "stop_queued_behind_orders": (
+        "other orders have taken the market's lots, and its order is in the queue for new ones",
+        "对手盘已被其他委托成交，其委托正在排队等待新的报价",
+    ),
     "stop_while_halted": ("the instrument is not trading now", "合约当前不在交易状态"),
     "stop_without_counterparty": ("the book has no counterparty", "当前没有对手盘"),
     "bracket_no_long": ("the account has no long position in {instrument_id}", "账户没有 {instrument_id} 的多头持仓"),

@@ -51,11 +51,16 @@ def needs_pause(instrument: Instrument, snapshot: LiveSnapshot) -> bool:
 
 
 def pause(instrument: Instrument) -> PlaySnapshot:
-    """Return the command that withdraws the market's quotes."""
+    """Return the command that withdraws the market's quotes.
+
+    An empty snapshot would count as a break, through which users' orders stay ahead of the market's new lots.
+    """
     played = instrument.played
     assert played is not None
     name = instrument.instrument_id
-    return PlaySnapshot(name, played.number + 1, bids=[], asks=[], trades=[], open_interest=played.open_interest)
+    return PlaySnapshot(
+        name, played.number + 1, bids=[], asks=[], trades=[IGNORED_TRADE], open_interest=played.open_interest
+    )
 
 
 def unchanged(instrument: Instrument) -> LiveSnapshot:

@@ -39,6 +39,8 @@ def check_seed(seed, level=NEWEST.level):
         reopening=checker.fills,
         bounded=checker.bounded.trades,
         waits=checker.bounded.waits,
+        passed=checker.bounded.passed_orders,
+        kept=checker.bounded.kept_edges,
     )
 
 
@@ -50,7 +52,7 @@ def test_every_fill_has_a_price_of_its_source(first):
         found, fills = check_seed(seed)
         assert found == [], seed
         seen += fills
-    assert seen.keys() == {"auction", "continuous", "reopening", "bounded", "waits"}
+    assert seen.keys() == {"auction", "continuous", "reopening", "bounded", "waits", "passed", "kept"}
 
 
 @pytest.mark.integration
@@ -113,6 +115,44 @@ def test_the_checker_finds_an_order_that_outlives_its_bound(level):
     market.do(SetLive([market.cu.instrument_id], False))
     found = " ".join(problems(Reopening(every_level=True), market))
     assert ("was released" in found) == (level == ELEVEN.level)
+
+
+def passed_bid():
+    """Return a market that has fallen through a bid at 6,995, behind one at the limit."""
+    market = Thin(BUY)
+    market.take(market.ada, 9)
+    market.take(market.bob, 5, -5)
+    market.play([(-20, 1)])
+    return market
+
+
+def test_the_checker_finds_a_passed_order_that_still_waits():
+    assert problems(Reopening(), passed_bid()) == []
+    market = passed_bid()
+
+    def leave_a_lot(event):
+        return replace(event, buy_left=1) if isinstance(event, TradeExecuted) and event.volume == 5 else event
+
+    assert "has passed it by ten ticks" in " ".join(problems(Reopening(), market, leave_a_lot))
+
+
+@pytest.mark.parametrize("lots", [5, 6], ids=["the passed order", "the order ahead"])
+def test_the_checker_finds_a_wrong_price_of_a_passed_order(lots):
+    def misprice(event):
+        return replace(event, price_ticks=6_994) if isinstance(event, TradeExecuted) and event.volume == lots else event
+
+    assert problems(Book(), passed_bid()) == []
+    assert "was priced at 6994" in " ".join(problems(Book(), passed_bid(), misprice))
+
+
+def test_the_checker_keeps_only_the_edge_of_the_side_without_quotes():
+    market = Thin(BUY)
+    market.play([(100, 1)], [(-100, 1)])
+    market.take(market.ada, 1, 50)
+    market.play([], [(-50, 1)])
+    market.offer(market.bob, 1, 50)
+    assert problems(Reopening(), market) == []
+    assert "its bound of 6940 to 7110" in " ".join(problems(Reopening(), market, trades_with(price_ticks=7_111)))
 
 
 def test_the_checker_finds_a_wrong_price_in_continuous_trading():

@@ -44,7 +44,7 @@ SINCE_LEVEL_7 = {
     "bracket_position_closed", "bracket_replaced", "bracket_volume_fixed", "entry_price", "last_price", "stop_loss",
     "take_profit",
     "generator_in_recorded_time", "generator_stopped", "product_not_generated", "scenario_needs_limit",
-    "market_reopening",
+    "market_reopening", "stop_queued_behind_orders",
     "book_side_full", "bust_before_upgrade", "bust_limit", "bust_lots_closed", "bust_mismatch", "bust_outdated",
     "import_amounts_invalid", "import_bar_prices_invalid", "import_bar_unaligned", "import_days_full",
     "import_days_unordered", "import_period_invalid", "import_tick_prices_invalid", "import_time_invalid",

@@ -26,6 +26,8 @@ def move_order(state: State, order: Order, events: list[Event]) -> None:
     assert level is not None
     is_shared = level.side is instrument.book.side(order.direction)
     instrument.book.leave(order)
+    if instrument.played is not None:
+        instrument.played.lots_ahead.pop(order.order_id, None)
     order.price_ticks = limit
     order.update_ns = state.time_ns
     if is_shared:

@@ -336,6 +336,8 @@ def _modify(state: State, account: Account, command: ModifyOrder, events: list[E
         if order.self_trade == REJECT and meets_own_order(account, instrument, order.direction, price, left):
             raise Refused(rejects.SELF_TRADE, Message("self_trade"))
         book.leave(order)
+        if instrument.played is not None:
+            instrument.played.lots_ahead.pop(order.order_id, None)
     else:
         level = order.level
         assert level is not None

@@ -190,6 +190,10 @@ class Rules(NamedTuple):
     queues_behind_locks: bool = False  # a market that opens locked puts its lots ahead of the waiting orders
     remembers_feeds: bool = False  # the state records that its latest prices came from a live feed
     passes_locks: bool = False  # a liquidation closes other positions while one is locked at a price limit
+    queues_stops: bool = False  # a protective order at market queues behind orders beyond the price bound
+    keeps_bound_edges: bool = False  # the price bound does not shrink on a side without quotes
+    fills_passed_orders: bool = False  # a resting order fills whole when a played market passes it by ten ticks
+    keeps_queue_places: bool = False  # orders keep their places through a live market's break (`queue_places`)
     accepts_paid_calls: bool = False  # only an account at the liquidation level gets a liquidation's first order
     corrects_after_busts: bool = False  # busted trades do not make a settlement price final
     marks_key_logins: bool = False  # a session names its API key, and such sessions leave a full list first
@@ -488,6 +492,10 @@ THIRTEEN: Final = TWELVE._replace(
     level=13,
     release="0.16.0",
     corrects=(
+        "a stop at market queues behind the orders that wait beyond the price bound (later orders overtook it)",
+        "the price bound keeps its edge on a side without quotes (it shrank, and repriced resting orders)",
+        "an order that a played market passes by ten ticks fills whole at its price (the rest got better prices)",
+        "an order keeps its place in the queue through a live market's break (it became the first or the last)",
         "a user whose roles no longer allow trading opens nothing (resting and conditional orders went on opening)",
         "an entrant can be deleted after a contest, and the name leaves its results (the name stayed)",
         "a contract stays halted while any paused contest halts it (resuming one class restarted another's market)",
@@ -503,6 +511,10 @@ THIRTEEN: Final = TWELVE._replace(
         "an exchange that was rolled back gets a new identity (a restore returned the abandoned history)",
     ),
     accepts_paid_calls=True,
+    queues_stops=True,
+    keeps_bound_edges=True,
+    fills_passed_orders=True,
+    keeps_queue_places=True,
     corrects_after_busts=True,
     removes_prices=True,
     ends_idle_logins=True,

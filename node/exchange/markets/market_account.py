@@ -110,6 +110,7 @@ class Played:
         "is_generated_day",
         "is_live",
         "is_quoting",
+        "lots_ahead",
         "low_ticks",
         "mark_ticks",
         "missed_prices",
@@ -154,6 +155,8 @@ class Played:
         self.missed_prices: list[int] = []  # the feed's open, high and low at that time
         # From level 12: the range of the latest snapshot that had prices. 0: the book has no bound.
         self.low_ticks = self.high_ticks = 0
+        # From level 13, during a live market's break: its lots that were ahead of each order, by order id.
+        self.lots_ahead: dict[int, int] = {}
 
     def side(self, direction: int) -> MarketSide:
         return self.bids if direction > 0 else self.asks
@@ -176,7 +179,10 @@ class Played:
         self.mark_ticks = min(max(price, bid_ticks, lower), ask_ticks or upper, upper)
 
     def follow_range(self, snapshot: PlaySnapshot) -> bool:
-        """Move the book's bound to a snapshot's prices. If it has none, keep the bound and return False."""
+        """Move the book's bound to a snapshot's prices. If it has none, keep the bound and return False.
+
+        Unless the market reopens, the bound does not shrink on a side without quotes.
+        """
         bids, asks = snapshot.bids, snapshot.asks
         low = BEYOND_KEYS
         high = 0
@@ -187,9 +193,23 @@ class Played:
             if price > 0:
                 low = min(low, price)
                 high = max(high, price)
-        if high:
-            self.set_range(low, high)
-        return high > 0
+        if not high:
+            return False
+        if not (bids and asks) and self._keeps_edges(snapshot):
+            if not bids:
+                low = min(low, self.low_ticks)
+            if not asks:
+                high = max(high, self.high_ticks)
+        self.set_range(low, high)
+        return True
+
+    def _keeps_edges(self, snapshot: PlaySnapshot) -> bool:
+        instrument = self.position.instrument
+        if not (instrument.rules.keeps_bound_edges and self.is_quoting and self.high_ticks):
+            return False
+        is_locked_up = bool(snapshot.bids) and snapshot.bids[0][0] == instrument.upper_limit_ticks
+        is_locked_down = bool(snapshot.asks) and snapshot.asks[0][0] == instrument.lower_limit_ticks
+        return not (is_locked_up or is_locked_down)
 
     def set_range(self, low_ticks: int, high_ticks: int) -> None:
         """Bound the book around a range of prices, within the day's limits. Zeros remove the bound."""
@@ -213,6 +233,7 @@ class Played:
         self.is_generated_day = False
         self.missed_volume = 0
         self.missed_prices = []
+        self.lots_ahead = {}
         self.day_volume = self.day_turnover_ticks = self.hour_volume = self.hour_turnover_ticks = 0
 
     def final_ticks(self) -> int:

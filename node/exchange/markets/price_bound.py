@@ -6,6 +6,7 @@ bound therefore takes constant time. It can bring two waiting orders within reac
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterable
 
 from node.exchange.codes import AUCTION_MATCH, AUCTION_NO_CANCEL, AUCTION_ORDER, CONTINUOUS, OUTSIDE_LIMITS
@@ -13,6 +14,7 @@ from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import Event, MarketOrdersCleared
 from node.exchange.execution import auction
 from node.exchange.levels.shared_contests import kept_apart
+from node.exchange.markets.market_account import BOUND_TICKS
 from node.exchange.markets.sources import goes_on
 from node.exchange.state import State
 from node.exchange.trading_day import phase_changes
@@ -90,6 +92,34 @@ def match_ahead(state: State, instrument: Instrument, price_ticks: int, until: i
         if bid.account.user is ask.account.user or (instrument.contested and kept_apart(bid, ask)):
             return
         phase_changes.match_pair(state, pair, _meeting_ticks(instrument), events)
+
+
+def fill_passed(
+    state: State, instrument: Instrument, direction: int, quote_ticks: int, until: int, events: list[Event]
+) -> None:
+    """Fill the rest of each order that lay within the previous bound, and that the source's opposite quote has passed
+    by `BOUND_TICKS`. The new bound would otherwise give it ever better prices.
+
+    Orders beyond the previous bound have priority, so they fill first, at the price of the best such order. Filling
+    stops when the venue's trade count reaches `until`.
+    """
+    if not state.rules.fills_passed_orders or instrument.contested:
+        return
+    if not instrument.lower_limit_ticks <= quote_ticks <= instrument.upper_limit_ticks:
+        return
+    assert instrument.played is not None
+    side = instrument.book.side(direction)
+    keys = side.keys
+    least_key = direction * quote_ticks + BOUND_TICKS
+    levels_within = bisect_right(keys, instrument.played.side(direction).previous_edge_key)
+    if not levels_within or keys[levels_within - 1] < least_key:
+        return
+    best_key = keys[levels_within - 1]
+    while keys and keys[-1] >= least_key and instrument.venue.trade_count < until:
+        order = side.levels[keys[-1]].head
+        assert order is not None  # a user's, because the market's own quotes never cross
+        price = direction * min(keys[-1], best_key)
+        state.matcher.fill_from_market(order, price, order.left, -direction, state.time_ns, events)
 
 
 def _meeting_ticks(instrument: Instrument) -> int:

@@ -21,8 +21,8 @@ from node.exchange.execution.matching import crosses, record_market_trade
 from node.exchange.execution.orders import Order
 from node.exchange.funds import risk_monitor
 from node.exchange.identity.logins import check_known
-from node.exchange.markets import price_bound
-from node.exchange.markets.market_account import DEPOSIT_UNITS, Levels, MarketSide, Played, clear_orders
+from node.exchange.markets import price_bound, queue_places
+from node.exchange.markets.market_account import BOUND_TICKS, DEPOSIT_UNITS, Levels, MarketSide, Played, clear_orders
 from node.exchange.markets.sources import Source, source_of
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
@@ -130,6 +130,7 @@ def play(state: State, instrument: Instrument, snapshot: PlaySnapshot, events: l
     elif in_auction:
         _join_auction(state, instrument, played, snapshot, events)
     elif (_goes_stale(instrument) or not (snapshot.bids or snapshot.asks)) and not phase_changes.unfinished(instrument):
+        queue_places.remember(instrument, played)
         clear_orders(instrument, events)
     if state.rules.fair_contests and (in_auction or phase == CONTINUOUS):
         mark = instrument.mark_ticks
@@ -163,8 +164,13 @@ def _play_continuous(
     if state.rules.bounds_prices:
         _move_bound(instrument, played, snapshot)
     reopens = state.rules.reopens_at_market and not played.is_quoting
-    if reopens:
+    is_empty = not (snapshot.bids or snapshot.asks or snapshot.trades)
+    if is_empty:
+        queue_places.remember(instrument, played)
+    elif reopens:
         _reopen(state, instrument, played, snapshot, until, events)
+        if played.lots_ahead:
+            queue_places.restore(state, instrument, played, snapshot)
     else:
         for price, lots, direction in snapshot.trades:
             if instrument.lower_limit_ticks <= price <= instrument.upper_limit_ticks:
@@ -175,9 +181,17 @@ def _play_continuous(
         _offer(state, instrument, played, 1, price, lots, until, events)
     for price, lots in asks:
         _offer(state, instrument, played, -1, price, lots, until, events)
-    played.bids.previous_edge_key = played.asks.previous_edge_key = BEYOND_KEYS
     if reopens:
         _lead_locked_queue(instrument, snapshot)
+    else:
+        book = instrument.book
+        if snapshot.asks and book.bids.keys and book.bids.keys[-1] >= snapshot.asks[0][0] + BOUND_TICKS:
+            price_bound.fill_passed(state, instrument, 1, snapshot.asks[0][0], until, events)
+        if snapshot.bids and book.asks.keys and book.asks.keys[-1] >= BOUND_TICKS - snapshot.bids[0][0]:
+            price_bound.fill_passed(state, instrument, -1, snapshot.bids[0][0], until, events)
+    played.bids.previous_edge_key = played.asks.previous_edge_key = BEYOND_KEYS
+    if played.lots_ahead and not is_empty:
+        played.lots_ahead = {}
 
 
 def _move_bound(instrument: Instrument, played: Played, snapshot: PlaySnapshot) -> None:
@@ -201,14 +215,16 @@ def _locked_queue(instrument: Instrument, snapshot: PlaySnapshot) -> Level | Non
 
 
 def _lead_locked_queue(instrument: Instrument, snapshot: PlaySnapshot) -> None:
-    """Put the lots of a market that opens locked ahead of the users' orders."""
+    """Put the lots of a market that opens locked ahead of the users' orders, except those that keep their places."""
     queue = _locked_queue(instrument, snapshot)
     if queue is not None:
-        queue.sort(_is_of_market)
+        queue.sort(_has_place)
 
 
-def _is_of_market(order: Order) -> bool:
-    return order.order_id < 0
+def _has_place(order: Order) -> bool:
+    played = order.instrument.played
+    assert played is not None
+    return order.order_id < 0 or order.order_id in played.lots_ahead
 
 
 def is_auction_result(instrument: Instrument, snapshot: PlaySnapshot) -> bool:
@@ -373,6 +389,10 @@ def _offer(
     events: list[Event],
 ) -> None:
     """Add simulated liquidity to a price level. Any lots that cross users' resting orders trade with them first."""
+    keys = instrument.book.opposite(direction).keys
+    if not keys or keys[-1] < signed(-direction, price):  # the usual case: they cross nothing
+        played.add(direction, price, lots, state.time_ns)
+        return
     left = _take(state, instrument, played, direction, price, lots, until, events)
     if left < lots:
         played.note_taken(direction, price, lots - left)
@@ -436,6 +456,8 @@ def _join_auction(
         for price, lots in levels:
             if lower <= price <= upper:
                 played.add(direction, price, lots, state.time_ns)
+    if played.lots_ahead:
+        queue_places.restore_in_auction(state, played)
     _lead_locked_queue(instrument, snapshot)
     auction.review(instrument, events)
 

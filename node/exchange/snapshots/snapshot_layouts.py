@@ -254,7 +254,7 @@ PLAYED: Final = Layout(
     stored="number index order_count price_ticks open_interest net cash_units generated bid_ticks ask_ticks mark_ticks "
     "day_volume day_turnover_ticks hour_volume hour_turnover_ticks bid_quotes ask_quotes "
     "is_quoting is_live is_generated_day missed_volume missed_prices low_ticks high_ticks",
-    linked="bids asks private",
+    linked="bids asks private lots_ahead",
     derived="owner position",
 )
 MARKET_SIDE: Final = Layout(MarketSide, linked="queues taken", derived="direction previous_edge_key")

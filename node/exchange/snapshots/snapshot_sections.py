@@ -230,6 +230,7 @@ SECTIONS: Final = (
         execution.private_book_rows,
         execution.load_private_book,
     ),
+    Section("lots_ahead", ("instrument_id", "order_id", "lots"), markets.lots_ahead_rows, markets.load_lots_ahead),
     single("matcher", MATCHER, lambda machine: machine.matcher),
     Section(
         "conditionals",

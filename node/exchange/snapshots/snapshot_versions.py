@@ -44,6 +44,7 @@ SECTIONS_SINCE: Final[Mapping[str, int]] = {
     "private_books": 9,
     "product_changes": 10,
     "active_logins": 13,
+    "lots_ahead": 13,
 }
 COLUMNS_SINCE: Final[Mapping[tuple[str, str], Since]] = {  # by section and column
     ("state", "account_count"): Since(4, 0),  # derived from the account ids at earlier levels

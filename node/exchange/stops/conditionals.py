@@ -109,7 +109,7 @@ class Conditional:
         self.cancel_resting_closes = False  # this and the next are as in PlaceClosingConditional
         self.close_today_first = False
         self.closing = False  # it has triggered, and had lots left after its first try
-        self.queued_order_id = 0  # its order that waits in the book at a locked limit
+        self.queued_order_id = 0  # its order that waits in the book at the day's limit
         self.queued_filled = 0  # the fills of that order that `volume` reflects
         # The next three are 0 for a bracket's leg, and below rules level 9 (`stop_lots`).
         self.ordered_volume = 0  # the volume that its owner gave; `volume` shrinks once it has triggered

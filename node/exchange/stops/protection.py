@@ -2,7 +2,8 @@
 
 It sends as many orders as the size limits require. When it cannot go on, it stays pending in one of three ways:
 
-* At a locked price limit, its order waits in the book (`Conditional.queued_order_id`).
+* At a locked price limit, or behind orders beyond the price bound, its order waits in the book
+  (`Conditional.queued_order_id`).
 * Without a counterparty, it waits in `Triggers.starved` until the book, or an entrant's market, has one.
 * After a rejection, it waits in `Triggers.retries` for a time that doubles, so that it cannot flood the log.
 """
@@ -121,7 +122,10 @@ def _follow_order(
         _set_aside(state, conditional)
         conditional.queued_order_id, conditional.queued_filled = order.order_id, 0
         price = state.rules.words.price(order.price_ticks, order.instrument.terms.tick_units)
-        tell(state, conditional, 0, Message("stop_queued_at_limit", price=price), events)
+        reason = Message("stop_queued_at_limit", price=price)
+        if _has_queue_beyond_bound(order.instrument, order.direction):
+            reason = Message("stop_queued_behind_orders")
+        tell(state, conditional, 0, reason, events)
     else:
         _retry_later(state, conditional)
         tell(state, conditional, 0, Message("stop_without_counterparty"), events)
@@ -145,7 +149,7 @@ def _send(state: State, conditional: Conditional, wanted: int, events: list[Even
         if not _is_allowed(instrument, direction, private_orders.best_ticks(account, instrument, direction, True)):
             return None
     elif not (_has_counterparty(instrument, direction) or backstop(account, instrument, direction)):
-        if not _is_locked(instrument, direction):
+        if not _can_queue(instrument, direction):
             return None
         price_type, price, joins_queue = LIMIT, _limit(instrument, direction), True
     position = account.positions[instrument.instrument_id]
@@ -222,6 +226,18 @@ def _has_counterparty(instrument: Instrument, direction: int) -> bool:
 def _is_locked(instrument: Instrument, direction: int) -> bool:
     """Return True if the price is at the limit that orders of this direction push it to, or such orders queue there."""
     return _limit(instrument, direction) in (instrument.last_ticks, instrument.book.best_ticks(direction))
+
+
+def _has_queue_beyond_bound(instrument: Instrument, direction: int) -> bool:
+    """Return True if orders of this direction wait beyond the price bound, and one at the day's limit may join them."""
+    side = instrument.book.side(direction)
+    if not (instrument.rules.queues_stops and side.keys and side.keys[-1] > side.edge_key):
+        return False
+    return _is_allowed(instrument, direction, _limit(instrument, direction))
+
+
+def _can_queue(instrument: Instrument, direction: int) -> bool:
+    return _is_locked(instrument, direction) or _has_queue_beyond_bound(instrument, direction)
 
 
 def name_order(state: State, conditional: Conditional, order: Order, events: list[Event]) -> None:
@@ -350,7 +366,7 @@ def _ready(instrument: Instrument, direction: int) -> int:
         return WOKEN_PER_COMMAND if can_close or not instrument.private_fills else 0
     if _has_counterparty(instrument, direction):
         return instrument.book.opposite(direction).volume
-    return WOKEN_PER_COMMAND if _is_locked(instrument, direction) else 0
+    return WOKEN_PER_COMMAND if _can_queue(instrument, direction) else 0
 
 
 def due_ns(state: State) -> int:

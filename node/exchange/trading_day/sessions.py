@@ -16,6 +16,7 @@ from node.exchange.commands import SetCalendar, SetSession
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import CalendarSet, Event, SessionChanged, TradingDayMoved
 from node.exchange.execution import auction, trading
+from node.exchange.markets import queue_places
 from node.exchange.markets.market_account import clear_orders
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
@@ -292,6 +293,7 @@ def change_phase(state: State, instrument: Instrument, phase: int, events: list[
             looked_at += phase_changes.expire(state, instrument, GFA, ALL, events)
     elif AUCTION_ORDER <= phase <= AUCTION_NO_CANCEL:
         if state.rules.reopens_at_market and not in_auction and played is not None and not played.is_generated_day:
+            queue_places.remember(instrument, played)
             clear_orders(instrument, events)  # a real market has moved since these quotes; a generated one stands still
         auction.review(instrument, events)
     elif in_auction:

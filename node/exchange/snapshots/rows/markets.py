@@ -48,6 +48,20 @@ def load_played(machine: Machine, row: list[Any]) -> None:
     played.ask_quotes = [(price, lots) for price, lots in played.ask_quotes]
 
 
+def lots_ahead_rows(machine: Machine) -> Rows:
+    for instrument_id, instrument in machine.instruments.items():
+        if instrument.played is not None:
+            for order_id, lots in instrument.played.lots_ahead.items():
+                yield instrument_id, order_id, lots
+
+
+def load_lots_ahead(machine: Machine, row: list[Any]) -> None:
+    instrument_id, order_id, lots = row
+    played = machine.instruments[instrument_id].played
+    assert played is not None
+    played.lots_ahead[order_id] = lots
+
+
 def market_orders(instrument: Instrument) -> list[Order]:
     played = instrument.played
     sides = () if played is None else (played.bids, played.asks)

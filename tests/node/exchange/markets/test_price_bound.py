@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from node.exchange import commands
 from node.exchange.events import OrderCancelled
-from node.exchange.levels.rules import ELEVEN, NEWEST
+from node.exchange.levels.rules import ELEVEN, NEWEST, TWELVE
 from node.exchange.machine import Machine
 from node.exchange.markets.snapshot_orders import next_number
 from node.exchange.types import (
@@ -84,7 +84,8 @@ def test_the_rest_of_an_order_at_the_limit_trades_at_the_bound(side, level, dist
     assert market.filled(market.do(order)) == [(distance, 1)]
 
 
-def test_waiting_orders_follow_the_market_and_keep_their_rank_through_a_restart(market):
+def test_waiting_orders_follow_the_market_and_keep_their_rank_through_a_restart(side):
+    market = Thin(side, level=TWELVE.level)  # from level 13, the orders at 9 and 10 fill whole
     market.take(market.bob, 5, 30)
     market.take(market.ada, 4)
     market.take(market.bob, 1, 10)
@@ -209,6 +210,80 @@ def test_a_liquidation_takes_its_turn_among_orders_beyond_the_bound(market):
     assert market.waiting(market.bob) == [30]
     market.let_pass()
     assert not market.machine.accounts[market.ada].liquidating
+
+
+def stop_behind_a_large_order(market):
+    market.take(market.bob, 5, -1)
+    market.offer(market.ada, 5, -1)
+    comparison = Comparison.AT_OR_ABOVE if market.side == BUY else Comparison.AT_OR_BELOW
+    terms = PriceType.MARKET, 0, ConditionType.STOP_LOSS, comparison, market.ticks(0)
+    market.do(commands.PlaceConditional(market.ada, CU, market.side, Offset.CLOSEANY, 5, *terms))
+    market.take(market.bob, 20, 50)
+
+
+@pytest.mark.parametrize(("level", "held"), [(TWELVE.level, 5), (NEWEST.level, 0)])
+def test_later_orders_do_not_overtake_a_stop(side, level, held):
+    market = Thin(side, level=level)
+    stop_behind_a_large_order(market)
+    market.take(market.bob, 30)
+    assert market.play([(1, 3)]) + market.play([(2, 2)]) == [(1, 3), (2, 2)]
+    assert market.machine.accounts[market.ada].positions[CU].side(-side).volume == held
+
+
+def test_a_queued_stop_outlives_the_end_of_the_source(market):
+    stop_behind_a_large_order(market)
+    market.do(commands.SetLive([CU], False))
+    market.let_pass(9)
+    assert market.shown() == []
+    assert market.offer(market.bob, 5, 3) + market.filled(market.let_pass()) == [(3, 5)]
+
+
+def test_a_stop_that_cannot_order_at_the_limit_takes_the_first_free_lots(market):
+    market.do(commands.SetPriceBand(CU, RATE_SCALE // 100))
+    stop_behind_a_large_order(market)
+    market.let_pass(30)
+    assert market.waiting(market.ada) == []
+    assert market.play([(1, 30)]) + market.filled(market.let_pass(0)) == [(1, 18), (1, 5)]
+
+
+@pytest.mark.parametrize(("level", "filled"), [(TWELVE.level, []), (NEWEST.level, [(50, 1)])])
+def test_a_side_without_quotes_keeps_its_edge_until_a_reopening(side, level, filled):
+    market = Thin(side, level=level)
+    market.play([(100, 1)], [(-100, 1)])
+    market.take(market.ada, 2, 50)
+    market.play([], [(-100, 1)])
+    market.play([], [], [(60, 1, 1)])
+    market.play([], [(-101, 1)])
+    assert market.offer(market.bob, 1, 50) == filled
+    market.play([])
+    market.play([], [(-101, 1)])
+    assert market.shown()[0][0] == -91
+
+
+@pytest.mark.parametrize(("level", "rest"), [(TWELVE.level, []), (NEWEST.level, [(-5, 18)])])
+def test_an_order_fills_whole_once_the_quote_has_passed_it_by_ten_ticks(side, level, rest):
+    market = Thin(side, level=level)
+    market.take(market.ada, 20, -5)
+    market.take(market.bob, 20, -6)
+    assert market.play([(-14, 1)]) == [(-5, 1)]
+    assert market.play([(-15, 1)]) == [(-5, 1), *rest]
+    assert market.waiting(market.bob) == [20]
+
+
+def test_orders_beyond_the_bound_keep_their_priority_over_a_passed_order(market):
+    market.take(market.ada, 9)
+    assert market.play([(-20, 1)]) == [(-20, 1)]
+    market.take(market.bob, 3, -22)
+    market.take(market.bob, 4, -25)
+    assert market.play([(-40, 1)]) == [(-40, 1), (-22, 5), (-22, 3), (-25, 4)]
+
+
+def test_a_reopening_or_a_quote_outside_the_limits_fills_no_order_whole(market):
+    market.take(market.ada, 20, -5)
+    market.play([])
+    assert market.play([(-40, 1)]) == [(-40, 1)]
+    market.play([(0, 1)])
+    assert market.play([(-LIMIT - 1, 1)]) == []
 
 
 def test_a_liquidation_returns_to_the_last_price_when_the_source_ends(market):
