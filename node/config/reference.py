@@ -48,7 +48,7 @@ VARIABLES: Final = (
     ("AWS_SECRET_ACCESS_KEY", "none", "Secret of that access key."),
     ("AWS_SESSION_TOKEN", "none", "Session token, for temporary S3 credentials."),
     ("OTEL_*", "`[tracing]`", "Standard OpenTelemetry settings, such as `OTEL_EXPORTER_OTLP_ENDPOINT`."),
-    ("XDG_STATE_HOME", "`~/.local/state`", "Parent of the `qaexchange` directory that holds saved logins."),
+    ("XDG_STATE_HOME", "`~/.local/state`", "Parent of the `qaexchange` directory that holds saved logins and stops."),
     ("XDG_CACHE_HOME", "`~/.cache`", "Parent of the `qaexchange` directory that holds compiled builds."),
     ("XDG_DATA_HOME", "`~/.local/share`", "Parent of the `qaexchange` directory that holds learned CTP versions."),
     ("CACHE_DIRECTORY", "none", "Directory for compiled builds, set by systemd. Overrides `XDG_CACHE_HOME`."),

@@ -1,11 +1,14 @@
 """The rules for the stops and orders of an earlier run, against a scripted exchange."""
 
+import re
 from contextlib import suppress
+from pathlib import Path
 from types import SimpleNamespace as Body
 
 import pytest
 
 from qaexchange.strategy import Strategy, live, stop_file
+from qaexchange.strategy.marks import Marks
 from tests.api.client.test_live_strategy import NAME, Client
 
 
@@ -203,6 +206,32 @@ def test_a_failed_save_warns_once_and_the_stop_still_works(tmp_path, monkeypatch
     market.run(placing((2, 90)), 95, 90)
     assert market.lots == 0
     assert capsys.readouterr().out.count("warning: cannot save") == 1
+
+
+def test_the_trailing_stop_of_the_guide_never_moves_back_at_a_restart():
+    guide = (Path(__file__).parents[3] / "docs/backtest.md").read_text("utf-8")
+    (program,) = re.findall(r"# trailing.py\n(.*?)```", guide, re.DOTALL)
+    names = {"__name__": "trailing"}
+    exec(program.replace('"rb"', '"ru"'), names)
+    market = Market()
+    seen = []
+
+    class OnTicks(names["Trailing"]):
+        def history(self, *_):
+            return [Body(close=market.price)]
+
+        def on_tick(self, tick):
+            self.on_bar(None)
+            seen.extend(order.price for order in self.orders())
+
+    market.sell(1)
+    for price in (100, 80, 120):
+        market.run(OnTicks, price, Market.kill, trade="ru")
+    assert seen == [40, 40, 60]
+
+
+def test_a_strategy_keeps_its_mark_in_later_releases():
+    assert Marks("Breakout", {"risk": 60, "period": "1d"}, ["SHFE.rb"]).strategy == "0b543f819319"
 
 
 def test_a_damaged_file_warns(market, capsys):
