@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 import ssl
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import date
 from functools import partial
@@ -14,6 +14,7 @@ from api.http.tls import Handshakes
 from api.identity.seals import Seals
 from api.identity.tokens import TokenKeys
 from api.mail import Mailer
+from api.monitoring.server_errors import ServerErrors
 from api.ports import (
     BackupsPort,
     Clock,
@@ -33,7 +34,7 @@ from node.exchange.commands import Terms
 from node.exchange.funds.returns import Revaluations
 from node.exchange.machine import Machine
 from node.market.tape import Tape
-from qaexchange.bodies.admin.cluster import ScheduledBackups
+from qaexchange.bodies.admin.cluster import Problem, ScheduledBackups
 from storage.release import RELEASE
 
 
@@ -116,3 +117,5 @@ class ApiContext:
     is_settlement_automatic: Callable[[int, int], bool] = field(default=lambda _day, _time_ns: False)
     # The cache of `api.queries.flow_values`: trading day -> the version of its history, and the result.
     revaluations: dict[int, tuple[object, Revaluations]] = field(default_factory=dict)
+    server_errors: ServerErrors = field(default_factory=ServerErrors)
+    more_problems: Callable[[], Iterable[Problem]] = field(default=tuple)  # of parts that the API does not know

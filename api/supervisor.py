@@ -29,6 +29,7 @@ class Supervisor:
 
     def __init__(self) -> None:
         self.failures: dict[str, int] = {}
+        self.failed_at: dict[str, float] = {}  # each task's latest failure, by `time.monotonic`
         self._next_log_at: dict[str, float] = {}
 
     async def run(self, name: str, task: Callable[[], Awaitable[object]]) -> None:
@@ -43,7 +44,7 @@ class Supervisor:
             except* Exception:
                 if trio.current_time() - started_at > BACKOFF_MAX_S:
                     backoff_s = BACKOFF_MIN_S
-                self.failures[name] += 1
+                self.count(name)
                 log.exception("background task %s failed; retrying in %g s", name, backoff_s)
             await trio.sleep(backoff_s)
             backoff_s = min(backoff_s * 2, BACKOFF_MAX_S)
@@ -70,3 +71,4 @@ class Supervisor:
     def count(self, name: str) -> None:
         """Count a background task's failure in the metrics, when the task has handled and logged it itself."""
         self.failures[name] = self.failures.get(name, 0) + 1
+        self.failed_at[name] = time.monotonic()

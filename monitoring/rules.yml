@@ -91,6 +91,24 @@ groups:
           summary: "nodes of {{ $labels.job }} have run {{ $value }} different releases for a day"
           runbook_url: docs/alerts.md#exchangereleasesdiffer
 
+  # Each node lists its problems. These rules report the kinds that have no rule of their own.
+  - name: qaexchange-problems
+    rules:
+      - alert: ExchangeCriticalProblem
+        expr: max without (alert) (qaexchange_problem{alert="ExchangeCriticalProblem"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reports the problem {{ $labels.kind }}; run `qaexchange doctor`"
+          runbook_url: docs/alerts.md#exchangecriticalproblem
+      - alert: ExchangeProblem
+        expr: max without (alert) (qaexchange_problem{alert="ExchangeProblem"}) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reports the problem {{ $labels.kind }}; run `qaexchange doctor`"
+          runbook_url: docs/alerts.md#exchangeproblem
+
   - name: qaexchange-machines
     rules:
       - alert: ExchangeDiskNearlyFull
@@ -126,6 +144,14 @@ groups:
         annotations:
           summary: "the clock of {{ $labels.instance }} is {{ $value }} s off the majority's clocks"
           runbook_url: docs/alerts.md#exchangeclockoff
+      - alert: ExchangeAllClocksOff
+        # A sample has the time at which its scrape began, and a scrape may take 10 s.
+        expr: min by (job) (abs(qaexchange_clock_seconds - timestamp(qaexchange_clock_seconds))) > 15
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the clocks of {{ $labels.job }} are {{ $value | humanizeDuration }} off the clock of Prometheus"
+          runbook_url: docs/alerts.md#exchangeallclocksoff
       - alert: ExchangeCertificateEnds
         expr: qaexchange_certificate_days_left < 30
         for: 10m

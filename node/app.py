@@ -38,7 +38,10 @@ from api.identity import node_tokens
 from api.identity.node_keys import NodeKeys
 from api.identity.seals import Seals
 from api.identity.tokens import KeysError, TokenKeys
+from api.monitoring import problems
+from api.monitoring.problem_list import current_problems
 from api.ports import QueryLimits
+from api.queries.risk_warnings import RiskWarnings
 from api.server import serve_api
 from api.sockets.cork import CORK
 from api.supervisor import Supervisor
@@ -52,7 +55,7 @@ from node.backup.identity import exchange_of
 from node.backup.scheduler import BackupScheduler
 from node.backup.stream import Backups, Identity, Part
 from node.backup.tables import ARCHIVE, ArchivePart, HistoryPart
-from node.config.loader import ClusterConfig
+from node.config.loader import CERTIFICATE_WARN_DAYS, ClusterConfig
 from node.errors import IdentityError, SecretsError
 from node.exchange import invariants
 from node.exchange.codec import CodecError
@@ -106,9 +109,12 @@ from node.tasks.held_orders import HoldingReplica
 from node.tasks.history_handover import HistoryHandover
 from node.tasks.long_pauses import LongPauses
 from node.tasks.member_versions import MemberVersions
+from node.tasks.port_probe import PortProbe
+from node.tasks.quote_probe import QuoteProbe
 from node.tasks.rollover import Rollover
-from node.tasks.warnings import WarningLogger, lagging_members
+from node.tasks.warnings import WarningLogger, log_lines
 from qaexchange import poller
+from qaexchange.bodies.admin.cluster import Problem
 from storage.errors import StorageError
 from storage.release import RELEASE
 
@@ -343,6 +349,7 @@ class Node:
             waits=self._history_repair.waits,
             table_days=lambda: history_config.retention(self.machine.created_at_level),
             rules_level=lambda: self.machine.rules.level,
+            count_failure=partial(self._supervisor.count, "archive"),
         )
         self._member_versions = MemberVersions(self._others, client_tls.trust(config))
         self._api_handover = ApiHandover(self.replica, partial(api_handover.responds, client_tls.trust(config)))
@@ -435,6 +442,7 @@ class Node:
             blocked_commands=len(self._blocklist),
             count_connection=self._api_handover.count_connection,
             live=self._live,
+            more_problems=self._own_problems,
             prepare_quotes=lambda *instrument_ids: self._generator.prepare_quotes(*instrument_ids),
             prepare_chart=lambda instrument_id: self._generator.prepare_chart(instrument_id),
         )
@@ -464,7 +472,7 @@ class Node:
             self.replica,
             self.machine,
             log_clock,
-            lambda: self._is_bootstrapped() and not self._disk.now.refusal and not self._live.is_following,
+            self._may_generate,
             demo_settings(config.demo, classroom=bool(config.classroom), has_seed=config.has_demo_seed),
             partial(demo_lock.current_run, config.data_dir),
             hub.market.subscribed,
@@ -473,9 +481,15 @@ class Node:
             partial(demo_lock.is_kept, config.data_dir),
         )
         self.replica.before_proposal = self._supervisor.guard("generator", self._generator.before_proposal)
+        self._quote_probe = QuoteProbe(self.machine, lambda: self.replica.status().can_commit and self._may_generate())
+        self._port_probe = PortProbe(config, name, self.replica.status)
+        self._risks = RiskWarnings(self.machine)
         self._role_changed = trio.Event()
         self.replica.add_role_listener(RoleLog(name).changed)
         self.replica.add_role_listener(self._on_role)
+
+    def _may_generate(self) -> bool:
+        return self._is_bootstrapped() and not self._disk.now.refusal and not self._live.is_following
 
     def _others(self) -> list[Member]:
         return [member for member in self.replica.status().members if member.name != self._node.name]
@@ -508,7 +522,7 @@ class Node:
         try:
             await trio.to_thread.run_sync(disk_identity.begin, self._config, self._node.name)
             await trio.to_thread.run_sync(self.history.open)
-            with poller.on_reading(self.replica.set_reading_clients):
+            with poller.on_reading(self.replica.set_reading_clients), self.context.server_errors.counting_exceptions():
                 await self._run(stop, task_status)
         except StorageError as error:
             raise Fatal(str(error)) from error
@@ -579,7 +593,10 @@ class Node:
             log_shipping.TASK: self._ship_log,
             "snapshots": self._write_snapshots,
             "config_edits": partial(self._config_edits.run, self.replica),
-            "warnings": WarningLogger(self._active_warnings).run,
+            "warnings": WarningLogger(lambda: log_lines(self.problems())).run,
+            "port_probe": self._port_probe.run,
+            "query_probe": self.queries.retry_starts,
+            "quote_probe": self._quote_probe.run,
             "key_reload": self._reload_keys,
             "certificate_reload": self._reload_certificate,
             "compilation": native_build.run,
@@ -606,7 +623,7 @@ class Node:
         """Reload the API certificate when its files change. New connections get the new certificate."""
         logged = ""
         while self._api_certificate is not None and self.context.tls is not None:
-            text = self._api_certificate.warning(self._clock) or ""
+            text = ""
             try:
                 found = await trio.to_thread.run_sync(
                     api_tls.load, self._config, self._node.name, self._api_certificate
@@ -670,18 +687,20 @@ class Node:
     def _certificate_days_left(self) -> int | None:
         return self._credentials.days_left(self._clock) if self._credentials is not None else None
 
-    def _active_warnings(self) -> Iterator[tuple[str, str]]:
-        """Yield the subject and text of each condition that needs an operator's attention."""
-        if self._credentials is not None and (warning := self._credentials.warning(self._clock)):
-            yield "peer certificate", warning
-        if self.replica.leads() and self.replica.status().can_commit:  # not while it replays its log
-            if warning := self._settlement.warning():
-                yield "settlement", warning
-            if warning := self._long_pauses.warning():
-                yield "paused markets", warning
-        if self._blocklist:
-            yield "blocked commands", self._blocklist.warning()
-        yield from lagging_members(self.replica.status())
+    def problems(self) -> list[Problem]:
+        return current_problems(self.context, self.replica.status(), self._risks)
+
+    def _own_problems(self) -> Iterator[Problem]:
+        """Yield the problems of the parts that the API does not know."""
+        name = self._node.name
+        yield from problems.peer_certificate(name, self._certificate_days_left(), CERTIFICATE_WARN_DAYS)
+        if self._api_certificate is not None:
+            yield from problems.report("api_certificate", self._api_certificate.warning(self._clock), name)
+        if self.queries.cannot_start:
+            text = "cannot start a query process, so charts and history queries fail; its log has the reason"
+            yield from problems.report("queries_failing", text, name)
+        yield from self._port_probe.problems()
+        yield from self._quote_probe.problems()
 
     def _warn_about_certificates(self) -> None:
         if self.context.tls is None and self._node.is_public:

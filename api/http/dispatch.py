@@ -41,6 +41,7 @@ from api.schemas.encoding import encode
 from api.schemas.trading import LeaderQuery, Query, ReadQuery, WriteQuery, read_query
 from api.services import Services
 from consensus.errors import ConsensusError, NotLeader
+from node.exchange.rejects import SETTLEMENT_IN_PROGRESS
 from node.market.exchange_identity import identity_of
 
 log = logging.getLogger(__name__)
@@ -48,6 +49,8 @@ log = logging.getLogger(__name__)
 REQUEST_ID_MAX: Final = 64
 CLUSTER_STATUS: Final = "/api/cluster"  # `?node=NAME` forwards it to that member
 TRANSFER: Final = "/admin/cluster/transfer"
+# A 503 from these routes is their answer, and not a failure.
+_CHECKS: Final = frozenset(("/readyz", "/health", "/health/caught-up", CLUSTER_STATUS))
 TLS_ONLY_S: Final = 30 * 24 * 3600  # HSTS max-age
 DATA_POLICY: Final = "default-src 'none'; frame-ancestors 'none'; base-uri 'none'"  # for everything but pages
 PAGE_POLICY: Final = (
@@ -91,11 +94,19 @@ async def _handle(
                     return _relayed(services, await services.forwarder.to_member(node, request))
         return _success_response(services, route, await _serve(services, route, path, request, trace), request)
     except ApiError as error:
-        return error_response(services, error, request)
+        return _failure_response(services, route, error, request)
     except ConsensusError as error:
-        return error_response(services, services.leadership.error(error), request)
+        return _failure_response(services, route, services.leadership.error(error), request)
     except Exception as error:
         return internal_error_response(services, error, request)
+
+
+def _failure_response(services: Services, route: Route, error: ApiError, request: HttpRequest) -> HttpResponse:
+    """Build the response for a route's error, and count it if the server is at fault."""
+    is_routine = route.path in _CHECKS or error.body.code == SETTLEMENT_IN_PROGRESS.code
+    if error.status >= HTTPStatus.INTERNAL_SERVER_ERROR and not is_routine:
+        services.context.server_errors.count(f"{error.body.name} from {route.method} {route.path}")
+    return error_response(services, error, request)
 
 
 def _goes_over_raft(services: Services, route: Route) -> bool:

@@ -144,6 +144,8 @@ METRICS: Final = (
                lambda seen: seen.status.leaderless_ms / MS, metric="raft_leaderless_seconds"),
     MetricSpec("how far this node's clock is ahead of the majority's", lambda seen: seen.status.clock_off_ms / MS,
                metric="clock_off_seconds"),
+    MetricSpec("Unix time by the majority's clocks", lambda seen: seen.context.clock.wall_ns() / 1e9,
+               metric="clock_seconds"),
     *_labelled(
         "certificate_days_left", "shown_to", "whole days until this node's certificate expires",
         ("members", lambda seen: seen.context.certificate_days_left(), ""),

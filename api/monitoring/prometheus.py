@@ -17,6 +17,8 @@ from typing import TYPE_CHECKING, Final, Literal, get_args
 
 from api.errors import CATALOGUE
 from api.monitoring.metrics import METRICS, MS, MetricSpec, NodeSample
+from api.monitoring.problem_list import current_problems
+from api.monitoring.problems import KINDS
 from api.services import Services
 from consensus.ports import Durations, MemberFault, Timings
 
@@ -134,6 +136,11 @@ def _member_faults(seen: NodeSample) -> Values:
     ]
 
 
+def _problems(seen: NodeSample) -> Values:
+    present = {problem.kind for problem in current_problems(seen.context, seen.status, seen.services.warnings)}
+    return [((name, kind.severity, kind.alert), name in present) for name, kind in KINDS.items()]
+
+
 def _info(seen: NodeSample) -> Values:
     context = seen.context
     return [((context.node, context.cluster, context.release), 1)]
@@ -155,6 +162,8 @@ LISTED: Final = (
     Family("info", "gauge", "always 1; the labels identify the node, its cluster and its release",
            ("node", "cluster", "release"),
            _info),
+    Family("problem", "gauge", "1 while this node lists a problem of this kind; `alert` names the rule that reports it",
+           ("kind", "severity", "alert"), _problems),
     Family("raft_role", "gauge", "1 for this node's current Raft role", ("role",), _roles),
     Family("raft_peer_lag_entries", "gauge", "entries of this leader's log that a member lacks", ("peer",), _lags),
     Family("raft_peer_heard_seconds", "gauge", "time since the last message from a member, even a disconnected one",

@@ -26,10 +26,10 @@ class RiskWarnings:
 
     def text(self) -> str:
         """Return the current risk warnings for administrators as one text, or "" if there are none."""
-        warnings = [self._debts(), self._thin_margins()]
+        warnings = [self.debts(), self.thin_margins()]
         return "; ".join(filter(None, warnings))
 
-    def _debts(self) -> str:
+    def debts(self) -> str:
         short = self._machine.fund.short
         if not short:
             return ""
@@ -38,7 +38,7 @@ class RiskWarnings:
             "risk fund`"
         )
 
-    def _thin_margins(self) -> str:
+    def thin_margins(self) -> str:
         now_s = time.monotonic()
         if self._index != self._machine.index and now_s >= self._next_s:
             self._index, self._next_s = self._machine.index, now_s + MARGINS_EVERY_S

@@ -28,6 +28,7 @@ from api.monitoring.health import (
 )
 from api.monitoring.history_copies import describe_gaps, removal_problem
 from api.monitoring.metrics import NodeSample, json_metrics
+from api.monitoring.problem_list import current_problems, forwarding_fault
 from api.monitoring.prometheus import CONTENT_TYPE, exposition
 from api.ports import MemberHistory
 from api.rest import rules
@@ -85,6 +86,7 @@ async def health(call: Call) -> Result:
 async def caught_up(call: Call) -> Result:
     """Check that this node is healthy and up to date. Like `/health`, but a follower returns 503 until it has applied
     everything that its leader has committed, and any node returns 503 while it fetches missing history from the others.
+    With `forward_to_leader`, so does a follower that cannot reach the leader's API.
     """
     status = call.context.replica.status()
     reasons = faults(status)
@@ -94,6 +96,8 @@ async def caught_up(call: Call) -> Result:
         )
     if not reasons and call.context.history_fetching():
         reasons.append(f"this node is fetching {describe_gaps(_own_history(call.context))} from the other nodes")
+    if fault := forwarding_fault(call.context, status):
+        reasons.append(f"this node {fault}")
     return _verdict(status, reasons, "ok")
 
 
@@ -197,6 +201,7 @@ async def cluster(call: Call) -> Result:
             "pause_warning": context.pause_warning() or None,
             "has_real_prices": has_real_prices(context.machine),
             "risk_warning": call.services.warnings.text() or None,
+            "problems": current_problems(context, status, call.services.warnings),
             "refused_links": status.refused_links,
             "installs": [
                 {

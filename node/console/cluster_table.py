@@ -8,8 +8,8 @@ from typing import Final
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from consensus.ports import BEHIND_MAX
-from node.config.loader import CERTIFICATE_WARN_DAYS
+from api.monitoring.problems import CLOCK_WARN_MS as CLOCK_WARN_MS
+from api.monitoring.problems import describe
 from node.console.tables import Columns
 from node.observability.cluster_status import (
     WHOLE,
@@ -21,10 +21,10 @@ from node.observability.cluster_status import (
     releases,
 )
 from node.observability.distances import round_trips, slowdowns
+from node.observability.node_problems import problems_of
 
 HASH_DIGITS: Final = 12
 NOTHING: Final = "–"  # placeholder for a missing value
-CLOCK_WARN_MS: Final = 2_000  # a smaller offset may be network delay (`consensus.cluster_clock`)
 _ROLE_STYLES: Final = {"leader": "bold green", "follower": "default", "candidate": "yellow"}
 
 
@@ -83,7 +83,7 @@ def plain_line(overview: Overview, when: str, below: Sequence[str]) -> str:
     parts = [_plain_node(result) for result in overview.results]
     parts += [f"ALARM: {disagreement}" for disagreement in overview.disagreements]
     parts += [f"ALARM: {name} {text}" for name, text in overview.other_histories.items()]
-    parts += [line for view in overview.views for line in notes(view)]
+    parts += dict.fromkeys(line for view in overview.views for line in notes(view))
     parts += [f"{name}: {fault}" for name, fault in overview.member_faults.items()]
     if not overview.can_commit:
         parts.append(explain(overview))
@@ -127,58 +127,12 @@ def _problems(overview: Overview, dead: Mapping[str, str]) -> list[Text]:
             lines += [Text(line, style="yellow") for line in notes(result.view)]
     lines += [Text(f"{name}: {fault}", style="red") for name, fault in overview.member_faults.items()]
     lines += [Text(warning, style="yellow") for warning in slowdowns(overview)]
-    return lines
+    return list({line.plain: line for line in lines}.values())  # several nodes may report the same problem
 
 
 def notes(view: NodeView) -> list[str]:
     """Return the warnings for a running node."""
-    found = [f"{view.node}: {view.forming}"] if view.forming else []
-    found += [f"{view.node}: {stall}" for stall in view.stalls]
-    days = view.certificate_days_left
-    if days is not None and days < CERTIFICATE_WARN_DAYS:
-        ends = f"expires in {days} days" if days >= 0 else "has expired"
-        found.append(f"{view.node}: its peer certificate {ends}; run `qaexchange init --node {view.node}`")
-    off_ms = next((member.clock_off_ms for member in view.members if member.name == view.node), None) or 0.0
-    if abs(off_ms) > CLOCK_WARN_MS:
-        found.append(
-            f"{view.node}: its clock is {_apart(off_ms)} the majority's, which the cluster uses; synchronize it"
-        )
-    if view.backups is not None and view.backups.problem:
-        found.append(f"{view.node}: backup failed: {view.backups.problem}")
-    if view.invariant_broken:
-        advice = "run `qaexchange verify` on its data directory, and see docs/alerts.md#exchangeinvariantbroken"
-        found.append(f"{view.node}: its last snapshot breaks an invariant of the exchange; {advice}")
-    if view.disk_warning:
-        found.append(f"{view.node}: {view.disk_warning}")
-    for member in view.members:
-        if member.connected and not (member.learning or member.fault) and (member.lag or 0) > BEHIND_MAX:
-            what = f"is {member.lag:,} log entries behind {view.node}"
-            found.append(f"{member.name}: {what}; it is catching up, or its disk or network is too slow")
-    if view.role == "leader" and view.log_ahead_ms > CLOCK_WARN_MS:
-        ahead = _apart(view.log_ahead_ms)
-        found.append(
-            f"the log's time is {ahead} the clocks; trading hours and deadlines follow the log until the clocks "
-            "catch up"
-        )
-    if view.role == "leader" and view.settlement_warning:
-        found.append(view.settlement_warning)
-    if view.role == "leader" and view.pause_warning:
-        found.append(view.pause_warning)
-    if view.role == "leader" and view.holiday_warning:
-        found.append(view.holiday_warning)
-    if view.role == "leader" and view.risk_warning:
-        found.append(view.risk_warning)
-    if view.history_gaps:
-        first, last = min(view.history_gaps)[0], max(last for _, last in view.history_gaps)
-        outlook = "it is fetching them from the other nodes"
-        if view.history_fetching is False:
-            outlook = "no running node has them, but a stopped node or a backup may"
-        found.append(f"{view.node}: its history lacks rows of entries {first} to {last}; {outlook}")
-    return found
-
-
-def _apart(off_ms: float) -> str:
-    return f"{abs(off_ms) / 1000:,.0f} s {'ahead of' if off_ms > 0 else 'behind'}"
+    return [describe(problem) for problem in problems_of(view)]
 
 
 def _verdict(overview: Overview) -> Text:

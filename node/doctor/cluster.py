@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from typing import Final
 
 from node.config.loader import ClusterConfig
-from node.console.cluster_table import notes
-from node.doctor.findings import Finding
+from node.doctor.findings import Area, Finding
 from node.install import systemd_unit
-from node.native import fallback
 from node.observability.cluster_status import NodeView, Overview, config_warnings, explain, newer_rules, problems
 from node.observability.distances import slowdowns
+from node.observability.node_problems import problems_of
 from node.rescue import blocklist
+
+# `doctor` checks these itself too. With the same area, both findings merge into one.
+_AREAS: Final[dict[str, Area]] = {"api_certificate": "secrets", "fix_closed": "ports", "ctp_closed": "ports"}
 
 
 def examine(config: ClusterConfig, overview: Overview) -> Iterator[Finding]:
@@ -34,7 +37,6 @@ def examine(config: ClusterConfig, overview: Overview) -> Iterator[Finding]:
         with_data = sum(view.applied_index > 0 for view in overview.views) + bool(overview.busy_leader)
         is_minority = 0 < 2 * with_data <= len(overview.voters)
         yield Finding("cluster", explain(overview) + ("; see chaos/runbooks/lost-quorum.md" if is_minority else ""))
-    names = {node.name for node in config.nodes}
     for result in overview.results:
         name = result.node.name
         if name in overview.non_members:
@@ -49,12 +51,9 @@ def examine(config: ClusterConfig, overview: Overview) -> Iterator[Finding]:
             continue
         if result.view.removed:
             yield Finding("cluster", result.view.removed, (name,))
-        if (why := result.view.interpreted_because or "").startswith(fallback.FAILED):
-            text = f"runs interpreted, because {why}; report the traceback in its log to the qaexchange maintainers"
-            yield Finding("cluster", text, (name,))
-        for note in notes(result.view):
-            about, _, text = note.partition(": ")
-            yield Finding("cluster", text, (about,)) if about in names else Finding("cluster", note)
+        for problem in problems_of(result.view):
+            nodes = (problem.node,) if problem.node else ()
+            yield Finding(_AREAS.get(problem.kind, "cluster"), problem.text, nodes, wrong=problem.severity != "notice")
     if overview.leader is not None:
         yield from _members(config, overview.leader)
         yield from _without_fix(config, overview.leader)

@@ -10,7 +10,7 @@ import trio
 from msgspec import structs
 
 from node.config.loader import Address, ClusterConfig, check_config
-from node.doctor import cluster, full_server, growth, machine, nodes
+from node.doctor import cluster, full_server, gateways, growth, machine, nodes
 from node.doctor.findings import Diagnosis, Finding
 from node.errors import SecretsError
 from node.install import preflight
@@ -38,7 +38,9 @@ def _findings(config: ClusterConfig, overview: Overview) -> Iterator[Finding]:
     for text in preflight.config_warnings(config, [_address(member.raft) for member in members if member.voter]):
         yield Finding("configuration", text, wrong=False)
     yield from machine.examine(config)
-    yield from full_server.examine(config, [result.node for result in overview.results if result.view is not None])
+    running = [result.node for result in overview.results if result.view is not None]
+    yield from full_server.examine(config, running)
+    yield from gateways.examine(config, running)
     here = nodes.local_nodes(config)
     if not here and not overview.views:
         links = ", ".join(node.raft for node in config.nodes)
@@ -70,7 +72,7 @@ def _address(reported: str) -> Address:
 def _joined(findings: Iterator[Finding]) -> list[Finding]:
     """Merge identical errors and warnings of several nodes into one, and sort errors first."""
     whose: dict[Finding, tuple[str, ...]] = {}
-    for one in findings:
+    for one in dict.fromkeys(findings):
         same = structs.replace(one, nodes=())
         whose[same] = whose.get(same, ()) + one.nodes
     return sorted((structs.replace(one, nodes=names) for one, names in whose.items()), key=lambda one: not one.wrong)

@@ -53,6 +53,7 @@ class Archiver:
         waits: Callable[[], bool] = lambda: False,
         table_days: Callable[[], Mapping[str, int]] = dict,
         rules_level: Callable[[], int] = lambda: EARLY_ARCHIVE_LEVEL,
+        count_failure: Callable[[], None] = lambda: None,
     ) -> None:
         """Create the archiver.
 
@@ -68,6 +69,7 @@ class Archiver:
         self._waits = waits
         self._table_days = table_days
         self._rules_level = rules_level
+        self._count_failure = count_failure
 
     async def run(self) -> None:
         """Archive old trading days, delete expired files and verify the rest, until cancelled. Raises StorageError."""
@@ -82,11 +84,13 @@ class Archiver:
             except (DamagedHistory, QueryDamageError) as damage:
                 await trio.to_thread.run_sync(self._history.repair, damage.path)
             except (QueryRefused, TooManyViews, ViewExpired) as refused:  # a view expires if this process was paused
+                self._count_failure()
                 log.warning("could not archive a settled day; will retry", extra=fields(why=refused))
                 await trio.sleep(RETRY_S)
             except WriteFailed as error:
                 if not error.disk_full:
                     raise
+                self._count_failure()
                 log.warning("%s; archiving resumes when disk space is available", error)
                 await trio.sleep(RETRY_S)
             await trio.sleep(POLL_INTERVAL_S)

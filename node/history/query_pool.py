@@ -14,7 +14,7 @@ import subprocess
 import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from itertools import chain
 from pathlib import Path
 from typing import Any, Final
@@ -49,6 +49,7 @@ NO_MEMORY: Final = re.compile(
 )
 ROWS_PER_FRAME: Final = 1_000
 RECEIVE_BYTES: Final = 256 * 1024
+START_RETRY_S: Final = 30.0
 PIECE_BYTES_MAX: Final = 16 * 1024 * 1024  # limit for rows read for a peer; the worker stops well before it
 ANONYMOUS: Final = Requester()
 EMPTY_JOB: Final = [  # a worker rejects it as soon as it has started
@@ -184,6 +185,7 @@ class QueryPool:
         self._machine = machine
         self._history = history
         self.limits = limits
+        self.cannot_start = False  # the latest new worker failed before its first query
         self._idle: list[QueryProcess] = []
         self._slots = QuerySlots(limits.processes, time.monotonic)
         self._queue = QueryQueue(self._slots)
@@ -339,10 +341,27 @@ class QueryPool:
             # shorter than that start would never get an answer.
             deadline = min(trio.current_effective_deadline(), trio.current_time() + self.limits.seconds)
             with trio.CancelScope(deadline=deadline, shield=True):
-                await self._send_job(EMPTY_JOB, 0)
+                await self._start_worker()
             await trio.lowlevel.checkpoint_if_cancelled()
         header, body = await self._send_job(question, bytes_max)
         return _raise_for_error(header), body
+
+    async def _start_worker(self) -> None:
+        """Have a worker answer an empty job, and note whether it could. Raises QueryRefused or OSError."""
+        try:
+            await self._send_job(EMPTY_JOB, 0)
+        except (QueryRefused, OSError):
+            self.cannot_start = True
+            raise
+        self.cannot_start = False
+
+    async def retry_starts(self) -> None:
+        """Keep trying while workers cannot start, so that the problem ends with its cause even if nobody queries."""
+        while True:
+            await trio.sleep(START_RETRY_S)
+            if self.cannot_start:
+                with trio.move_on_after(self.limits.seconds), suppress(QueryRefused, OSError):
+                    await self._start_worker()
 
     async def _send_job(self, question: list[bytes], bytes_max: int) -> tuple[Header, list[bytes]]:
         """Send a job to an idle or a new worker, and keep that worker if it answers. Raises QueryRefused if it dies."""

@@ -25,7 +25,7 @@ from consensus.ports import STALLED_S
 from node.config.loader import ClusterConfig, NodeConfig
 from node.exchange.levels.rules import FIRST
 from node.security import client_tls
-from qaexchange.bodies.admin.cluster import ScheduledBackups
+from qaexchange.bodies.admin.cluster import Problem, ScheduledBackups
 from qaexchange.bodies.nodes import Leader
 from storage.release import release_order
 
@@ -116,6 +116,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     leaders_api_closed: bool = False  # this follower has just failed to reach the leader's API
     usual_sync_ms: float = 0.0
     snapshot_running_s: float = 0.0
+    problems: tuple[Problem, ...] | None = None  # None before release 0.16.0
 
 
 class _Response(msgspec.Struct, frozen=True):

@@ -299,7 +299,7 @@ class Rollover:
             waiting.append("schedule = true has no effect below rules level 8; run `qaexchange upgrade`")
         if self._products.all is True and not self._products.applies_to(self._machine):
             waiting.append("[products] all = true has no effect below rules level 9; run `qaexchange upgrade`")
-        texts = self.calendar_warning(), holiday_warning(around, self._today(), remedy), *waiting
+        texts = holiday_warning(around, self._today(), remedy), *waiting
         return [text for text in texts if text]
 
     def _today(self) -> date:

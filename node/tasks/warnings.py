@@ -1,22 +1,26 @@
-"""Log warnings for conditions that need an operator, such as an expiring certificate or a lagging member.
+"""Logs a node's list of problems (`api.monitoring.problems`).
 
-Each condition is logged when it appears, when its text changes and when it clears. `qaexchange status` reports these
-and more. Clock and disk problems are logged by `consensus.cluster_clock` and `node.tasks.disk_space`.
+Each problem is logged when it appears and when it clears. A changed text is logged again, but not at every check,
+because many texts have a number that keeps changing.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator
+import time
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 import trio
 
-from consensus.ports import BEHIND_MAX, ReplicaStatus
+from api.monitoring.problem_list import lagging
+from consensus.ports import ReplicaStatus
+from qaexchange.bodies.admin.cluster import Problem
 
 log = logging.getLogger(__name__)
 
-POLL_S: Final = 60.0
+POLL_S: Final = 10.0
+REPEAT_S: Final = 300.0
 
 WarningSource = Callable[[], Iterator[tuple[str, str]]]  # yields (subject, current warning text)
 
@@ -26,30 +30,40 @@ class WarningLogger:
 
     def __init__(self, source: WarningSource) -> None:
         self._source = source
-        self._logged: dict[str, str] = {}
+        self._logged: dict[str, tuple[str, float]] = {}  # each subject's text, and when it was logged
 
     async def run(self) -> None:
         while True:
+            await trio.sleep(POLL_S)  # first, so that nodes that start together can connect
             self.check()
-            await trio.sleep(POLL_S)
 
     def check(self) -> None:
         """Log the warnings that appeared, changed or cleared since the last check."""
         now = dict(self._source())
         for subject, text in now.items():
-            if self._logged.get(subject) != text:
+            logged_text, logged_at = self._logged.get(subject, ("", float("-inf")))
+            if text != logged_text and time.monotonic() - logged_at >= REPEAT_S:
                 log.warning(text)
+                self._logged[subject] = (text, time.monotonic())
         for subject in self._logged.keys() - now.keys():
             log.info("%s: warning cleared", subject)
-        self._logged = now
+            del self._logged[subject]
+
+
+def log_lines(problems: Iterable[Problem]) -> Iterator[tuple[str, str]]:
+    """Yield the subject and the log line for each kind of problem and node."""
+    texts: dict[str, list[str]] = {}
+    for problem in problems:
+        subject = f"problem {problem.kind}"
+        if problem.node is not None:
+            subject += f" of {problem.node}"
+        texts.setdefault(subject, []).append(problem.text)
+    for subject, parts in texts.items():
+        yield subject, f"{subject}: {' | '.join(parts)}"
 
 
 def lagging_members(status: ReplicaStatus) -> Iterator[tuple[str, str]]:
-    """Yield a warning for each member that is far behind in the log. Only the leader has this information."""
-    if status.role != "leader":
-        return
-    for peer in status.peers:
-        # A new leader has 0 for a member that it has not heard from.
-        if peer.match_index and status.last_index - peer.match_index > BEHIND_MAX:
-            why = "it is catching up after downtime, or its disk or network is too slow"
-            yield peer.name, f"{peer.name} is more than {BEHIND_MAX:,} log entries behind: {why}"
+    """Yield the name of each member that is far behind this leader, with a warning."""
+    if status.role == "leader":
+        for problem in lagging(status):
+            yield str(problem.node), f"{problem.node} {problem.text}"

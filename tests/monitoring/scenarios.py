@@ -24,10 +24,12 @@ RULES = monitoring_files.directory() / monitoring_files.RULES
 ASKED = frozenset(re.findall(r"\bqaexchange_\w+(?!\w|:)", RULES.read_text("utf-8")))
 HEALTHY_S = 20 * 60  # healthy time before the fault; longer than any alert's window, except those of hours or days
 MOMENT = "_timestamp_seconds"
+CLOCK = "qaexchange_clock_seconds{"
 # A busy machine also causes latency and elections, so these count only when they are the injected fault.
 BUSY = {
     "_bucket{": {"ExchangeCommitsSlow", "ExchangeSyncsSlow"},
     "qaexchange_raft_term{": {"ExchangeLeaderUnsteady"},
+    CLOCK: {"ExchangeAllClocksOff"},  # likewise, because other faults move the clocks to let time pass
 }
 
 
@@ -69,7 +71,8 @@ async def scrape(config: ClusterConfig, http: httpx.AsyncClient) -> Scrape:
         values[up] = 1
         for family in text_string_to_metric_families(text):
             for sample in family.samples:
-                if sample.name in ASKED:
+                is_absent_problem = sample.name == "qaexchange_problem" and not sample.value  # saves promtool time
+                if sample.name in ASKED and not is_absent_problem:
                     series = _series(sample.name, where | sample.labels)
                     values[series] = sample.value
                     if family.type in ("counter", "histogram"):
@@ -96,11 +99,10 @@ class Scenario:
 
     def series(self, step_s: int) -> list[dict[str, str]]:
         """Return the input series for `promtool`. Each scenario is a separate job."""
-        calm, trouble = HEALTHY_S // step_s, self.lasts_s // step_s
         return [
             {
                 "series": series.replace("{", f'{{job="{self.name}",', 1),
-                "values": f"{self._before(series, calm)} {self._then(series, trouble)}",
+                "values": self._values(series, step_s),
             }
             for series in sorted(self.calm.values.keys() | self.trouble.values.keys())
             if not any(part in series and not self.fires & names for part, names in BUSY.items())
@@ -116,6 +118,14 @@ class Scenario:
             "eval_time": f"{at_s}s",
             "exp_samples": [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in sorted(names)],
         }
+
+    def _values(self, series: str, step_s: int) -> str:
+        calm, trouble = HEALTHY_S // step_s, self.lasts_s // step_s
+        if not series.startswith(CLOCK):
+            return f"{self._before(series, calm)} {self._then(series, trouble)}"
+        before_s = round(self.calm.values[series] - self.calm.at_s)
+        then_s = round(self.trouble.values[series] - self.trouble.at_s) + HEALTHY_S
+        return f"{before_s}+{step_s}x{calm - 1} {then_s}+{step_s}x{trouble - 1}"
 
     def _before(self, series: str, steps: int) -> str:
         value = self._value(self.calm, series)

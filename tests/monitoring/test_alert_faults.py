@@ -17,6 +17,7 @@ import pytest
 import trio
 
 from api.limits.defaults import METRICS_S
+from api.monitoring.problems import KINDS
 from api.schemas.live import PlayLive
 from consensus.errors import ConsensusError
 from node.app import Node
@@ -38,6 +39,9 @@ from tests.node.exchange.driver import YUAN
 
 Cause = Callable[[Nodes], AbstractAsyncContextManager[None]]
 CAUSES: list[tuple[frozenset[str], Cause]] = []
+
+# The alerts that the nodes' lists must explain. A lagging member that is down is listed as unheard instead.
+LISTED = {kind.alert for kind in KINDS.values()} - {"ExchangeFollowerLags"}
 
 SNAPSHOT_ENTRIES = 1_000
 CONNECTIONS = 50
@@ -80,7 +84,25 @@ async def test_each_fault_triggers_exactly_its_alerts(tmp_path: Path, monkeypatc
             async with begin(cluster):
                 trouble = await scrape_cluster(cluster, leads="ExchangeNoLeader" not in fires)
                 stories.append(Scenario(", ".join(sorted(fires)), fires, calm, trouble))
+                await check_that_doctor_agrees(cluster, fires & LISTED)
     assert run_promtool(stories, tmp_path) == ""
+
+
+async def check_that_doctor_agrees(cluster: Nodes, fires: frozenset[str]) -> None:
+    if not fires:
+        return
+    async with StatusPoller(cluster.config, timeout_s=30) as poller:
+        with trio.fail_after(60):
+            while True:
+                overview = await poller.look()
+                errors = [finding for finding in examine(cluster.config, overview) if finding.wrong]
+                texts = {finding.text for finding in errors}
+                down = {finding.nodes[0] for finding in errors if "not running" in finding.text}
+                listed = [problem for view in overview.views for problem in view.problems]
+                said = [problem for problem in listed if problem.text in texts or problem.node in down]
+                if fires <= {KINDS[problem.kind].alert for problem in said}:
+                    return
+                await trio.sleep(0.1)
 
 
 async def scrape_cluster(cluster: Nodes, *, leads: bool = True) -> Scrape:
@@ -107,6 +129,16 @@ def certify_two_years_ago(cluster: LocalCluster) -> None:
 
 def _long_ago() -> OffsetClock:
     return OffsetClock(-(certificates.NODE_LIFE - timedelta(days=20)).total_seconds())
+
+
+@cause("ExchangeAllClocksOff")
+async def all_clocks_are_ten_minutes_ahead(cluster: Nodes) -> AsyncIterator[None]:
+    machine = (await cluster.leader()).machine
+    await until(lambda: machine.trading_day > 0)
+    for clock in cluster.clocks.values():
+        clock.ahead_s += 600
+    await until(lambda: all(abs(node.replica.status().clock_off_ms) < 1_000 for node in cluster.alive.values()))
+    yield
 
 
 @cause("ExchangeSettlementOverdue", "ExchangeBackupTooOld")
@@ -240,6 +272,20 @@ async def a_disk_fills(cluster: Nodes) -> AsyncIterator[None]:
     cluster.disks.full = cluster.config.node_dir("n3")
     yield
     cluster.disks.full = None
+
+
+@cause("ExchangeProblem", "ExchangeCriticalProblem")
+async def disks_pass_the_configured_limits(cluster: Nodes) -> AsyncIterator[None]:
+    leader = await cluster.settled()
+    low, full = (node._disk for node in cluster.alive.values() if node is not leader)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(low, "_free", lambda _: (low._limits.low_megabytes - 1) * 2**20)
+        patch.setattr(full, "_free", lambda _: 0)
+        await low.check()
+        await full.check()
+        yield
+    await low.check()
+    await full.check()
 
 
 @cause("ExchangeQueueNearlyFull")

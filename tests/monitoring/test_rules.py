@@ -31,6 +31,7 @@ HEALTHY: dict[str, Any] = {
     'qaexchange_raft_member_fault{peer="n3",cause="unreachable"}': {"n1": "0"},
     'qaexchange_raft_member_fault{peer="n3",cause="unsynced"}': {"n1": "0"},
     "qaexchange_history_stalled": "0",
+    "qaexchange_clock_seconds": "9+{step}x400",
     'qaexchange_raft_index{stage="applied"}': "150000",
     "qaexchange_snapshot_index": "100000",
     "qaexchange_snapshot_entries": "100000",
@@ -66,6 +67,12 @@ SILENT = {name: {} for name in HEALTHY}
 SOON: list[tuple[dict[str, Any], set[str]]] = [
     ({}, set()),
     ({"qaexchange_raft_can_commit": "0"}, {"ExchangeNoLeader"}),
+    ({'qaexchange_problem{alert="ExchangeCriticalProblem"}': {"n1": "0", "n2": "1"}}, {"ExchangeCriticalProblem"}),
+    ({'qaexchange_problem{alert="ExchangeProblem"}': {"n1": "0", "n2": "1"}}, {"ExchangeProblem"}),
+    ({'qaexchange_problem{alert="ExchangeClockOff"}': "1"}, set()),  # that rule reads its own metric
+    ({"qaexchange_clock_seconds": "600+{step}x400"}, {"ExchangeAllClocksOff"}),
+    ({"qaexchange_clock_seconds": "-600+{step}x400"}, {"ExchangeAllClocksOff"}),
+    ({"qaexchange_clock_seconds": {"n1": "0+{step}x400", "n2": "600+{step}x400"}}, set()),
     ({"qaexchange_backup_failed": {"n2": "1"}}, {"ExchangeBackupFailed"}),
     (
         {"up": "0", **{name: {} for name in HEALTHY if name != "up"}, "qaexchange_raft_can_commit": "1 1 _x400"},

@@ -22,6 +22,7 @@ from node.app import Node, _stop_on_storage_error
 from node.backup.log_shipping import LogShipper
 from node.backup.scheduler import BackupScheduler
 from node.history.archiver import Archiver
+from node.history.query_pool import QueryPool
 from node.history.repair import HistoryRepairer
 from node.live.leader import LivePrices
 from node.native import build
@@ -37,9 +38,12 @@ from node.tasks.disk_space import DiskMonitor
 from node.tasks.generator import MarketGenerator
 from node.tasks.history_handover import HistoryHandover
 from node.tasks.long_pauses import LongPauses
+from node.tasks.port_probe import PortProbe
+from node.tasks.quote_probe import QuoteProbe
 from node.tasks.rollover import Rollover
 from node.tasks.warnings import WarningLogger
 from storage.errors import StorageError
+from tests.monitoring import ROOT
 from tests.monitoring.nodes import Disks, nodes
 
 TASKS = {
@@ -72,6 +76,9 @@ TASKS = {
     "mail": (Mailer, "run"),
     "market_data": (Fanout, "run"),
     "playback": (Player, "run"),
+    "port_probe": (PortProbe, "run"),
+    "query_probe": (QueryPool, "retry_starts"),
+    "quote_probe": (QuoteProbe, "run"),
     "recordings": (Player, "keep_files"),
     "rollover": (Rollover, "run"),
     "settlement": (DailySettlement, "run"),
@@ -79,6 +86,11 @@ TASKS = {
     "snapshots": (SnapshotScheduler, "run"),
     "warnings": (WarningLogger, "run"),
 }
+
+
+def test_the_manual_explains_every_task():
+    page = (ROOT / "docs" / "alerts.md").read_text("utf-8")
+    assert [name for name in TASKS if f"`{name}`" not in page and not name.startswith("diff_")] == []
 
 
 def failing_twice(name, task, calls):

@@ -89,6 +89,32 @@ def greeting(frame: Frame) -> Greeting:
     return Greeting(lines[1], lines[2].removeprefix("v").partition("_")[0][:16], lines[3], lines[4], frame.number)
 
 
+def greeting_frame(side: str, version: str) -> bytes:
+    """Return a first frame like the library's, for a probe."""
+    data = f"{PROTOCOL}\n{side}\n{version}\n\n".encode("ascii")
+    return _HEAD.pack(_HEAD.size - _LENGTH.size + len(data), HELLO, QUICK, 0, 0) + data
+
+
+def refusal_in(answer: bytes) -> str | None:
+    """Read a front's answer to a greeting. Return its reason for a refusal, "" if it accepts, and None if the answer is
+    incomplete. Raises Malformed.
+    """
+    heartbeat = frame_of(b"")
+    while answer.startswith(heartbeat):
+        answer = answer.removeprefix(heartbeat)
+    start = _LENGTH.size + _CALL.size
+    if len(answer) < start:
+        return None
+    slot, size, *_ = _CALL.unpack_from(answer, _LENGTH.size)
+    if slot == HELLO:
+        return ""
+    if slot != REFUSED or size <= 0:
+        raise Malformed("the first frame does not answer a greeting")
+    if len(answer) < start + size:
+        return None
+    return answer[start : start + size].decode("utf-8", "replace")
+
+
 def request(abi: Abi, frame: Frame) -> Request:
     """Read any later frame. Raises Malformed."""
     if not 0 <= frame.slot < len(abi.requests) or frame.serial <= 0 or frame.session <= 0:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import pytest
-
 from consensus.ports import PeerStatus, ReplicaStatus
 from node.tasks.warnings import WarningLogger, lagging_members
 
@@ -18,7 +16,7 @@ STATUS = ReplicaStatus(
 )  # fmt: skip
 
 
-def test_warning_is_logged_once_and_again_when_it_clears(caplog: pytest.LogCaptureFixture) -> None:
+def test_warning_is_logged_once_and_again_when_it_clears(caplog, monkeypatch):
     caplog.set_level("INFO")
     status, days = [STATUS], ["expires in 9 days"]
     logger = WarningLogger(lambda: iter([*(("the certificate", day) for day in days), *lagging_members(status[0])]))
@@ -26,11 +24,15 @@ def test_warning_is_logged_once_and_again_when_it_clears(caplog: pytest.LogCaptu
     logger.check()
     days[0] = "expires in 8 days"
     logger.check()
+    assert len(caplog.messages) == 2, "a changed text waits"
+    monkeypatch.setattr("node.tasks.warnings.REPEAT_S", 0.0)
+    logger.check()
+    logger.check()
     status[0] = replace(STATUS, peers=())
     days.clear()
     logger.check()
     first, lags, second, *over = caplog.messages
     assert (first, second) == ("expires in 9 days", "expires in 8 days")
-    assert lags.startswith("n3 is more than 5,000 log entries behind")
+    assert lags.startswith("n3 is 8,990 log entries behind")
     assert sorted(over) == ["n3: warning cleared", "the certificate: warning cleared"]
     assert list(lagging_members(replace(STATUS, role="follower"))) == []

@@ -7,6 +7,7 @@ import { t } from '../../core/words'
 import { Page, Pairs, Panel } from '../../parts/Layout'
 import { Line } from '../../parts/Line'
 import { OverdueSettlement } from '../../parts/Previews'
+import { Problems } from '../../parts/Problems'
 
 const KEPT = 120
 const gib = (bytes: number) => `${(bytes / 2 ** 30).toFixed(1)} GiB`
@@ -25,6 +26,7 @@ export default function Overview() {
   return (
     <Page title="overview" about={pace?.node}>
       <OverdueSettlement />
+      <Problems />
       <Line label={t('ordersPerSecond')} points={past} show={(value) => value.toFixed(1)} floor={0} />
       <div class="panels">
         {pace && (

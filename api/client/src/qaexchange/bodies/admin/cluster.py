@@ -117,6 +117,15 @@ class HashAt(msgspec.Struct):
     state_hash: str
 
 
+class Problem(msgspec.Struct, frozen=True):
+    """A current problem, as one node reports it."""
+
+    kind: str  # such as "disk_full"; later releases may add kinds
+    severity: str  # "critical", "warning" or "notice"
+    text: str  # the problem and its remedy, in English
+    node: str | None = None  # the member that has the problem; null if it is not about one member
+
+
 class ClusterStatus(msgspec.Struct, metaclass=Wrappable):
     """The status of the cluster as the responding node sees it.
 
@@ -192,6 +201,7 @@ class ClusterStatus(msgspec.Struct, metaclass=Wrappable):
     usual_sync_ms: float = 0.0  # the shortest of the latest syncs of its log
     snapshot_running_s: float = 0.0  # how long it has been writing its current snapshot
     has_real_prices: bool = False  # the latest prices came from a live feed, so `qaexchange up` simulates none
+    problems: list[Problem] = []  # the most severe first; only the leader lists those of the whole exchange
 
 
 class Election(msgspec.Struct, frozen=True):

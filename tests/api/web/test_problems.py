@@ -1,0 +1,24 @@
+"""The console's overview shows the nodes' problems."""
+
+from __future__ import annotations
+
+import pytest
+from playwright.sync_api import expect
+
+pytestmark = pytest.mark.integration
+
+
+def test_the_overview_shows_each_problem_once_and_as_text(open_page, market):
+    def with_problem(route):
+        response = route.fetch()
+        answer = response.json()
+        problem = {"kind": "disk_full", "severity": "critical", "text": "<b>no space</b>", "node": "n2"}
+        answer["data"]["problems"] = [problem, problem]
+        route.fulfill(response=response, json=answer)
+
+    page = open_page("admin/overview", market.login("admin", market.cluster.administrator_password or ""))
+    page.route("**/api/cluster*", with_problem)
+    page.reload()
+    expect(page.get_by_text("Current problems")).to_be_visible()
+    expect(page.locator("p.wrong", has_text="no space")).to_have_text(["n2: <b>no space</b>"])
+    page.unroute_all(behavior="wait")

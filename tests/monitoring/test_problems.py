@@ -1,0 +1,240 @@
+"""Each kind of problem is caused on real nodes. The log, `status`, `doctor` and the metric must all show it, and stop
+showing it when its cause ends. The kinds with alerts of their own are caused in `test_alert_faults`.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+import msgspec
+import pytest
+import trio
+
+from api.limits.defaults import METRICS_S
+from api.monitoring import problem_list
+from api.monitoring.problems import CRITICAL, KINDS, WARNING
+from api.monitoring.server_errors import ServerErrors
+from node.console.cluster_table import plain_line
+from node.doctor.cluster import examine
+from node.exchange.commands import AdvanceClock, SetGenerator, SettleDay
+from node.history import archiver, query_pool
+from node.local.cluster import loopback_nodes
+from node.observability.cluster_status import StatusPoller
+from node.tasks import api_handover, port_probe, quote_probe, warnings
+from qaexchange import TrioClient
+from tests.api.client.real import until
+from tests.fork_server import start_worker
+from tests.monitoring import ROOT
+from tests.monitoring.nodes import Disks, nodes
+from tests.monitoring.scenarios import alerts
+from tests.monitoring.test_alert_faults import PATIENT
+
+QUERY = {"query_type": {"Sql": {"query": "SELECT count(*) FROM trades"}}}
+
+
+def kinds(node):
+    return {problem.kind for problem in node.problems()}
+
+
+@pytest.fixture
+def start(tmp_path, monkeypatch):
+    monkeypatch.setattr(warnings, "POLL_S", 0.05)
+
+    @asynccontextmanager
+    async def started(**settings):
+        settings = {"nodes": 1} | settings
+        async with nodes(tmp_path, Disks(monkeypatch), lambda _: None, **settings) as cluster:
+            leader = await cluster.leader()
+            await until(lambda: leader.context.begun() and leader.machine.trading_day)
+            yield cluster, leader
+
+    return started
+
+
+@pytest.fixture
+def shown(caplog):
+    async def check(cluster, node, kind, words):
+        await until(lambda: kind in kinds(node))
+        await until(lambda: re.search(f"problem {kind}.*{re.escape(words)}", caplog.text))
+        async with StatusPoller(cluster.config, timeout_s=30) as poller:
+            overview = await poller.look()
+        assert words in plain_line(overview, "now", [])
+        assert any(finding.wrong and words in finding.text for finding in examine(cluster.config, overview))
+        await trio.sleep(METRICS_S)  # a node caches its metrics for this long
+        metrics = await get(cluster, node, "/metrics")
+        assert re.search(rf'qaexchange_problem\{{alert="Exchange\w+",kind="{kind}".*\}} 1.0', metrics.text)
+
+    return check
+
+
+async def get(cluster, node, path):
+    return await cluster.http.get(cluster.config.node(node.context.node).api_url + path)
+
+
+def test_every_kind_has_an_alert_of_its_severity_and_is_explained():
+    page = (ROOT / "docs" / "alerts.md").read_text("utf-8")
+    for name, kind in KINDS.items():
+        if kind.severity != "notice" and name != "thin_margins":
+            assert alerts()[kind.alert]["labels"]["severity"] == kind.severity, name
+        if kind in (CRITICAL, WARNING):
+            assert f"| `{name}` |" in page
+
+
+@pytest.mark.parametrize(
+    ("error_minutes", "minute", "is_lasting"),
+    [
+        ([0, 1, 2, 3, 4], 4, True),
+        ([0, 2, 4, 6, 8], 9, True),
+        ([0, 2, 4, 6, 8], 10, False),
+        ([0] * 1_000 + [3] * 1_000 + [6] * 1_000, 6, False),  # three failovers
+        (range(0, 100, 3), 99, False),
+        (range(100), 104, True),
+        (range(100), 105, False),
+    ],
+)
+def test_errors_are_lasting_in_five_of_ten_minutes(error_minutes, minute, is_lasting):
+    times = iter([*error_minutes, minute])
+    errors = ServerErrors(lambda: next(times) * 60.0)
+    for _ in error_minutes:
+        errors.count("an error")
+    assert bool(errors.warning()) == is_lasting
+
+
+@pytest.mark.integration
+async def test_server_errors_count_but_health_checks_and_bad_requests_do_not(start, shown, monkeypatch):
+    async with start() as (cluster, node):
+        minutes = [0]
+        node.context.server_errors._now_s = lambda: minutes[0] * 60
+        user, _ = await cluster.trader(1)
+
+        async def for_five_minutes(request, status):
+            for _ in range(5):
+                assert "server_errors" not in kinds(node)
+                minutes[0] += 1
+                assert (await request()).status_code == status
+
+        def failing(error):
+            async def answer(*_):
+                raise error
+
+            monkeypatch.setattr(node.queries, "_answer_or_retry", answer)
+            return lambda: cluster.ask(user, "/api/data/query", QUERY)
+
+        status = replace(node.replica.status(), can_commit=False)
+        with monkeypatch.context() as patch:
+            patch.setattr(node.replica, "status", lambda: status)
+            for path in ("/readyz", "/health", "/health/caught-up"):
+                await for_five_minutes(lambda path=path: get(cluster, node, path), 503)
+        await for_five_minutes(lambda: cluster.ask(user, "/api/data/query", {}), 400)
+
+        await for_five_minutes(failing(query_pool.QueryRefused("failed", "private")), 503)
+        await shown(cluster, node, "server_errors", "SERVICE_UNAVAILABLE from POST /api/data/query")
+        minutes[0] += 10
+        await for_five_minutes(failing(RuntimeError("private")), 500)
+        async with TrioClient([cluster.config.nodes[0].api_url]) as client:
+            texts = {problem["kind"]: problem["text"] for problem in (await client.cluster())["problems"]}
+        assert "an exception in api.http" in texts["server_errors"]
+        assert "private" not in texts["server_errors"]
+
+
+@pytest.mark.integration
+async def test_query_processes_cannot_load_a_library(start, shown, tmp_path, monkeypatch):
+    monkeypatch.setattr(query_pool, "START_RETRY_S", 1.0)
+    monkeypatch.setattr(archiver, "POLL_INTERVAL_S", 0.1)
+    site = tmp_path / "site"
+    site.mkdir()
+    libraries = [site / "polars.py", site / "pyarrow.py"]
+    for library in libraries:
+        library.write_text("raise ImportError('a bad update')")
+    monkeypatch.setenv("PYTHONPATH", str(site))
+    monkeypatch.setattr(query_pool.QueryProcess, "start", start_worker)  # a forked one has loaded its libraries
+    async with start(history={"keep_days": 1}) as (cluster, node):
+        for _ in range(2):
+            await cluster.trader(1)
+            await cluster.apply(SettleDay(node.machine.trading_day))
+        await shown(cluster, node, "task_failing", "`archive`")
+        assert (await cluster.ask("", "/api/data/query", QUERY)).status_code == 503
+        await shown(cluster, node, "queries_failing", "cannot start a query process")
+
+        for library in libraries:
+            library.unlink()
+        await until(lambda: "queries_failing" not in kinds(node))  # without another query
+        monkeypatch.setattr(problem_list, "TASK_FAILING_S", 0)
+        assert kinds(node) & {"task_failing", "task_failed"} == {"task_failed"}
+        monkeypatch.setattr(problem_list, "TASK_FAILED_S", 0)
+        assert "task_failed" not in kinds(node)
+
+
+@pytest.mark.integration
+async def test_the_generator_hangs(start, shown):
+    async with start() as (cluster, node):
+
+        def pass_three_minutes():
+            for _ in range(quote_probe.SILENT_CHECKS + 1):
+                node._quote_probe.check()
+
+        def has_recovered():
+            node._quote_probe.check()
+            return "generator_silent" not in kinds(node)
+
+        pass_three_minutes()
+        assert "generator_silent" not in kinds(node), "it has not been started"
+        released = trio.Event()
+        node._generator.step = released.wait
+        await cluster.apply(SetGenerator(True, 7, 0))
+        pass_three_minutes()
+        await shown(cluster, node, "generator_silent", "has not quoted")
+        del node._generator.step
+        released.set()
+        await until(has_recovered)
+
+
+@pytest.mark.integration
+async def test_the_clock_is_set_back(start, shown):
+    async with start() as (cluster, node):
+        await cluster.apply(AdvanceClock())
+        cluster.clocks["n1"].ahead_s -= 600
+        await shown(cluster, node, "log_ahead", "ahead of the clocks")
+        cluster.clocks["n1"].ahead_s += 600
+        await until(lambda: "log_ahead" not in kinds(node))
+
+
+@pytest.mark.integration
+async def test_a_firewall_closes_ports(start, shown, monkeypatch):
+    monkeypatch.setattr(port_probe, "POLL_S", 0.1)
+    monkeypatch.setattr(api_handover, "POLL_S", 0.5)
+    monkeypatch.setattr(api_handover, "CLOSED_S", 3_600)
+    (front,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    address = f"tcp://127.0.0.1:{front.socket.getsockname()[1]}"
+    api = {"forward_to_leader": True, "ctp_fronts": [address]}
+    async with front, start(nodes=loopback_nodes(3, fix=True), api=api, raft=PATIENT) as (cluster, leader):
+        follower = next(node for node in cluster.alive.values() if node is not leader)
+        for node in cluster.alive.values():
+            for _ in range(port_probe.CLOSED_CHECKS):
+                await node._port_probe.check()
+        await until(lambda: not (kinds(leader) | kinds(follower)) & {"fix_closed", "ctp_closed"})
+        fix = cluster.config.node(leader.context.node).fix
+        connect = trio.open_tcp_stream
+
+        async def firewall(host, port, **options):
+            if port == fix.port:
+                raise OSError("no route to host")
+            return await connect(host, port, **options)
+
+        async def never_responds(url):
+            return False
+
+        with monkeypatch.context() as patch:
+            patch.setattr(trio, "open_tcp_stream", firewall)
+            patch.setattr(follower._api_handover, "_responds", never_responds)
+            await front.aclose()
+            await shown(cluster, follower, "fix_closed", f"FIX port {fix} is closed")
+            await shown(cluster, leader, "ctp_closed", f"{address} is closed")
+            await shown(cluster, follower, "leader_api_closed", "the requests that it forwards fail")
+            assert (await get(cluster, follower, "/health/caught-up")).status_code == 503
+            redirecting = msgspec.structs.replace(follower.context.settings, forward_to_leader=False)
+            context = replace(follower.context, settings=redirecting)
+            assert problem_list.forwarding_fault(context, follower.replica.status()) == ""
+        await until(lambda: not kinds(follower) & {"fix_closed", "leader_api_closed"})
