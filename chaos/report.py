@@ -227,8 +227,9 @@ class Report:
         lines += ["| leader fault | times | p50 | p99 | max | slowest in |", "|---|---|---|---|---|---|"]
         for kind in self.silences:
             times = kind.words()
-            if len(kind.seconds) == 1:  # one sample has no percentiles
-                times = [times[0], "", ""]
+            if len(kind.seconds) == 1:  # one sample has no percentiles, and must meet the strictest goal
+                strictest = min(kind.figures.values(), key=lambda figure: figure.gate or math.inf)
+                times = [_with_goal(strictest), "", ""]
             cells = [kind.name, str(len(kind.seconds)), *times, self._slowest_scenario(kind)]
             lines.append(f"| {' | '.join(cells)} |")
         for one in self.runs:
