@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
@@ -25,6 +26,22 @@ FUND: Final = ADMINISTER_FUNDS
 PARAMETERS: Final = any_of(P.MODIFY_INSTRUMENT)
 
 
+def _with_owner(call: Call, render: Callable[[Any], dict[str, Any]]) -> Callable[[Any], dict[str, Any]]:
+    """Wrap a renderer, so that each row names its account's owner for a caller who may see users."""
+    sees_names = call.principal.may(P.VIEW_USERS)
+
+    def named_row(item: object) -> dict[str, Any]:
+        row = render(item)
+        account = call.context.machine.accounts.get(row["account_id"])
+        row["owner_name"] = None
+        if sees_names and account is not None:
+            entered_as = account.entrant and account.entrant.name
+            row["owner_name"] = entered_as or account.user.real_name or account.user.username
+        return row
+
+    return named_row
+
+
 async def accounts(call: Call) -> Result:
     """List the risk of open accounts, oldest account first, optionally for one risk level."""
     query: schemas.RiskQuery = call.query
@@ -36,7 +53,7 @@ async def accounts(call: Call) -> Result:
         )
 
     total = None if query.risk_level else machine.sums.open
-    row = partial(admin_views.risk_row, machine.risk)
+    row = _with_owner(call, partial(admin_views.risk_row, machine.risk))
     return Result(await scanner.page("accounts", scanner.accounts(), query, row, wanted, total))
 
 
@@ -55,7 +72,8 @@ async def alerts(call: Call) -> Result:
         for alert in reversed(call.context.machine.monitor.alerts)
         if only in ("", alert.account_id) and query.start_ns <= alert.time_ns <= query.end_ns
     ]
-    return Result(paged("alerts", found, query.page, query.page_size, admin_views.alert_row))
+    row = _with_owner(call, admin_views.alert_row)
+    return Result(paged("alerts", found, query.page, query.page_size, row))
 
 
 async def liquidations(call: Call) -> Result:
@@ -68,7 +86,8 @@ async def liquidations(call: Call) -> Result:
         for one in (*state.running.values(), *reversed(state.finished))
         if only in ("", one.account.account_id) and query.start_ns <= one.started_ns <= query.end_ns
     ]
-    return Result(paged("liquidations", found, query.page, query.page_size, admin_views.liquidation_row))
+    row = _with_owner(call, admin_views.liquidation_row)
+    return Result(paged("liquidations", found, query.page, query.page_size, row))
 
 
 async def fund(call: Call) -> Result:

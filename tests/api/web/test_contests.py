@@ -205,3 +205,47 @@ def test_a_class_from_roster_to_result(open_page: OpenPage, market: Market, tool
     expect(student.locator("h1")).to_contain_text(call(admin, "GET", ENTRANTS)["entrants"][0]["account_id"])
     expect(student.get_by_role("button", name="Withdraw")).to_have_count(0)
     expect(student.locator("header select")).to_have_count(0)  # the old account is not offered
+
+
+def test_a_teacher_sees_how_two_classes_share_the_market(open_page, market):
+    admin = market.admin()
+    username, student, _ = market.trader()
+    paths = {}
+    for name, product in (("Monday", "cu"), ("Tuesday", "cu"), ("Friday", "m")):
+        contest = call(admin, "POST", "/admin/contests", name=name, capital=500_000, instruments=[product])
+        paths[name] = f"/admin/contests/{contest['contest_id']}"
+        call(admin, "POST", f"{paths[name]}/entrants", username=username, name="Ada")
+        call(admin, "POST", f"{paths[name]}/open")
+        call(admin, "POST", f"{paths[name]}/pause")
+    page = open_page(paths["Tuesday"][1:], admin)
+    questions = []
+    page.on("dialog", lambda dialog: (questions.append(dialog.message), dialog.accept()))
+    expect(page.get_by_text("A halt also stops the market of: Monday.")).to_be_visible()
+    page.get_by_role("button", name="Resume").click()
+    expect(page.get_by_text(re.compile("cannot resume.*Monday"))).to_be_visible()
+    lift = page.get_by_role("button", name="Lift the halt of Monday")
+    lift.click()
+    expect(lift).to_have_count(0)
+    page.get_by_role("button", name="Resume").click()
+    expect(page.get_by_role("button", name="Pause")).to_be_visible()
+    assert call(admin, "GET", f"/api/market/instrument/{COPPER}")["status"] == "active"
+    assert call(admin, "GET", paths["Monday"].replace("admin", "api"))["status"] == "paused"
+
+    call(admin, "POST", "/admin/generator/start", seed=918273, history_days=0)
+    page.get_by_role("button", name="Settle the day").click()
+    expect(page.get_by_text("is settled")).to_be_visible()
+    assert questions[-1].endswith("This also affects: Friday, Monday.")
+    page.evaluate("location.hash = '#/admin/simulation'")
+    for product, names in (("SHFE.cu", "Tuesday, Monday"), ("DCE.m", "Friday"), ("", "Friday, Tuesday, Monday")):
+        page.locator("select[name=product]").select_option(product)
+        expect(page.get_by_text(f"This affects these classes: {names}.")).to_be_visible()
+    expect(page.get_by_text("918273")).to_be_hidden()
+    page.get_by_text("Show the seed").click()
+    expect(page.get_by_text("918273")).to_be_visible()
+    call(admin, "POST", "/admin/generator/stop")
+
+    page = open_page("curve", student, locale="zh-CN")
+    expect(page.locator(".curve .values").first).to_have_text("500,000.00")
+    expect(page.locator(".curve .axis").first).to_contain_text("期初")
+    page.evaluate("location.hash = '#/account'")
+    expect(page.get_by_role("cell", name="初始资金")).to_be_visible()

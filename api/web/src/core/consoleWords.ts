@@ -36,7 +36,7 @@ const TEXTS = {
   scoring_return: ['收益率', 'Return'],
   scoring_return_over_drawdown: ['收益率 ÷ 最大回撤', 'Return ÷ max drawdown'],
   contestInstruments: ['合约或品种', 'Contracts or products'],
-  instrumentsHint: ['如 cu, m2701；留空表示全部', 'For example cu, m2701. Empty means all'],
+  instrumentsHint: ['如 cu, 螺纹钢, m2701；留空表示全部', 'For example cu, m2701. Empty means all'],
   allInstruments: ['全部', 'All'],
   startsAt: ['开始时间（北京时间）', 'Start (UTC+8)'],
   endsAt: ['结束时间（北京时间）', 'End (UTC+8)'],
@@ -51,6 +51,20 @@ const TEXTS = {
   resumeContest: ['继续', 'Resume'],
   pauseContest: ['暂停', 'Pause'],
   haltMarket: ['暂停时同时停止行情（对所有用户）', 'A pause also halts the market, for every user'],
+  haltAffects: ['停止行情也会影响：{0}。', 'A halt also stops the market of: {0}.'],
+  haltNow: ['停止行情', 'Halt the market'],
+  ownHalt: ['本比赛的合约已对所有用户停牌。', 'The instruments of this class are halted for every user.'],
+  haltedBy: [
+    '{0} 已暂停，与本比赛共用的合约因此停牌。',
+    '{0} is paused, and halts the instruments that it shares with this class.',
+  ],
+  liftHalt: ['解除 {0} 的停牌', 'Lift the halt of {0}'],
+  confirmLiftHalt: [
+    '解除 {0} 的停牌？该比赛仍保持暂停，但价格和名次会变动，持仓的学生可能被强平。',
+    'Lift the halt of {0}? It stays paused, but its prices and ranks will move, and students with positions can be liquidated.',
+  ],
+  affectsClasses: ['此操作会影响这些班级：{0}。', 'This affects these classes: {0}.'],
+  affectsOtherClasses: ['此操作也会影响：{0}。', 'This also affects: {0}.'],
   settleDay: ['结算当日', 'Settle the day'],
   confirmSettleDay: [
     '结算交易日 {0}？整个交易所将按结算价盯市，撤销当日委托，并进入下一交易日。此操作不可撤销。',
@@ -227,12 +241,18 @@ const TEXTS = {
   importHint: ['。也可以用 qaexchange user import 导入表格。', '. qaexchange user import also reads a table.'],
   yuan: ['{0} 元', '{0} yuan'],
   hideAutomatic: ['隐藏系统自动记录', 'Hide automatic records'],
+  auditUnfreeze: ['解冻账户', 'Unfreeze account'],
+  olderRules: [
+    '所有节点都升级到主节点的版本后，可将规则升至第 {0} 级。',
+    'Once every node runs the leader’s release, you can raise the rules to level {0}.',
+  ],
   auditLogin: ['登录', 'Login'],
   auditFailedLogin: ['登录失败', 'Failed login'],
 
   // Simulation
   simulatedMarket: ['模拟行情', 'Simulated market'],
-  generatorRunning: ['运行中，随机种子为 {0}。', 'Running with seed {0}.'],
+  generatorRunning: ['运行中。', 'Running.'],
+  showSeed: ['显示随机种子（请勿让学生看到）', 'Show the seed (keep it from students)'],
   generatorStopped: ['未运行。', 'Not running.'],
   aboutGenerator: [
     '程序为每个合约生成五档盘口和成交，用户以账户资金与之交易。从未成交的合约会先获得历史 K 线。',
@@ -263,6 +283,51 @@ const TEXTS = {
   recordingEnd: ['结束时间', 'Ends'],
   reachedSpeed: ['实际速度', 'Speed reached'],
   stopPlayback: ['结束回放', 'End the playback'],
+
+  // Explanations of forms
+  aboutNew: ['留空的条款取自该品种的标准条款。', 'Empty fields default to the product’s standard terms.'],
+  aboutDelist: ['摘牌后不能恢复。', 'Delisting is permanent.'],
+  aboutForce: ['保持到下一个时段开始。', 'Applies until the next scheduled phase.'],
+  aboutDelete: ['账户必须为空；删除后不能恢复。', 'The user’s accounts must be empty. This cannot be undone.'],
+  aboutClose: ['账户必须没有资金、持仓和挂单。', 'The account must have no funds, positions or orders.'],
+  aboutSettle: ['结算后进入下一个交易日，不能撤销。', 'Settling starts the next trading day. This cannot be undone.'],
+  aboutBackup: ['下载主节点的完整备份。', 'Download a full backup of the leader.'],
+  aboutRemove: [
+    '被移除的节点不再计入多数。若某些历史数据只有该节点持有，则不能移除。',
+    'A removed node no longer counts towards the quorum. A node that has the only copy of some history cannot be removed.',
+  ],
+  aboutFund: [
+    '客户欠款由准备金覆盖；不足时，当日已结算的盈利暂不能取出。',
+    'Covers accounts with negative equity. While debts exceed the fund, settled profits cannot be withdrawn.',
+  ],
+  aboutDisableFactor: [
+    '仅用于丢失验证器和全部恢复码的用户；其所有会话将被下线。',
+    'For a user who has lost their authenticator app and all recovery codes. All their sessions are revoked.',
+  ],
+  aboutCancelOrders: [
+    '填写委托号或条件单号可撤销一笔；只填账户则撤销其全部委托。',
+    'Enter an order or conditional order ID to cancel it, or only an account to cancel all of its orders.',
+  ],
+  aboutAdjustCash: [
+    '负数为扣款，可能产生欠款。对已冻结的账户同样有效。',
+    'A negative amount debits the account and may create a debt. This also works on a frozen account.',
+  ],
+  aboutRelist: [
+    '撤销合约的摘牌，沿用原有的涨跌停价。',
+    'Undo the delisting of an instrument. It keeps its old price limits.',
+  ],
+  aboutBustTrade: [
+    '取消当前交易日的一笔成交，冲回双方的持仓、手续费和盈亏。',
+    "Cancels a trade of the current trading day and reverses both sides' positions, fees and profit.",
+  ],
+  aboutCorrectSettlement: [
+    '更正上一次的结算价，须先撤销此后的成交。权益、保证金、结算单、涨跌停板以及据此定价的其他月份随之更新。',
+    'Corrects the last settlement price. Bust any trades since then first. Balances, margins, statements, price limits and the months that were priced from it follow.',
+  ],
+  aboutCallOff: [
+    '撤销强平委托，已成交部分仍然有效。',
+    'Its resting orders are cancelled. The trades that it has made stand.',
+  ],
 } as const satisfies Record<string, Translation>
 
 export type ConsoleWord = keyof typeof TEXTS

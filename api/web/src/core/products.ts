@@ -183,18 +183,31 @@ export const hasEnded = ({ status }: Instrument): boolean => status === 'expired
 export const phaseName = (one: Instrument): string =>
   t((one.status === 'suspended' || hasEnded(one) ? one.status : one.phase) as Word)
 
+const code = ({ instrument_id }: Instrument) => instrument_id.split('.').at(-1)!
+
+/** Return the codes and names by which people know a contract. 铜 means 沪铜. */
+export function knownNames(contract: Instrument): string[] {
+  const { instrument_id, name } = contract
+  return [
+    instrument_id,
+    code(contract),
+    name,
+    name.replace(/^沪/, ''),
+    instrumentName(contract),
+    ...otherNames(contract),
+  ]
+}
+
 /**
  * Return the instruments whose code or name has this lower-case text. The contract or product that it names exactly
  * comes first, then codes that start with it. Main contracts lead each of these groups, and ended contracts come last.
  */
 export function matching(all: Instrument[], needle: string, main: ReadonlySet<string> = new Set()): Instrument[] {
-  const code = (one: Instrument) => one.instrument_id.split('.').at(-1)!
   const rank = (one: Instrument) => {
     if (hasEnded(one)) return 4
     const id = one.instrument_id.toLowerCase()
     if (id === needle || id.endsWith(`.${needle}`)) return 0
-    const names = [id, code(one), one.name, one.name.replace(/^沪/, ''), instrumentName(one), ...otherNames(one)] // 铜 means 沪铜
-    if (names.some((name) => name.toLowerCase().replace(/ ?\d{3,4}$/, '') === needle)) return 1
+    if (knownNames(one).some((name) => name.toLowerCase().replace(/ ?\d{3,4}$/, '') === needle)) return 1
     return id.includes(`.${needle}`) ? 2 : 3
   }
   return all

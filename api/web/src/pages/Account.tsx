@@ -3,6 +3,7 @@ import { useAccountRead } from '../core/accountRead'
 import type { Flow } from '../core/api'
 import { useDebouncedChange, useQuery } from '../core/queries'
 import { formatTime, money, percent, trend, signed } from '../core/format'
+import { remarkText } from '../core/remarks'
 import { call, newId } from '../core/session'
 import { account, accounts, funds, me, selectAccount, reload } from '../core/state'
 import { language, t, type Word } from '../core/words'
@@ -29,7 +30,7 @@ const flowColumns = (banks: Bank[]): Column<Flow>[] => [
   { title: 'amount', of: net, show: (o) => signed(money(net(o)), net(o)), tone: (o) => trend(net(o)) },
   { title: 'balance', of: (o) => o.balance_after, show: (o) => money(o.balance_after), rank: 2 },
   { title: 'bank', of: (o) => banks.filter((one) => one.id === o.bank).map(bankName)[0] ?? o.bank, rank: 3 },
-  { title: 'remark', of: (o) => o.remark, rank: 3 },
+  { title: 'remark', of: (o) => remarkText(o.remark), rank: 3 },
 ]
 
 export default function Account() {

@@ -26,6 +26,18 @@ const tiers = ({ order_fees }: Instrument) =>
     })
     .join(' · ')
 
+/** Group positions by product. The exchange charges margin for a product, so only its first month shows that amount. */
+function chargedOnce(positions: AccountMargin['positions']) {
+  const seen = new Set<string>()
+  return positions
+    .toSorted((a, b) => a.instrument_id.localeCompare(b.instrument_id))
+    .map((position) => {
+      const charged = seen.has(position.product) ? null : position.product_margin
+      seen.add(position.product)
+      return { ...position, charged }
+    })
+}
+
 export default function Costs() {
   const id = account.value?.account_id
   const { data: fees, error } = useQuery<AccountFees>(id && `/api/account/${id}/commission`)
@@ -47,13 +59,13 @@ export default function Costs() {
         <Panel title="margin" wide>
           <List
             name="margin"
-            rows={margin.positions}
+            rows={chargedOnce(margin.positions)}
             id={(one) => one.instrument_id}
             columns={[
               { title: 'instrument', of: (o) => o.instrument_id, show: (o) => <InstrumentLink id={o.instrument_id} /> },
               { title: 'marginOfLong', of: (o) => o.margin_long, show: (o) => money(o.margin_long) },
               { title: 'marginOfShort', of: (o) => o.margin_short, show: (o) => money(o.margin_short) },
-              { title: 'charged', of: (o) => o.product_margin, show: (o) => money(o.product_margin) },
+              { title: 'charged', of: (o) => o.charged, show: (o) => money(o.charged) },
             ]}
           />
         </Panel>

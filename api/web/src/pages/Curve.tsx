@@ -6,7 +6,7 @@ import { href } from '../core/route'
 import { account } from '../core/state'
 import { t } from '../core/words'
 import { Page, Pairs, Loading } from '../parts/Layout'
-import { Line } from '../parts/Line'
+import { EquityLine, Line } from '../parts/Line'
 import { List } from '../parts/List'
 
 /** Return each day's drawdown as a fraction of the peak. It compounds daily returns, so deposits and withdrawals do not count. */
@@ -51,14 +51,14 @@ export default function Curve() {
               ['winRate', percent(sums.win_rate)],
             ]}
           />
-          <Line
-            label={t('balance')}
-            points={points.map((one) => ({ at: one.date, value: one.balance }))}
-            show={money}
-          />
+          <EquityLine curve={data} />
           <Line
             label={t('drawdown')}
-            points={points.map((one, i) => ({ at: one.date, value: drawdown[i]! }))}
+            points={[
+              { at: t('curveStart'), value: 0 },
+              ...points.map((day, i) => ({ at: day.date, value: drawdown[i]! })),
+            ]}
+            leastStep={0.0001}
             show={percent}
             floor={0}
           />

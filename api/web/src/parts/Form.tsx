@@ -14,6 +14,7 @@ export interface Field {
   hint?: string
   complete?: string // HTML autocomplete token
   focus?: boolean // focus the field when it appears
+  changed?: (value: string) => void // called when a select gets another value
 }
 
 export type Values = Record<string, string | number | boolean | undefined>
@@ -79,7 +80,7 @@ function Entry({ field, invalid }: { field: Field; invalid: boolean }) {
   const common = { name, 'aria-invalid': invalid, autocomplete: field.complete ?? 'off' }
   const input =
     type === 'select' ? (
-      <select {...common}>
+      <select {...common} onChange={(e) => field.changed?.(e.currentTarget.value)}>
         {field.options!.map(([one, text]) => (
           <option key={one} value={one} selected={one === value}>
             {text}

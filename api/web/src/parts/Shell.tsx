@@ -2,7 +2,9 @@
 import { signal } from '@preact/signals'
 import type { ComponentChildren } from 'preact'
 import { useEffect, useRef } from 'preact/hooks'
+import type { Instrument } from '../core/api'
 import { actionOf, isTyping } from '../core/keys'
+import { hasEnded } from '../core/products'
 import { theme, up } from '../core/theme'
 import { showResult } from '../core/results'
 import { go, href, route } from '../core/route'
@@ -15,6 +17,7 @@ import {
   clockSkewMs,
   instruments,
   hasPermission,
+  mainContracts,
   me,
   ready,
   selectAccount,
@@ -254,10 +257,19 @@ const closeMenu = (event: Event) => {
   ;(event.currentTarget as HTMLElement).closest('details')?.removeAttribute('open')
 }
 
-/** Return the last viewed instrument, or else the most traded one. */
+/** Return the id of the main contract of an instrument's product. */
+export function mainOf({ exchange_id, product }: Instrument): string | undefined {
+  return [...mainContracts.value].find((id) => {
+    const main = instruments.value.get(id)
+    return main?.exchange_id === exchange_id && main.product === product
+  })
+}
+
+/** Return the last viewed instrument, its product's main contract if it has ended, or else the most traded one. */
 export function defaultInstrument(): string {
-  const kept = localStorage.getItem('instrument') ?? ''
-  if (instruments.value.has(kept)) return kept
+  const kept = instruments.value.get(localStorage.getItem('instrument') ?? '')
+  if (kept && hasEnded(kept)) return mainOf(kept) ?? kept.instrument_id
+  if (kept) return kept.instrument_id
   return (
     [...instruments.value.values()].filter((one) => one.status === 'active').sort((a, b) => b.turnover - a.turnover)[0]
       ?.instrument_id ?? ''

@@ -4,6 +4,7 @@
  */
 import '../core/axis'
 import '../core/bars'
+import '../core/remarks'
 import '../core/watchlist'
 import '../pages/Statements'
 import './AccountTables'

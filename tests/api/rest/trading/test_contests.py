@@ -262,6 +262,15 @@ async def test_only_those_who_may_see_users_get_names_in_rankings(node: Node, ro
     assert found["username"] == "009"
 
 
+async def test_only_those_who_may_see_users_get_names_in_the_risk_list(node: Node, root: str) -> None:
+    ada, *_ = await open_cup(node, root)
+    body = {"username": "risk", "password": "correct horse 7", "roles": ["RiskManager"]}
+    manager = (await ask(node, root, "POST", "/admin/users", **body))["user_id"]
+    for user, name in ((root, "Ada"), (manager, None)):
+        rows = (await ask(node, user, "GET", "/admin/risk/accounts"))["accounts"]
+        assert [row["owner_name"] for row in rows if row["account_id"] == ada["account_id"]] == [name]
+
+
 async def test_the_statistics_count_entrants_orders(node: Node, root: str) -> None:
     ada = (await open_cup(node, root))[0]["account_id"]
     await node.apply(PlaySnapshot(COPPER, 1, [(6_998, 5)], [(7_002, 5)], []))

@@ -26,7 +26,8 @@ for (const [name, value] of Object.entries({
   sessionStorage: storage(),
   location: { href: 'http://127.0.0.1/', hash: '' },
   navigator: { language: 'en' },
-  document: { querySelector: () => null },
+  document: { querySelector: () => null, documentElement: { dataset: {} } },
+  matchMedia: () => ({ matches: false }),
   addEventListener: () => {},
   WebSocket: Socket,
   fetch: async (url: string, { method, body }: { method: string; body?: string }) => {

@@ -7,7 +7,7 @@ import { href } from '../../core/route'
 import { t } from '../../core/words'
 import { sides, tickOf, TRADES } from '../../parts/AccountTables'
 import { Loading } from '../../parts/Layout'
-import { Line } from '../../parts/Line'
+import { EquityLine } from '../../parts/Line'
 import { List, type Column } from '../../parts/List'
 import { StatementOfDay } from '../Statements'
 import { ownerOf } from './Accounts'
@@ -96,11 +96,7 @@ export function AccountStatements({ id, owner }: { id: string; owner: string }) 
   if (!day) return <p class="empty">{t('noSettledDay')}</p>
   return (
     <>
-      <Line
-        label={t('balance')}
-        points={data.points.map((one) => ({ at: one.date, value: one.balance }))}
-        show={money}
-      />
+      <EquityLine curve={data} />
       <div class="tools">
         <select aria-label={t('tradingDay')} value={day} onChange={(e) => choose(e.currentTarget.value)}>
           {days.map((one) => (

@@ -3,17 +3,29 @@ import type { Decision, LogEntry } from '../../core/api'
 import { useQuery, usePages } from '../../core/queries'
 import { formatTime, money } from '../../core/format'
 import { filter, go, route } from '../../core/route'
-import { t, type Word } from '../../core/words'
+import { inLanguage, t, type Word } from '../../core/words'
 import { Page, Pairs, Panel, Loading } from '../../parts/Layout'
 import { List } from '../../parts/List'
+import { ACTIONS_ZH, FIELDS_ZH } from './auditWords'
 
 const MONEY = ['amount', 'capital']
+const UNLISTED = ['request_id', 'seed'] // a class must not see the seed; the log entry has it
 
 /** Name an action in words: AdjustCash becomes "Adjust cash". */
 function actionOf({ action_name, values }: Decision): string {
   if (action_name === 'AttemptLogin') return t(values?.success ? 'auditLogin' : 'auditFailedLogin')
-  if (action_name === 'FreezeAccount' && values?.freeze_type === 'none') return 'Unfreeze account'
-  return action_name.replace(/(?<=[a-z])[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)
+  if (action_name === 'FreezeAccount' && values?.freeze_type === 'none') return t('auditUnfreeze')
+  const english = action_name.replace(/(?<=[a-z])[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)
+  return inLanguage([ACTIONS_ZH[action_name] ?? english, english])
+}
+
+/** Replace an action's Chinese name with the one that the API knows. */
+const filterValue = (typed: string) =>
+  Object.keys(ACTIONS_ZH).findLast((action) => ACTIONS_ZH[action] === typed) ?? typed
+
+function fieldName(name: string): string {
+  const english = name.replaceAll('_', ' ')
+  return inLanguage([FIELDS_ZH[name] ?? english, english])
 }
 
 function text(name: string, value: unknown): string {
@@ -27,8 +39,8 @@ function text(name: string, value: unknown): string {
 function detailsOf({ values, details }: Decision): string {
   if (!values) return typeof details === 'string' ? details : ''
   return Object.entries(values)
-    .filter(([name, value]) => name !== 'request_id' && String(value ?? '') !== '')
-    .map(([name, value]) => `${name.replaceAll('_', ' ')}: ${text(name, value)}`)
+    .filter(([name, value]) => !UNLISTED.includes(name) && String(value ?? '') !== '')
+    .map(([name, value]) => `${fieldName(name)}: ${text(name, value)}`)
     .join('; ')
 }
 
@@ -60,9 +72,9 @@ function All() {
               key={name}
               type="search"
               aria-label={name}
-              placeholder={name}
+              placeholder={fieldName(name)}
               value={route.value.query.get(name) ?? ''}
-              onChange={(e) => filter(name, e.currentTarget.value.trim())}
+              onChange={(e) => filter(name, filterValue(e.currentTarget.value.trim()))}
             />
           ))}
           <label>

@@ -6,6 +6,7 @@ import { useQuery } from '../../core/queries'
 import { runAction } from '../../core/results'
 import { filter, go, route } from '../../core/route'
 import { call, newId } from '../../core/session'
+import { instruments as allInstruments } from '../../core/state'
 import { t, type Word } from '../../core/words'
 import { Form, type Field, type Values } from '../../parts/Form'
 import { Choice, Loading, Page, Panel } from '../../parts/Layout'
@@ -13,11 +14,13 @@ import { List } from '../../parts/List'
 import { ContestTerms, instrumentsOf } from '../contests/Contest'
 import { Entrants } from '../contests/Entrants'
 import { Leaderboard } from '../contests/Leaderboard'
+import { Halt, namesOf, sharingWith, useRunningContests } from '../contests/Neighbours'
 import { EntrantPairs, usePairs } from '../contests/Pairs'
 import { Projector } from '../contests/Projector'
 import { Report } from '../contests/Report'
 import { openMarket, settle, useInstruments } from './marketControl'
 import { changedValues } from './changedValues'
+import { contestInstruments } from './contestInstruments'
 
 const DEFAULT_CAPITAL = '1,000,000'
 
@@ -60,10 +63,7 @@ function terms({ start, end, instruments, ...rest }: Values): object {
   const time = (text: Values[string]) => (text ? Date.parse(`${text}+08:00`) * 1e6 : 0)
   return {
     ...rest,
-    instruments: String(instruments ?? '')
-      .normalize('NFKC')
-      .split(/[\s,;、]+/)
-      .filter(Boolean),
+    instruments: contestInstruments(String(instruments ?? ''), allInstruments.value.values()),
     start_ns: time(start),
     end_ns: time(end),
   }
@@ -124,6 +124,7 @@ function All() {
 function One({ id }: { id: string }) {
   const { data: contest, error, refetch } = useQuery<Contest>(`/api/contests/${encodeURIComponent(id)}`, 3_000)
   const pairs = usePairs(encodeURIComponent(id)).data?.pairs.length
+  const { running, reload } = useRunningContests()
   const [demo, setDemo] = useState(false)
   useEffect(() => {
     call<About>('GET', '/').then(
@@ -140,6 +141,9 @@ function One({ id }: { id: string }) {
   const view = route.value.query.get('view') ?? (contest.status === 'pending' ? 'entrants' : 'leaderboard')
   if (view === 'projector') return <Projector contest={contest} />
   if (view === 'report') return <Report contest={contest} />
+  const others = running.filter(({ contest_id }) => contest_id !== id)
+  const sharing = contest.status === 'finished' ? [] : sharingWith(contest, others)
+  const halting = sharing.filter(({ halts_market }) => halts_market)
   const views = [
     ['leaderboard', t('leaderboard')],
     ['entrants', t('entrants')],
@@ -147,9 +151,14 @@ function One({ id }: { id: string }) {
     ['settings', t('contestSettings')],
   ] as const
   return (
-    <Page title="contest" about={contest.name} tools={<Controls contest={contest} changed={refetch} />}>
+    <Page title="contest" about={contest.name} tools={<Controls contest={contest} others={others} changed={refetch} />}>
       <ContestTerms contest={contest} />
       {demo && contest.status === 'pending' && <p class="high">{t('selfFundingIsOn')}</p>}
+      {sharing.length > 0 && <p class="dim">{t('haltAffects', namesOf(sharing))}</p>}
+      {contest.halts_market && <p class="dim">{t('ownHalt')}</p>}
+      {halting.map((other) => (
+        <Halt key={other.contest_id} holder={other} lifted={reload} />
+      ))}
       {contest.status === 'open' && <ClosedMarket contest={contest} />}
       <div>
         <Choice label="contestView" at={view} pick={(value) => filter('view', value)} of={views} />
@@ -169,7 +178,9 @@ function One({ id }: { id: string }) {
 
 function ClosedMarket({ contest }: { contest: Contest }) {
   const { listed, reload } = useInstruments()
-  if (!listed || instrumentsOf(contest, listed).some((one) => one.phase === 'continuous')) return null
+  // Opening the market does not end a suspension.
+  const openable = instrumentsOf(contest, listed ?? []).filter(({ status }) => status !== 'suspended')
+  if (!openable.length || openable.some(({ phase }) => phase === 'continuous')) return null
   return (
     <p class="tools high">
       {t('marketIsClosed')}{' '}
@@ -188,7 +199,7 @@ function ClosedMarket({ contest }: { contest: Contest }) {
   )
 }
 
-function Controls({ contest, changed }: { contest: Contest; changed: () => void }) {
+function Controls({ contest, others, changed }: { contest: Contest; others: Contest[]; changed: () => void }) {
   const [halt_market, setHalt] = useState(true)
   const { status, round } = contest
   const send =
@@ -204,7 +215,10 @@ function Controls({ contest, changed }: { contest: Contest; changed: () => void 
   const settleDay = () =>
     runAction(async () => {
       const day = (await call<TradingDay>('GET', '/admin/session')).trading_day
-      if (!day || !confirm(t('confirmSettleDay', day))) return
+      if (!day) return
+      let question = t('confirmSettleDay', day)
+      if (others.length) question += `\n${t('affectsOtherClasses', namesOf(others))}`
+      if (!confirm(question)) return
       await settle(day)
       return t('settledDay', day)
     })
@@ -220,6 +234,11 @@ function Controls({ contest, changed }: { contest: Contest; changed: () => void 
       {status === 'open' && (
         <button type="button" onClick={send('pause', '', { halt_market })}>
           {t('pauseContest')}
+        </button>
+      )}
+      {status === 'paused' && !contest.halts_market && (
+        <button type="button" onClick={send('pause', '', { halt_market: true })}>
+          {t('haltNow')}
         </button>
       )}
       {(status === 'pending' || status === 'paused') && (

@@ -2,6 +2,7 @@
 import { useState } from 'preact/hooks'
 import type { InstrumentRow, Order, ProductChange, ProductRow } from '../../core/api'
 import { useQuery } from '../../core/queries'
+import { remarkText } from '../../core/remarks'
 import { money, percent, price, integer } from '../../core/format'
 import { instrumentName } from '../../core/products'
 import { go, href } from '../../core/route'
@@ -262,7 +263,7 @@ function One({ id }: { id: string }) {
       <Pairs
         of={[
           ['status', t(one.status as Word)],
-          ['reason', one.status_reason],
+          ['reason', remarkText(one.status_reason)],
           ['phase', t(one.phase as Word)],
           ['holders', one.holders],
           ['openInterest', integer(one.open_interest)],

@@ -91,7 +91,9 @@ export default function Nodes() {
           />
         </Panel>
         <Panel title="rulesLevel">
-          <p class="dim">{data.rules.next || t('newestRules')}</p>
+          <p class="dim">
+            {data.rules.level < data.rules.known ? t('olderRules', data.rules.known) : t('newestRules')}
+          </p>
           {data.rules.level < data.rules.known && (
             <Form action="upgradeRules" danger={String(data.rules.level + 1)} fields={[]} send={raise} />
           )}

@@ -2,8 +2,10 @@
 import type { Alert, FundPage, Liquidation, MarginSummary, RiskParameters, RiskRow } from '../../core/api'
 import { useQuery, useChannel } from '../../core/queries'
 import { formatTime, money, percent, trend, signed } from '../../core/format'
+import { remarkText } from '../../core/remarks'
 import { filter, href, route } from '../../core/route'
 import { call, newId } from '../../core/session'
+import { hasPermission } from '../../core/state'
 import { t, type Word } from '../../core/words'
 import { Form, type Values } from '../../parts/Form'
 import { Choice, Page, Pairs, Panel } from '../../parts/Layout'
@@ -27,6 +29,7 @@ const NAMES = {
   liquidation_percent: 'liquidation',
   release_percent: 'releaseLevel',
 } as const
+const OWNER = { title: 'owner', of: (row: { owner_name: string | null }) => row.owner_name } as const
 
 export default function Risk() {
   const level = route.value.query.get('level') ?? ''
@@ -46,6 +49,7 @@ export default function Risk() {
   const { data: rules, refetch } = useQuery<RiskParameters>('/admin/risk/parameters')
   const { data: fund, refetch: refetchFund } = useQuery<FundPage>('/admin/risk/fund', 5_000)
   const [dialog, confirmChange] = useChangeConfirmation(NAMES)
+  const owner = hasPermission('ViewUsers') ? [OWNER] : []
   const account = (id: string) => <a href={href('admin', 'accounts', id)}>{id}</a>
   return (
     <Page
@@ -84,6 +88,7 @@ export default function Risk() {
         }
         columns={[
           { title: 'account', of: (o) => o.account_id, show: (o) => account(o.account_id) },
+          ...owner,
           {
             title: 'riskRatio',
             of: (o) => o.risk_ratio,
@@ -98,7 +103,7 @@ export default function Risk() {
           { title: 'balance', of: (o) => o.balance, show: (o) => money(o.balance) },
           { title: 'margin', of: (o) => o.margin_used, show: (o) => money(o.margin_used), rank: 2 },
           {
-            title: 'floatProfit',
+            title: 'positionProfit',
             of: (o) => o.unrealized_pnl,
             show: (o) => signed(money(o.unrealized_pnl), o.unrealized_pnl),
             tone: (o) => trend(o.unrealized_pnl),
@@ -116,6 +121,7 @@ export default function Risk() {
             columns={[
               { title: 'time', of: (o) => formatTime(o.time_ns, 'moment') },
               { title: 'account', of: (o) => o.account_id, show: (o) => account(o.account_id) },
+              ...owner,
               {
                 title: 'riskLevel',
                 of: (o) => `${t(o.previous_level as Word)} → ${t(o.risk_level as Word)}`,
@@ -134,10 +140,11 @@ export default function Risk() {
             columns={[
               { title: 'time', of: (o) => formatTime(o.started_at_ns, 'moment') },
               { title: 'account', of: (o) => o.account_id, show: (o) => account(o.account_id) },
+              ...owner,
               { title: 'status', of: (o) => t(o.status as Word) },
               { title: 'closedLots', of: (o) => o.closed_volume },
               { title: 'loss', of: (o) => o.loss, show: (o) => money(o.loss) },
-              { title: 'reason', of: (o) => o.reason, rank: 2 },
+              { title: 'reason', of: (o) => remarkText(o.reason), rank: 2 },
             ]}
           />
         </Panel>

@@ -10,6 +10,7 @@ import { t, type Word } from '../../core/words'
 import { Form } from '../../parts/Form'
 import { Page, Pairs, Panel } from '../../parts/Layout'
 import { List } from '../../parts/List'
+import { AffectedClasses } from '../contests/Neighbours'
 import { OverdueSettlement, SettlementPreview } from '../../parts/Previews'
 import { hasSessionsLeft, startSettlement } from './marketControl'
 
@@ -144,6 +145,7 @@ export default function Settlement() {
                 : t('aboutSettle')}
             </p>
             {session && hasSessionsLeft(session) && <p class="high">{t('closeBeforeSettling')}</p>}
+            <AffectedClasses />
             <Form action="execute" danger={now.trading_day} fields={[]} send={execute} />
           </Panel>
         )}

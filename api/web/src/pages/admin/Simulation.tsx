@@ -10,6 +10,7 @@ import { Form, type Field, type Values } from '../../parts/Form'
 import { Choice, Loading, Page, Pairs, Panel } from '../../parts/Layout'
 import { List, type Column } from '../../parts/List'
 import { controlPlayback, isActive, playback } from '../../parts/PlaybackBar'
+import { AffectedClasses } from '../contests/Neighbours'
 
 const KINDS = ['trend', 'volatility', 'limit_up', 'limit_down'] as const
 type Kind = (typeof KINDS)[number]
@@ -42,6 +43,8 @@ const COLUMNS: Column<GeneratedProduct>[] = [
 export default function Simulation() {
   const { data, error, refetch } = useQuery<GeneratorStatus>('/admin/generator', 2_000)
   const [kind, setKind] = useState<Kind>('trend')
+  const [chosen, choose] = useState<string>()
+  const product = chosen ?? data?.products[0]?.product
   const post = async (action: string, body?: object) => {
     await call('POST', `/admin/generator/${action}`, body)
     refetch()
@@ -61,7 +64,13 @@ export default function Simulation() {
       ) : (
         <div class="panels">
           <Panel title="simulatedMarket">
-            <p>{data.running ? t('generatorRunning', data.seed) : t('generatorStopped')}</p>
+            <p>{data.running ? t('generatorRunning') : t('generatorStopped')}</p>
+            {data.running && (
+              <details>
+                <summary>{t('showSeed')}</summary>
+                <code>{data.seed}</code>
+              </details>
+            )}
             <p class="dim">{t('aboutGenerator')}</p>
             {data.running ? (
               <Form key="stop" action="stopGenerator" fields={[]} send={() => post('stop')} />
@@ -95,7 +104,8 @@ export default function Simulation() {
                     label: 'generatedProduct',
                     type: 'select',
                     optional: true,
-                    value: data.products[0]?.product,
+                    value: product,
+                    changed: choose,
                     options: [...data.products.map((one) => [one.product, one.product] as const), ['', t('all')]],
                   },
                   ...(size
@@ -103,6 +113,7 @@ export default function Simulation() {
                     : [{ ...MINUTES, value: undefined, optional: true, hint: t('untilSettlementByDefault') }]),
                 ]}
               />
+              <AffectedClasses product={product} />
             </Panel>
           )}
           <Panel title="recording">

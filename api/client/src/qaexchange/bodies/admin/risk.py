@@ -18,11 +18,12 @@ class RiskRow(msgspec.Struct):
     balance: Decimal
     available: Decimal
     margin_used: Decimal  # margin of open positions, in yuan
-    unrealized_pnl: Decimal  # profit of open positions, in yuan
+    unrealized_pnl: Decimal  # profit of open positions since the last settlement, in yuan
     position_count: int
     risk_ratio: Decimal | None
     risk_level: str
     liquidating: bool
+    owner_name: str | None = None  # only in the lists under /admin/risk, for a caller who may see users
 
 
 class RiskPage(Page):
@@ -55,6 +56,7 @@ class Alert(msgspec.Struct):
     margin: Decimal
     balance: Decimal
     risk_ratio: Decimal | None
+    owner_name: str | None = None  # only in the lists under /admin/risk, for a caller who may see users
 
 
 class AlertPage(Page):
@@ -89,6 +91,7 @@ class Liquidation(LiquidationRow, kw_only=True):
 
     repeated: bool = False
     receipt: Receipt | None = None
+    owner_name: str | None = None  # only in the lists under /admin/risk, for a caller who may see users
 
 
 class LiquidationPage(Page):

@@ -1,0 +1,43 @@
+import './browser'
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { instruments, mainContracts } from '../../../../api/web/src/core/state'
+import { contestInstruments } from '../../../../api/web/src/pages/admin/contestInstruments'
+import { axisValues } from '../../../../api/web/src/parts/Line'
+import { defaultInstrument } from '../../../../api/web/src/parts/Shell'
+
+function contract(instrument_id: string, name: string, status = 'active'): any {
+  const [exchange_id, product] = instrument_id.split(/[.\d]/)
+  return { instrument_id, name, status, exchange_id, product }
+}
+
+const ALL = [
+  contract('SHFE.rb2610', '螺纹钢2610', 'expired'),
+  contract('SHFE.rb2701', '螺纹钢2701'),
+  contract('SHFE.rb2705', '螺纹钢2705'),
+  contract('CZCE.TA701', 'PTA701'),
+  contract('DCE.i2701', '铁矿石2701'),
+  contract('OWN.I2701', 'own'),
+]
+
+test('the contest form reads codes in any case, and names', () => {
+  const read = (typed: string) => contestInstruments(typed, ALL)
+  assert.deepEqual(read('RB ta，螺纹钢、RB2705; iron ore'), ['SHFE.rb', 'CZCE.TA', 'SHFE.rb', 'SHFE.rb2705', 'DCE.i'])
+  assert.deepEqual(read('i, zz, SHFE.rb2610'), ['i', 'zz', 'SHFE.rb2610'])
+  assert.deepEqual(read(' '), [])
+})
+
+test('the terminal reopens at the main contract after an expiry', () => {
+  instruments.value = new Map(ALL.map((month) => [month.instrument_id, month]))
+  mainContracts.value = new Set(['CZCE.TA701', 'SHFE.rb2705'])
+  localStorage.setItem('instrument', 'SHFE.rb2610')
+  assert.equal(defaultInstrument(), 'SHFE.rb2705')
+  localStorage.setItem('instrument', 'SHFE.rb2701')
+  assert.equal(defaultInstrument(), 'SHFE.rb2701')
+})
+
+test('an axis covers the values with round steps', () => {
+  assert.deepEqual(axisValues(1_000_000, 1_130_000, 1), [1_150_000, 1_100_000, 1_050_000, 1_000_000])
+  assert.deepEqual(axisValues(-30, 100, 1), [100, 50, 0, -50])
+  assert.deepEqual(axisValues(500, 500, 1), [500])
+})
