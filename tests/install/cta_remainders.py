@@ -7,6 +7,7 @@ from vnpy_ctastrategy import CtaTemplate
 
 from qaexchange.backtest import backtest
 from tests.node.backtest.conftest import own_cache  # noqa: F401 (a fixture)
+from tests.node.backtest.test_rolls import trades as all_trades
 from tests.node.backtest.test_running import write
 
 CALM = [14_000] * 10
@@ -43,7 +44,7 @@ def play(path, held, stopped, *, net=False, after_trigger=lambda template: None)
             if [trade.vt_orderid] == self.stop_ids:
                 trades.append(trade.volume)
 
-    return backtest(Protected, path, cash=10**7), orders, trades
+    return backtest(Protected, path, cash=10**7, instruments=["ru"]), orders, trades
 
 
 def sold(result, *offsets):
@@ -84,3 +85,20 @@ def test_the_remainder_closes_what_another_order_has_left_and_then_ends(tmp_path
     assert orders[-1] == ("CANCELLED", 10)
     assert sold(result, "CLOSETODAY") == 12
     assert len(result.orders.filter(status="Rejected")) == 1
+
+
+@pytest.mark.parametrize("held", [8, 14, 19])
+def test_a_remainder_closes_its_lots_through_a_roll(tmp_path, held):
+    """The stop triggers at the last tick of 9 March, and September is the main contract from the next day."""
+    lines = ["symbol,datetime,last,volume,open_interest,bid1,bid_volume1,ask1,ask_volume1"]
+    for day, bids in ((8, CALM), (9, [*CALM, 13_940]), (10, list(range(13_910, 13_400, -30)))):
+        for minute, bid in enumerate(bids, 1):
+            for code, interest in (("ru2105", 101), ("ru2109", 51 if day == 8 else 201)):
+                quotes = f"{bid},1,{bid + 5},50"
+                lines.append(f"{code},2021-03-{day:02} 09:{minute:02}:10,{bid},{interest * minute},{interest},{quotes}")
+    (tmp_path / "a.csv").write_text("\n".join(lines))
+    result, orders, _ = play(tmp_path / "a.csv", held, held)
+    assert "SHFE.ru2109" in result.instruments
+    assert orders[-1] == ("ALLTRADED", held)
+    for month in ("2105", "2109"):
+        assert sum(lots for _, name, lots, _ in all_trades(result) if name == month) == 0
