@@ -133,8 +133,12 @@ class Feed:
                     played.add(side.direction, side.direction * key, missing, now_ns)
                 elif missing:
                     played.remove(side, key, -missing)
-        for snapshot in _since_both_sides(self.skimmed):
-            played.is_quoting = played.follow_range(with_lists(snapshot))
+        if instrument.rules.bounds_prices:
+            for snapshot in _since_both_sides(self.skimmed):
+                played.is_quoting = played.follow_range(with_lists(snapshot))
+        else:
+            last = self.skimmed[-1]
+            played.is_quoting = bool(last.bids or last.asks or last.trades)
         played.number += len(self.skimmed)
         self.skimmed.clear()
 

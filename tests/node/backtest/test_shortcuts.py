@@ -15,7 +15,7 @@ from node.backtest.markets import Market
 from node.exchange import invariants
 from node.exchange.markets import snapshot_orders
 from node.exchange.types import MONEY_SCALE
-from qaexchange.strategy import loading
+from qaexchange.strategy import Strategy, loading
 from tests.node.backtest import rough
 
 
@@ -68,6 +68,36 @@ def test_the_shortcuts_give_the_same_callbacks_fills_equity_and_statements(tmp_p
     seen = compare(tmp_path, range(32))
     assert min(seen.values()) > 0, seen
     assert seen["saved"] > seen["entries"] / 3
+
+
+class Large(Strategy):
+    """Sends orders that are larger than the book, so the rules level decides their fills."""
+
+    def on_start(self):
+        self.rng = random.Random(1)
+
+    def on_tick(self, tick):
+        rng = self.rng
+        if rng.random() < 0.02:
+            self.cancel_all()
+            name = tick.instrument_id
+            price = tick.last_price + rng.choice((-30, -2, 2, 30)) * self.contract(name).price_tick
+            self.submit(name, rng.choice(("BUY", "SELL")), "OPEN", 200, price)
+
+
+@pytest.mark.integration
+def test_the_shortcuts_keep_the_rules_of_each_level(tmp_path):
+    market = rough.market(tmp_path, 2)
+    results = set()
+    for level in (11, 12, 13):
+        fills = []
+        for shortcuts in (True, False):
+            engine = Engine(Large(), market, 10**9 * MONEY_SCALE, shortcuts=shortcuts, rules_level=level)
+            engine.run()
+            fills.append(tuple(engine.fills))
+        assert fills[0] == fills[1], level
+        results.add(fills[0])
+    assert len(results) == 3
 
 
 def test_played_snapshots_have_the_lists_that_compiled_code_requires(tmp_path: Path) -> None:
