@@ -22,7 +22,7 @@ def remember(instrument: Instrument, played: Played) -> None:
     book = instrument.book
     for side, limit_key in ((book.bids, instrument.upper_limit_ticks), (book.asks, -instrument.lower_limit_ticks)):
         # Where the market has no lots, its new ones join at the back anyway, except at a locked limit.
-        for key in sorted({limit_key, *played.side(side.direction).queues}):
+        for key in sorted([limit_key, *played.side(side.direction).queues]):
             if key in side.levels:
                 _remember_level(played, side.levels[key])
 
