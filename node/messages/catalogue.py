@@ -428,9 +428,9 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
     ),
     "contest_halted": (
         "contest {name!r} cannot resume, because the pause of {others} halts its instruments; lift that halt first "
-        "(qaexchange contest pause {first} --keep-market), or give the contests different products",
+        "with `qaexchange contest pause {first} --keep-market`, or give the contests different products",
         "比赛 {name!r} 无法继续：{others} 暂停时已将其合约停牌。请先解除该停牌"
-        "（qaexchange contest pause {first} --keep-market），或让各比赛使用不同品种",
+        "（`qaexchange contest pause {first} --keep-market`），或让各比赛使用不同品种",
     ),
     "contest_running": (
         "contest {name!r} is still running; finish it first",

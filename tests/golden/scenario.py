@@ -736,6 +736,9 @@ class Scenario:
     def _contest_status(self, status: str) -> commands.SetContestStatus:
         return commands.SetContestStatus(1, 1, ContestStatus[status])
 
+    def _halt_contest(self) -> commands.SetContestStatus:
+        return commands.SetContestStatus(1, 1, ContestStatus.PAUSED, halt_market=True)
+
     def _snapshot(self, code: str, text: str, interest: str | None) -> commands.PlaySnapshot:
         instrument = self._instrument(code)
         rows = [(word, self._ticks(instrument, price), whole(lots)) for word, lots, price in re.findall(LOTS_AT, text)]
@@ -938,6 +941,7 @@ _ADMINISTRATION: list[tuple[re.Pattern[str], Build]] = [
     (re.compile(r"contest with capital (\S+) in (\S+)"), Scenario._create_contest),
     (re.compile(rf"enter ({NAME})"), Scenario._enter_contest),
     (re.compile(r"contest (OPEN|PAUSED|FINISHED)"), Scenario._contest_status),
+    (re.compile(r"halt contest"), Scenario._halt_contest),
     (re.compile(r"bust trade (\d+) of (\S+)"), Scenario._bust),
     (re.compile(r"correct settlement (\S+) (.+)"), Scenario._correct_settlement),
     (re.compile(r"fund (\S+)"), Scenario._fund),

@@ -29,7 +29,7 @@ SINCE_LEVEL_7 = {
     "stop_after_liquidation", "stop_queued_at_limit", "stop_while_halted", "stop_without_counterparty",
     "stop_lots_reserved", "correction_before_busts", "user_lacks_trading_role",
     "exchange_has_real_time", "moment_not_next", "no_playback", "recording_in_the_past", "snapshot_invalid",
-    "snapshot_not_next", "snapshot_in_recording", "recording_in_round",
+    "snapshot_not_next", "snapshot_in_recording", "recording_in_round", "contest_halted",
     "contest_account_fixed", "contest_account_retired", "contest_capital_range", "contest_end_early",
     "contest_entrants_full", "contest_excludes_instrument", "contest_frozen", "contest_full", "contest_name_invalid",
     "contest_name_taken", "contest_not_found", "contest_not_started", "contest_other_round", "contest_over",

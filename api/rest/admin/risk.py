@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from functools import partial
 from typing import Any, Final
 
 from api.commands import admin as admin_commands
@@ -26,20 +24,9 @@ FUND: Final = ADMINISTER_FUNDS
 PARAMETERS: Final = any_of(P.MODIFY_INSTRUMENT)
 
 
-def _with_owner(call: Call, render: Callable[[Any], dict[str, Any]]) -> Callable[[Any], dict[str, Any]]:
-    """Wrap a renderer, so that each row names its account's owner for a caller who may see users."""
-    sees_names = call.principal.may(P.VIEW_USERS)
-
-    def named_row(item: object) -> dict[str, Any]:
-        row = render(item)
-        account = call.context.machine.accounts.get(row["account_id"])
-        row["owner_name"] = None
-        if sees_names and account is not None:
-            entered_as = account.entrant and account.entrant.name
-            row["owner_name"] = entered_as or account.user.real_name or account.user.username
-        return row
-
-    return named_row
+def _owner_name(account: Account) -> str:
+    entered_as = account.entrant and account.entrant.name
+    return entered_as or account.user.real_name or account.user.username
 
 
 async def accounts(call: Call) -> Result:
@@ -52,8 +39,11 @@ async def accounts(call: Call) -> Result:
             not query.risk_level or query.risk_level == admin_views.LEVELS[admin_views.level(machine.risk, account)]
         )
 
+    def row(account: Account) -> dict[str, Any]:
+        name = _owner_name(account) if call.principal.may(P.VIEW_USERS) else None
+        return admin_views.risk_row(machine.risk, account) | {"owner_name": name}
+
     total = None if query.risk_level else machine.sums.open
-    row = _with_owner(call, partial(admin_views.risk_row, machine.risk))
     return Result(await scanner.page("accounts", scanner.accounts(), query, row, wanted, total))
 
 
@@ -72,8 +62,7 @@ async def alerts(call: Call) -> Result:
         for alert in reversed(call.context.machine.monitor.alerts)
         if only in ("", alert.account_id) and query.start_ns <= alert.time_ns <= query.end_ns
     ]
-    row = _with_owner(call, admin_views.alert_row)
-    return Result(paged("alerts", found, query.page, query.page_size, row))
+    return Result(paged("alerts", found, query.page, query.page_size, admin_views.alert_row))
 
 
 async def liquidations(call: Call) -> Result:
@@ -86,8 +75,7 @@ async def liquidations(call: Call) -> Result:
         for one in (*state.running.values(), *reversed(state.finished))
         if only in ("", one.account.account_id) and query.start_ns <= one.started_ns <= query.end_ns
     ]
-    row = _with_owner(call, admin_views.liquidation_row)
-    return Result(paged("liquidations", found, query.page, query.page_size, row))
+    return Result(paged("liquidations", found, query.page, query.page_size, admin_views.liquidation_row))
 
 
 async def fund(call: Call) -> Result:

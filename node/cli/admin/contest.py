@@ -21,7 +21,7 @@ from node.console.screen import say
 from node.runtime import entropy
 from node.security import private_files
 from qaexchange import ClientError, SyncClient
-from qaexchange.bodies.contests import Contest, Entrant, RosterRow
+from qaexchange.bodies.contests import Contest, Entrant, Roster
 from storage.times import time_ns
 
 app = group("Run a class or trading contest: add entrants, start it, and export the result.")
@@ -147,12 +147,14 @@ def roster(
 ) -> Any:
     """Add the people in a roster file to a contest, and save new users' passwords. A rerun adds only new people."""
     contest_id = _find(client, contest).contest_id
-    rows = _read(client, contest_id, table)
-    if dry_run:
-        return rows
-    if not existing and (taken := [row for row in rows if row.status == "existing"]):
+    read = _read(client, contest_id, table)
+    rows = read.rows
+    if not (dry_run or existing) and (taken := [row for row in rows if row.status == "existing"]):
         names = ", ".join(f"{row.username} ({row.existing_name or 'no name'})" for row in taken[:10])
         raise RequestFailed(f"{len(taken)} users exist already: {names}. If they are the same people, add --existing")
+    _warn(table, read)
+    if dry_run:
+        return rows
     passwords = {row.username: entropy.slip_password() for row in rows if row.status == "new"}
     if passwords:
         slips = [
@@ -177,7 +179,7 @@ def roster(
     return [msgspec.structs.replace(row, status="entered") for row in rows]
 
 
-def _read(client: SyncClient, contest_id: str, table: Path) -> list[RosterRow]:
+def _read(client: SyncClient, contest_id: str, table: Path) -> Roster:
     try:
         with table.open("rb") as file:
             read = client.read_roster(contest_id, file=file.read(BYTES_MAX + 1))
@@ -185,11 +187,14 @@ def _read(client: SyncClient, contest_id: str, table: Path) -> list[RosterRow]:
         raise TableError(f"{table}: cannot be read: {error.strerror or error}") from None
     if read.problems:
         raise TableError("\n".join((f"{table}: no entrants were added", *map(str, read.problems[:50]))))
+    return read
+
+
+def _warn(table: Path, read: Roster) -> None:
     for warning in read.warnings:
         say(f"{table}: {warning}", err=True)
     if read.unknown_columns:
         say(f"Unknown columns are ignored: {', '.join(map(repr, read.unknown_columns))}.", err=True)
-    return read.rows
 
 
 @subcommand(app, "student_number? name group? username account_id logged_in disqualified?")

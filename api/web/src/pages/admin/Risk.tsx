@@ -5,7 +5,6 @@ import { formatTime, money, percent, trend, signed } from '../../core/format'
 import { remarkText } from '../../core/remarks'
 import { filter, href, route } from '../../core/route'
 import { call, newId } from '../../core/session'
-import { hasPermission } from '../../core/state'
 import { t, type Word } from '../../core/words'
 import { Form, type Values } from '../../parts/Form'
 import { Choice, Page, Pairs, Panel } from '../../parts/Layout'
@@ -29,7 +28,6 @@ const NAMES = {
   liquidation_percent: 'liquidation',
   release_percent: 'releaseLevel',
 } as const
-const OWNER = { title: 'owner', of: (row: { owner_name: string | null }) => row.owner_name } as const
 
 export default function Risk() {
   const level = route.value.query.get('level') ?? ''
@@ -49,8 +47,13 @@ export default function Risk() {
   const { data: rules, refetch } = useQuery<RiskParameters>('/admin/risk/parameters')
   const { data: fund, refetch: refetchFund } = useQuery<FundPage>('/admin/risk/fund', 5_000)
   const [dialog, confirmChange] = useChangeConfirmation(NAMES)
-  const owner = hasPermission('ViewUsers') ? [OWNER] : []
-  const account = (id: string) => <a href={href('admin', 'accounts', id)}>{id}</a>
+  const owners = new Map(accounts?.accounts.map((row) => [row.account_id, row.owner_name]))
+  const withOwner = (id: string) => `${id} ${owners.get(id) ?? ''}`.trim()
+  const account = (id: string) => (
+    <>
+      <a href={href('admin', 'accounts', id)}>{id}</a> {owners.get(id)}
+    </>
+  )
   return (
     <Page
       title="risk"
@@ -87,8 +90,7 @@ export default function Risk() {
           )
         }
         columns={[
-          { title: 'account', of: (o) => o.account_id, show: (o) => account(o.account_id) },
-          ...owner,
+          { title: 'account', of: (o) => withOwner(o.account_id), show: (o) => account(o.account_id) },
           {
             title: 'riskRatio',
             of: (o) => o.risk_ratio,
@@ -120,8 +122,7 @@ export default function Risk() {
             id={(one) => one.alert_id}
             columns={[
               { title: 'time', of: (o) => formatTime(o.time_ns, 'moment') },
-              { title: 'account', of: (o) => o.account_id, show: (o) => account(o.account_id) },
-              ...owner,
+              { title: 'account', of: (o) => withOwner(o.account_id), show: (o) => account(o.account_id) },
               {
                 title: 'riskLevel',
                 of: (o) => `${t(o.previous_level as Word)} → ${t(o.risk_level as Word)}`,
@@ -139,8 +140,7 @@ export default function Risk() {
             id={(one) => one.liquidation_id}
             columns={[
               { title: 'time', of: (o) => formatTime(o.started_at_ns, 'moment') },
-              { title: 'account', of: (o) => o.account_id, show: (o) => account(o.account_id) },
-              ...owner,
+              { title: 'account', of: (o) => withOwner(o.account_id), show: (o) => account(o.account_id) },
               { title: 'status', of: (o) => t(o.status as Word) },
               { title: 'closedLots', of: (o) => o.closed_volume },
               { title: 'loss', of: (o) => o.loss, show: (o) => money(o.loss) },
@@ -190,7 +190,7 @@ export default function Risk() {
               rows={fund.debtors}
               id={(one) => one.account_id}
               columns={[
-                { title: 'account', of: (o) => o.account_id, show: (o) => account(o.account_id) },
+                { title: 'account', of: (o) => withOwner(o.account_id), show: (o) => account(o.account_id) },
                 { title: 'debts', of: (o) => o.debt, show: (o) => money(o.debt) },
                 {
                   title: 'actions',

@@ -23,7 +23,7 @@ class RiskRow(msgspec.Struct):
     risk_ratio: Decimal | None
     risk_level: str
     liquidating: bool
-    owner_name: str | None = None  # only in the lists under /admin/risk, for a caller who may see users
+    owner_name: str | None = None  # only in /admin/risk/accounts, for a caller who may see users
 
 
 class RiskPage(Page):
@@ -56,7 +56,6 @@ class Alert(msgspec.Struct):
     margin: Decimal
     balance: Decimal
     risk_ratio: Decimal | None
-    owner_name: str | None = None  # only in the lists under /admin/risk, for a caller who may see users
 
 
 class AlertPage(Page):
@@ -91,7 +90,6 @@ class Liquidation(LiquidationRow, kw_only=True):
 
     repeated: bool = False
     receipt: Receipt | None = None
-    owner_name: str | None = None  # only in the lists under /admin/risk, for a caller who may see users
 
 
 class LiquidationPage(Page):
