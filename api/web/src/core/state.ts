@@ -3,10 +3,12 @@ import { batch, computed, effect, signal, untracked, type ReadonlySignal, type S
 import type { Account, Announcement, Instrument, Message, Order, Position, Tick, Trade, User } from './api'
 import { watchBook } from './books'
 import { price } from './format'
-import { hasEnded } from './products'
+import { fetchInstruments, instrumentOf, instruments, setListed } from './instruments'
 import { throttled } from './throttle'
 import { call, ApiError, setToken, token, userId } from './session'
 import { connect, connection, disconnect, listen, subscribe } from './socket'
+
+export { instruments, updateInstruments } from './instruments'
 
 const ORDERS_KEPT = 500 // finished orders kept in memory
 const TRADES_KEPT = 500
@@ -23,7 +25,6 @@ export const account = computed(
 export const orders = signal<ReadonlyMap<string, Order>>(new Map())
 export const trades = signal<Trade[]>([]) // newest first
 export const positions = signal<ReadonlyMap<string, Position>>(new Map())
-export const instruments = signal<ReadonlyMap<string, Instrument>>(new Map())
 export const mainContracts = signal<ReadonlySet<string>>(new Set()) // the id of each product's main contract
 export const announcements = signal<Announcement[]>([])
 export const marketReady = signal(false) // the user and the instruments are loaded
@@ -107,11 +108,6 @@ export function watchTicks(names: string[]): () => void {
   }
 }
 
-/** Merge freshly fetched instruments into the list. The WebSocket does not report changes of phase or terms. */
-export function updateInstruments(fresh: Instrument[]): void {
-  instruments.value = new Map([...instruments.value, ...fresh.map((one) => [one.instrument_id, one] as const)])
-}
-
 /** Fetch the main contracts, which a settlement may change. */
 export async function loadMainContracts(): Promise<void> {
   const listed = await call<{ instruments: Instrument[] }>('GET', '/api/market/instruments?main=true')
@@ -133,7 +129,7 @@ export const lastPrice = (instrument: string): number =>
 
 /** Format a price with the decimals of its instrument. */
 export const priceIn = (instrument: string, value: number | null | undefined): string =>
-  price(value, instruments.value.get(instrument)?.price_tick)
+  price(value, instrumentOf(instrument)?.price_tick)
 
 /** Return a position's unrealized P&L (from the entry price) and mark-to-market P&L (from the last settlement). */
 export function profit(position: Position): { float: number; day: number } {
@@ -195,14 +191,14 @@ async function socketOpened(): Promise<void> {
 }
 
 async function loadMarket(): Promise<void> {
-  const [user, { instruments: found }] = await Promise.all([
+  const [user, listed] = await Promise.all([
     call<User>('GET', '/api/auth/me'),
-    call<{ instruments: Instrument[] }>('GET', '/api/market/instruments'),
+    fetchInstruments('?live=true'),
     loadMainContracts(),
   ])
   batch(() => {
     me.value = user
-    instruments.value = new Map(found.map((one) => [one.instrument_id, one]))
+    setListed(listed)
     marketReady.value = true
   })
 }
@@ -392,12 +388,7 @@ export function start(): void {
 /** Refresh the clock skew and the instruments, and renew the token before it expires. */
 async function refresh(): Promise<void> {
   await compareClocks()
-  const fetched = async (query: string) =>
-    (await call<{ instruments: Instrument[] }>('GET', `/api/market/instruments${query}`)).instruments
-  const live = await fetched('?live=true')
-  const names = new Set(live.map((one) => one.instrument_id))
-  const ended = [...instruments.value.values()].some((one) => !hasEnded(one) && !names.has(one.instrument_id))
-  updateInstruments(ended ? await fetched('') : live) // the full list grows by hundreds of contracts a year
+  setListed(await fetchInstruments('?live=true'))
   await loadMainContracts()
   if (me.value && me.value.expires_at - (Date.now() - clockSkewMs.value) / 1000 < 3_600) {
     setToken((await call<{ token: string }>('POST', '/api/auth/refresh')).token)

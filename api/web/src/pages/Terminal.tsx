@@ -3,6 +3,7 @@ import type { ComponentChildren } from 'preact'
 import { useEffect, useLayoutEffect, useMemo, useRef } from 'preact/hooks'
 import type { Instrument, TradingDay } from '../core/api'
 import { formatTime, percent, price as asPrice, trend, signed, integer } from '../core/format'
+import { instrumentOf } from '../core/instruments'
 import { clickLadder, oneKeyOrders } from '../core/keys'
 import { instrumentName, phaseName } from '../core/products'
 import { useQuery } from '../core/queries'
@@ -10,7 +11,6 @@ import {
   account,
   hasPermission,
   workingOrders,
-  instruments,
   ready,
   reload,
   tick,
@@ -39,7 +39,7 @@ const PHASE_MS = 1_000 // polling interval for the instrument's phase and terms
 /** A visitor gets `children`, the login form, in place of the ticket and the account. */
 export default function Terminal({ path, children }: { path: string[]; children?: ComponentChildren }) {
   const { data: day } = useQuery<TradingDay>('/api/market/session', 10_000)
-  const instrument = instruments.value.get(path[0] ?? defaultInstrument())
+  const instrument = instrumentOf(path[0] ?? defaultInstrument())
   if (!instrument)
     return (
       <>

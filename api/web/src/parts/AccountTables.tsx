@@ -5,6 +5,7 @@ import { isWaiting, kindOf, legsOfOrder, legsOfPosition, protectedLots } from '.
 import { formatTime, money, price, trend, signed } from '../core/format'
 import { runAction, runTrade, showResult } from '../core/results'
 import { go, href } from '../core/route'
+import { instrumentOf } from '../core/instruments'
 import { heldPositions, instruments, lastPrice, orders, workingOrders } from '../core/state'
 import { offset, switchTicket, volume as ticketVolume } from '../core/ticket'
 import {
@@ -21,7 +22,7 @@ import { bracketTarget, describeLegs } from './BracketDialog'
 import { List, type Column } from './List'
 import { NumberInput } from './NumberInput'
 
-export const tickOf = (id: string): number => instruments.value.get(id)?.price_tick ?? 0.01
+export const tickOf = (id: string): number => instrumentOf(id)?.price_tick ?? 0.01
 export const InstrumentLink = ({ id }: { id: string }) => <a href={href('trade', id)}>{id}</a>
 /** Format a time, adding the date unless it is today. */
 const shortTime = (time_ns: number) => {

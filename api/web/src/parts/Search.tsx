@@ -1,6 +1,7 @@
 /** Instrument search by code or name. */
 import type { RefObject } from 'preact'
 import { useId, useState } from 'preact/hooks'
+import { loadAllInstruments } from '../core/instruments'
 import { searchedContract } from '../core/keys'
 import { instrumentName, matching } from '../core/products'
 import { instruments, mainContracts } from '../core/state'
@@ -17,6 +18,7 @@ export function Search({ box }: { box: RefObject<HTMLInputElement | null> }) {
   const list = useId()
   const needle = normalize(text).toLowerCase()
   const found = needle ? matching([...instruments.value.values()], needle, mainContracts.value).slice(0, SHOWN) : []
+  if (!found.length && /\d/.test(needle)) loadAllInstruments() // the month may have expired
   const take = (id: string | undefined) => {
     if (!id) return
     type('')

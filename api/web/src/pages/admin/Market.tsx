@@ -3,7 +3,7 @@ import type { Order, OrderQueues, WholeTrade } from '../../core/api'
 import { useQuery, useChannel } from '../../core/queries'
 import { formatTime, price } from '../../core/format'
 import { filter, href, route } from '../../core/route'
-import { instruments } from '../../core/state'
+import { instruments, loadAllInstruments } from '../../core/instruments'
 import { t } from '../../core/words'
 import { Page, Panel } from '../../parts/Layout'
 import { List, type Column } from '../../parts/List'
@@ -45,9 +45,14 @@ export default function Market() {
     <Page
       title="wholeMarket"
       tools={
-        <select aria-label={t('instrument')} value={id} onChange={(e) => filter('instrument', e.currentTarget.value)}>
+        <select
+          aria-label={t('instrument')}
+          value={id}
+          onFocus={loadAllInstruments}
+          onChange={(e) => filter('instrument', e.currentTarget.value)}
+        >
           <option value="">{t('all')}</option>
-          {[...instruments.value.keys()].map((one) => (
+          {[...new Set([...instruments.value.keys(), id])].filter(Boolean).map((one) => (
             <option key={one}>{one}</option>
           ))}
         </select>

@@ -2,9 +2,9 @@
 import { signal, type ReadonlySignal } from '@preact/signals'
 import type { Instrument, Standing, Trade, TradeStatistics } from '../../core/api'
 import { barFeed, type Candle } from '../../core/bars'
+import { instrumentPath, instruments } from '../../core/instruments'
 import type { Period } from '../../core/periods'
 import { call, patiently } from '../../core/session'
-import { instruments } from '../../core/state'
 
 const TRADES_MAX = 1_000
 const PAGE = 200
@@ -104,8 +104,7 @@ export function reportLoader(until: string | null, waiting: (message: string) =>
     const valid = trades.filter((trade) => !trade.busted)
     const charts: ChartData[] = []
     for (const id of new Set(valid.map((trade) => trade.instrument_id))) {
-      const instrument = instruments.peek().get(id)
-      if (!instrument) continue
+      const instrument = instruments.peek().get(id) ?? (await get<Instrument>(instrumentPath(id)))
       const own = valid.filter((trade) => trade.instrument_id === id)
       const first_ms = own[0]!.trade_time_ns / 1e6
       const [period, seconds] = PERIODS.find(([, s]) => end_ms - first_ms <= s * 1_000 * BARS_MAX) ?? PERIODS.at(-1)!
