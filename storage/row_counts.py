@@ -6,7 +6,8 @@ unread. Files of releases before 0.15.0 have none.
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from functools import lru_cache
+from typing import Any, Final, NamedTuple
 
 import msgspec
 import polars as pl
@@ -27,7 +28,10 @@ class Count(NamedTuple):
     last_ns: int = -(2**63)
 
 
-_decode: Final = msgspec.json.Decoder(dict[str, Count]).decode
+@lru_cache(maxsize=256)
+def _decoder_of(name: str) -> msgspec.json.Decoder[Any]:
+    """Return a decoder that skips all counts but one. A day of the whole market has thousands."""
+    return msgspec.json.Decoder(msgspec.defstruct("Counts", [("count", Count, Count())], rename={"count": name}))
 
 
 def name_of(*key: object) -> str:
@@ -59,11 +63,13 @@ class Counter:
         return {COUNTS: counts, CHECKSUM: xxh3_128_hexdigest(counts).encode()}
 
 
-def read(path: str) -> dict[str, Count] | None:
-    """Return a file's counts by `name_of` their key, or None if they are missing or damaged."""
+def read(path: str, name: str) -> Count | None:
+    """Return a file's count of the rows with this `name_of` their key, or None if it is missing or damaged."""
     try:
         metadata = pq.read_metadata(path).metadata or {}
     except (OSError, ValueError, pa.ArrowException):
         return None
     counts = metadata.get(COUNTS, b"")
-    return _decode(counts) if metadata.get(CHECKSUM) == xxh3_128_hexdigest(counts).encode() else None
+    if metadata.get(CHECKSUM) != xxh3_128_hexdigest(counts).encode():
+        return None
+    return _decoder_of(name).decode(counts).count

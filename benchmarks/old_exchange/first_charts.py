@@ -11,7 +11,6 @@ from __future__ import annotations
 import argparse
 import os
 import shutil
-import statistics
 import tempfile
 import time
 from functools import partial
@@ -32,12 +31,10 @@ from node.market.candles import DAY
 
 AGES_DAYS: Final = (8, 365)
 SAMPLE_S: Final = 3
-# Each load has its own product, so that none finds its rows in a cache.
-CHARTS: Final = (
-    ("daily bars, the node's first chart", "KQ.m@", DAY, ["SHFE.cu"]),
-    ("daily bars", "KQ.m@", DAY, ["SHFE.al", "SHFE.rb", "DCE.i"]),
-    ("two-hour bars", "KQ.m@", 7_200, ["SHFE.zn", "SHFE.hc", "DCE.j"]),
-    ("daily bars of an index", "KQ.i@", DAY, ["SHFE.ni", "SHFE.sn", "DCE.l"]),
+CHARTS: Final = (  # in the order of loading; later ones find the files' schemas in a cache, but no rows
+    ("daily bars", "KQ.m@SHFE.cu", DAY),
+    ("then two-hour bars", "KQ.m@SHFE.cu", 7_200),
+    ("then an index's daily bars", "KQ.i@SHFE.cu", DAY),
 )
 
 
@@ -57,13 +54,13 @@ def prepare(directory: Path, days: int) -> None:
 
 
 async def measure(directory: Path) -> dict[str, float]:
-    """Return the median CPU time of each kind of chart, in ms."""
+    """Return the CPU time that the query process takes for each chart, in ms."""
     times = {}
     async with running(directory) as node:
-        await node.admin.get("/api/market/kline/IF", period="3s", count=1)  # starts the query process
-        for label, prefix, seconds, products in CHARTS:
-            loads = [partial(chart, node, prefix + product, seconds, 2_000) for product in products]
-            times[label] = statistics.median([await cpu_ms(node, load, 1) for load in loads])
+        await node.admin.stop_generator()  # or each first chart would also generate its product's past
+        await chart(node, "KQ.m@CFFEX.IF", 0, 1)  # starts the query process, and reads no bars
+        for label, name, seconds in CHARTS:
+            times[label] = await cpu_ms(node, partial(chart, node, name, seconds, 2_000), 1)
     return times
 
 

@@ -183,7 +183,7 @@ class _ArchivedSegment:
         self._cache = cache
 
     def span(self, column: str) -> Span:
-        return self._cache.check(self.id).spans.get(column, ANY)
+        return self._cache.spans(self.id).get(column, ANY)
 
     def frame(self) -> pl.LazyFrame:
         return _parquet(self.table, [self.id], self.verified_schema())
@@ -434,6 +434,9 @@ class HistoryFrames:
             return []
         source, _ = CORRECTED[scan.name, table.name]
         return self._segments_of(source, scan)
+
+    def pruned_days(self, table: str) -> frozenset[int]:
+        return frozenset(self._pruned.get(table, ()))
 
     def removals(self, segment: Segment) -> tuple[Removal, ...]:
         """Return the removals of imported history that apply to a segment."""

@@ -59,10 +59,9 @@ def size_of(value: Any) -> int:
 
 
 class _Footer(NamedTuple):
-    """The metadata of a Parquet file: its columns, and the value ranges of those listed in `segments.RANGED`."""
+    """The metadata of a Parquet file that every read needs."""
 
     schema: tuple[tuple[str, pl.DataType], ...]
-    spans: dict[str, Span]
 
 
 class FrameCache(_Lru):
@@ -74,6 +73,7 @@ class FrameCache(_Lru):
         super().__init__(bytes_max - bytes_max // 4)
         self.summaries = _Lru(bytes_max // 4)
         self._footers: dict[File, _Footer] = {}
+        self._spans: dict[File, dict[str, Span]] = {}
         self._schemas: dict[Any, Any] = {}  # so that footers share equal schemas
         self.verified: set[File] = set()  # during the current query
 
@@ -92,8 +92,15 @@ class FrameCache(_Lru):
             path = Path(file.path)
             self.verify(file)
             schema = tuple(pl.scan_parquet(path, glob=False, hive_partitioning=False).collect_schema().items())
-            footer = self._footers[file] = _Footer(self._schemas.setdefault(schema, schema), _statistics(path))
+            footer = self._footers[file] = _Footer(self._schemas.setdefault(schema, schema))
         return footer
+
+    def spans(self, file: File) -> dict[str, Span]:
+        """Return the value ranges of a file's columns that `segments.RANGED` lists. Raises DamagedHistory."""
+        if file not in self._spans:
+            self.verify(file)
+            self._spans[file] = _statistics(Path(file.path))
+        return self._spans[file]
 
 
 def _statistics(path: Path) -> dict[str, Span]:

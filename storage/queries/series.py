@@ -1,16 +1,20 @@
 """Reads a part of a chart's series of bars or ticks, and counts the whole series.
 
 A chart numbers its rows from the first one, so even its newest rows need the count of all. No row depends on another
-trading day. The chart's SQL therefore runs on one day at a time, and the results of unchanged days are cached.
+trading day. Each day therefore has its own result, which is cached until the day changes. A day with ticks or trades is
+computed alone, to limit memory. Days of long bars are computed in batches, because planning the SQL costs more than
+their few rows.
 """
 
 from __future__ import annotations
 
 import sys
 import time
+from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Hashable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from functools import partial
+from itertools import takewhile
 from typing import Final, NamedTuple
 
 import msgspec
@@ -25,6 +29,7 @@ from storage.queries.segments import ANY, DAY, EMPTY, Segment, Span, within
 from storage.schema import is_import_part
 
 CUMULATIVE: Final = "settlements"  # a day also sees this table's rows of all earlier days
+DAY_S: Final = 86_400
 TURN_S: Final = 4.0  # a request that has counted for this long must be repeated, and then goes on from there
 
 
@@ -53,10 +58,18 @@ class SeriesRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     stored: Stored | None = None  # if set, archived days are counted without running the SQL
     today: int = 0
     today_sql: str = ""  # replaces `sql` from `today` on, so that `sql` and its cached results outlast a settlement
+    pruned_sql: str = ""  # replaces `sql` on the days whose trades are pruned, which otherwise have no rows
+    batch_days: int = 1  # days of bars that one run may cover; above 1, the SQL must select `trading_day`
 
 
 class Unfinished(Exception):
     """The request has used up its turn."""
+
+
+class _Part(NamedTuple):
+    rows: pl.DataFrame
+    total: int  # the rows of the whole series
+    approximated: int  # those of them that exist only through `pruned_sql`
 
 
 class _Summary(NamedTuple):
@@ -74,7 +87,9 @@ def read_series(body: bytes, history: HistoryFrames, scope: Scope) -> tuple[pl.D
     try:
         request = _decode(body)
         days = _Days(request, history, scope)
-        return _merged(request, days) if request.merge_sql else _sliced(request, days)
+        read = _merged if request.merge_sql else _sliced
+        rows, total, history.omissions.approximated = read(request, days)
+        return rows, total
     except (msgspec.MsgspecError, pl.exceptions.PolarsError) as error:
         raise BadQuery(str(error).strip().partition("\n")[0]) from None
 
@@ -83,31 +98,41 @@ def _first_row(request: SeriesRequest, total: int) -> int:
     return max(0, total - request.count) if request.first is None else request.first
 
 
-def _merged(request: SeriesRequest, days: _Days) -> tuple[pl.DataFrame, int]:
+def _merged(request: SeriesRequest, days: _Days) -> _Part:
     for day in days.spans:
         days.count(day)  # in turns
+
+    def merge(parts: pl.DataFrame) -> pl.DataFrame:
+        rows = pl.SQLContext(days=parts).execute(request.merge_sql).collect(engine="in-memory")
+        return rows.filter(pl.col(request.order[0]) < request.before_ns).sort(request.order)
+
     parts = pl.concat([days.result(day) for day in days.spans], how="vertical_relaxed")
-    rows = pl.SQLContext(days=parts).execute(request.merge_sql).collect(engine="in-memory")
-    rows = rows.filter(pl.col(request.order[0]) < request.before_ns).sort(request.order)
-    return rows.slice(_first_row(request, rows.height), request.count), rows.height
+    rows = merge(parts)
+    approximated = 0
+    if days.approximated:
+        approximated = rows.height - merge(parts.filter(~pl.col(DAY).is_in(days.approximated))).height
+    return _Part(rows.slice(_first_row(request, rows.height), request.count), rows.height, approximated)
 
 
-def _sliced(request: SeriesRequest, days: _Days) -> tuple[pl.DataFrame, int]:
+def _sliced(request: SeriesRequest, days: _Days) -> _Part:
     counts = {day: days.count(day) for day in days.spans}
     total = sum(counts.values())
     first = _first_row(request, total)
-    frames = []
+    slices = {}
     for day, count in counts.items():
         start = max(0, first)
         end = min(count, first + request.count)
         if start < end:
-            frames.append(days.rows(day, start, end - start))
+            slices[day] = start, end - start
         first -= count
-    return pl.concat(frames, how="vertical_relaxed") if frames else pl.DataFrame(), total
+    days.needed = list(slices)
+    frames = [days.rows(day, start, count) for day, (start, count) in slices.items()]
+    rows = pl.concat(frames, how="vertical_relaxed") if frames else pl.DataFrame()
+    return _Part(rows, total, sum(counts[day] for day in days.approximated))
 
 
 class _Days:
-    """Runs a series' statement on single trading days. Days that were imported together count as one."""
+    """Computes a series' rows for each trading day. Days that were imported together count as one."""
 
     def __init__(self, request: SeriesRequest, history: HistoryFrames, scope: Scope) -> None:
         self._request = request
@@ -120,26 +145,52 @@ class _Days:
         self._results: dict[int, pl.DataFrame] = {}  # of the days that may still change
         self._segments: defaultdict[int, list[Segment]] = defaultdict(list)
         self._cumulative: pl.DataFrame | None = None
-        imported: list[tuple[Segment, Span]] = []
-        for scan in self._full.scans:
+        self._imported: list[tuple[Statement, Segment, Span]] = []
+        pruned = history.pruned_days("trades") if _reads_trades(self._full) else frozenset()
+        self._find_segments(self._full, lambda day: day not in pruned)
+        self._pruned = self._full
+        if pruned and request.pruned_sql:
+            self._pruned = Statement(request.pruned_sql, history, scope)
+            self._find_segments(self._pruned, lambda day: day in pruned)
+        self.approximated = pruned.intersection(self._segments)
+        self.spans = _spans(sorted(self._segments), [span for _, _, span in self._imported])
+        self.needed = list(self.spans)  # a batch covers no other days
+        for day, span in self.spans.items():
+            reader = self._pruned if day in self.approximated else self._full
+            self._segments[day] += [
+                segment for statement, segment, days in self._imported if statement is reader and days.meets(span)
+            ]
+        self._weights = {} if request.index is None else self._weights_of(request.index)
+
+    def _find_segments(self, statement: Statement, runs_on: Callable[[int], bool]) -> None:
+        history = self._history
+        index = self._request.index
+        last_day = ANY.high if index is None else index.today  # later weights are unknown
+        for scan in statement.scans:
             if scan.name == CUMULATIVE:
                 self._cumulative = history.frames([scan._replace(ordered=False)])[0].collect()
                 continue
             for segment in (*history.segments(scan), *history.corrections(tables_of(scan.name)[0], scan)):
                 if is_import_part(segment.day):
-                    imported.append((segment, self._imported_days(scan, segment)))
-                elif request.index is None or segment.day <= request.index.today:  # later weights are unknown
+                    days = self._imported_days(scan, segment)
+                    if days != EMPTY:
+                        self._imported.append((statement, segment, days))
+                elif runs_on(segment.day) and segment.day <= last_day:
                     self._segments[segment.day].append(segment)
-        self.spans = _spans(sorted(self._segments), [span for _, span in imported if span != EMPTY])
-        for day, span in self.spans.items():
-            self._segments[day] += [segment for segment, days in imported if days.meets(span)]
-        self._weights = {} if request.index is None else self._weights_of(request.index)
 
     def _weights_of(self, index: Index) -> dict[int, Weights]:
-        (frame,) = self._history.frames([TableScan("settlements", frozenset(index.contracts))])
+        """Return the weights of the days that are not approximated. Only their settlements and the previous ones are
+        read, because a contract with open interest has a row at every settlement.
+        """
+        days = [day for day in self.spans if day not in self.approximated]
+        scan = TableScan("settlements", frozenset(index.contracts))
+        segments = self._history.segments(scan)
+        settled = sorted({segment.day for segment in segments})
+        wanted = {*days, *(settled[place - 1] for day in days if (place := bisect_left(settled, day)))}
+        (frame,) = self._history.read([(scan, [segment for segment in segments if segment.day in wanted])])
         columns = frame.select(DAY, "instrument_id", "open_interest", "settlement_price")
         settlements = columns.collect().sort(DAY).to_dicts()
-        return {day: index.weights(settlements, day) for day in self.spans}
+        return {day: index.weights(settlements, day) for day in days}
 
     def _imported_days(self, scan: TableScan, segment: Segment) -> Span:
         def compute() -> Span:
@@ -174,15 +225,18 @@ class _Days:
         stored = self._request.stored
         if stored is None:
             return None
+        if stored.period == DAY_S and self._request.count >= len(self.spans):
+            return None  # every file will be read anyway
         table = self._full.scans[0].name
         segments = [segment for segment in self._segments[day] if segment.table.name == table]  # busts remove no row
         if len(segments) != 1 or segments[0].day != day:
             return None
         file = segments[0].id
-        counts = row_counts.read(file.path) if isinstance(file, File) else None
-        return None if counts is None else counts.get(stored.name_on(day), row_counts.Count())
+        return row_counts.read(file.path, stored.name_on(day)) if isinstance(file, File) else None
 
     def _statement_on(self, day: int) -> Statement:
+        if day in self.approximated:
+            return self._pruned
         return self._statement if day < self._request.today else self._today
 
     def rows(self, day: int, start: int, count: int) -> pl.DataFrame:
@@ -196,16 +250,56 @@ class _Days:
 
     def result(self, day: int) -> pl.DataFrame:
         """Return all rows of a day, or only their times if the request has `times_sql`."""
-        cache = self._history.cache
-        key = (self._inputs(day), *[segment.id for segment in self._segments[day]])
-        result = self._results.get(day) if None in key else cache.get(key)
-        if result is None:
-            result = self._run(self._statement_on(day), day, ANY)
-            if None in key:
-                self._results[day] = result
+        result = self._cached(day)
+        if result is not None:
+            return result
+        batch = self._batch_from(day)
+        if len(batch) > 1:
+            results = self._run_batch(batch)
+        else:
+            results = {day: self._run(self._statement_on(day), day, ANY)}
+        for computed, rows in results.items():
+            if self._may_change(computed):
+                self._results[computed] = rows
             else:
-                cache.put(key, result)
-        return result
+                self._history.cache.put(self._key(computed), rows)
+        return results[day]
+
+    def _cached(self, day: int) -> pl.DataFrame | None:
+        if self._may_change(day):
+            return self._results.get(day)
+        return self._history.cache.get(self._key(day))
+
+    def _may_change(self, day: int) -> bool:
+        return any(segment.id is None for segment in self._segments[day])
+
+    def _key(self, day: int) -> Hashable:
+        return self._inputs(day), *[segment.id for segment in self._segments[day]]
+
+    def _batch_from(self, first: int) -> list[int]:
+        """Return the days from `first` on that one run can compute. An import may hold years, so it runs alone."""
+        statement = self._statement_on(first)
+        if _reads_trades(statement):
+            return []
+
+        def fits(day: int) -> bool:
+            is_imported = any(is_import_part(segment.day) for segment in self._segments[day])
+            return not is_imported and self._statement_on(day) is statement and self._cached(day) is None
+
+        start = bisect_left(self.needed, first)
+        return list(takewhile(fits, self.needed[start : start + self._request.batch_days]))
+
+    def _run_batch(self, days: Sequence[int]) -> dict[int, pl.DataFrame]:
+        statement = self._statement_on(days[0])
+        (scan,) = statement.scans
+        segments = [segment for day in days for segment in self._segments[day] if segment.table.name == scan.name]
+        (frame,) = self._history.read([(scan._replace(ordered=False), segments)])  # the SQL sorts bars by their time
+        # The SQL may name the table twice, and would then read each file twice.
+        bars = frame.filter(True, *(pl.col(name).is_in(values) for name, values in scan.keys.items())).collect()
+        rows = statement.run([bars.rechunk().lazy()]).sort(self._request.order).collect(engine="in-memory")
+        by_day = rows.partition_by(DAY, as_dict=True)
+        empty = rows.clear()
+        return {day: by_day.get((day,), empty) for day in days}
 
     def _inputs(self, day: int) -> Hashable:
         """Identify all that a day's result depends on, other than its segments."""
@@ -240,6 +334,10 @@ class _Days:
         order = [name for name in self._request.order if name in rows]
         is_sorted = rows[order[0]].diff().gt(0).all()
         return rows if is_sorted else rows.sort(order)
+
+
+def _reads_trades(statement: Statement) -> bool:
+    return any(scan.name == "trades" for scan in statement.scans)
 
 
 def _spans(own: Sequence[int], imported: Sequence[Span]) -> dict[int, Span]:

@@ -291,4 +291,4 @@ async def _begun_until(feed: ChartFeed, moment_ns: int) -> int:
     held = feed.series.begun_until(moment_ns)
     if held is not None:
         return held
-    return await feed.pruned_rows() + await feed.count_until(moment_ns)
+    return max(0, await feed.pruned_rows() + await feed.count_until(moment_ns))

@@ -1,4 +1,4 @@
-"""SQL queries that load a chart's bars from the node's history. Each runs on one trading day at a time."""
+"""SQL queries that load a chart's bars from the node's history. No row of theirs spans two trading days."""
 
 from __future__ import annotations
 
@@ -18,7 +18,8 @@ from node.market.candles import CLOCK_PERIODS, DAY, SECOND_NS, Bar
 
 IDS_PER_DAY: Final = 10**7  # more than a series has rows in a day
 SPLITS_MAX: Final = 32  # settlements within one bar's interval that a search by time allows for
-_BAR_COLUMNS: Final = "begun, newest, open, high, low, close, volume, open_interest"
+BATCH_DAYS_MAX: Final = 64  # that one run of a query covers
+_BAR_COLUMNS: Final = "trading_day, begun, newest, open, high, low, close, volume, open_interest"
 _PART_COLUMNS: Final = "trading_day, place, timestamp, open, high, low, close, volume, open_interest"
 _PRICES: Final = {"open": "FIRST", "high": "MAX", "low": "MIN", "close": "LAST"}
 _TOTALS: Final = "SUM(volume) AS volume, LAST(open_interest) AS open_interest, MAX(place) AS newest"
@@ -59,7 +60,9 @@ async def read_part(backend: Backend, source: Source, sql: str, **request: Any) 
     charted = source.main if isinstance(source, Continuous) else source
     answer = await backend.do(MarketRows(sql, request_cost.payer(), charted, request))
     pruned_days = sum(midnight(last) // (DAY * SECOND_NS) for _, last in answer.pruned.values())
-    return Part(await rows_of(answer), answer.total, pruned_days * IDS_PER_DAY)
+    # Releases before 0.16.0 lack the approximated bars. The later ids must agree, or they would fall at a failover.
+    id_offset = pruned_days * IDS_PER_DAY - answer.approximated
+    return Part(await rows_of(answer), answer.total, id_offset)
 
 
 async def newest(backend: Backend, source: Source, windows: BarWindows, count: int) -> BarRange:
@@ -78,7 +81,7 @@ async def newest_with_offset(backend: Backend, source: Source, windows: BarWindo
     if len(bars) > count:  # the extra bar supplies the starting open interest
         interest = bars.pop(0).open_interest
     last = rows[-1]
-    is_settled = last.get("bar_day", today) < today
+    is_settled = "day_began" in last and last["trading_day"] < today  # only aggregated intraday bars have it
     return BarRange(total - len(bars), bars, interest, last["newest"], last["begun"], is_settled), id_offset
 
 
@@ -102,6 +105,9 @@ async def count_until(backend: Backend, source: Source, windows: BarWindows, mom
 
 
 async def _read_bars(backend: Backend, source: Source, windows: BarWindows, **request: Any) -> Part:
+    period = base_of(windows.seconds)
+    if period:  # a batch has no more rows than one day of the shortest bars
+        request["batch_days"] = min(period // CLOCK_PERIODS[0], BATCH_DAYS_MAX)
     if windows.seconds > DAY:
         request["merge_sql"] = (
             f"SELECT MIN(begun) AS begun, {_UNBUSTED_PARTS if _has_busts(backend, source) else _PARTS} "
@@ -110,6 +116,9 @@ async def _read_bars(backend: Backend, source: Source, windows: BarWindows, **re
     if isinstance(source, Continuous) and source.is_index:
         await backend.do(PrepareChart(source.main))  # the SQL depends on whether there is imported history
         request["index"] = index.definition(backend, source)
+        if period:
+            bars = _grouped(windows, index.approximate_bars(backend, source, period), _PARTS)
+            request["pruned_sql"] = f"WITH bars AS ({bars}) {_select_bars(source, windows)}"
     if windows.base == windows.seconds:
         request["stored"] = {"rolls": continuous.rolls_of(source), "period": windows.seconds}
     if windows.base == TRADES:
@@ -122,15 +131,15 @@ async def _read_bars(backend: Backend, source: Source, windows: BarWindows, **re
 
 
 def _select_bars(source: Source, windows: BarWindows) -> str:
-    """Return a SELECT of the table `bars`. Aggregated intraday bars also get their day and its opening."""
+    """Return a SELECT of the table `bars`. Aggregated intraday bars also get their day's opening."""
     if windows.of_days or windows.base == windows.seconds:
         return f"SELECT {_BAR_COLUMNS} FROM bars"
     rows = continuous.one_of([source] if isinstance(source, str) else source.product.contracts)
     openings = (
-        f"SELECT trading_day AS bar_day, MIN(timestamp) AS day_began FROM klines WHERE {rows} AND period = {HOUR} "
+        f"SELECT trading_day, MIN(timestamp) AS day_began FROM klines WHERE {rows} AND period = {HOUR} "
         "GROUP BY trading_day"
     )
-    return f"SELECT {_BAR_COLUMNS}, bar_day, day_began FROM bars LEFT JOIN ({openings}) AS openings USING (bar_day)"
+    return f"SELECT {_BAR_COLUMNS}, day_began FROM bars LEFT JOIN ({openings}) AS openings USING (trading_day)"
 
 
 def _has_busts(backend: Backend, source: Source) -> bool:
@@ -149,8 +158,8 @@ def _bars(backend: Backend, source: Source, windows: BarWindows, day_start: str 
     klines, before = continuous.rows_of(source, "klines", f"period = {windows.base}"), ""
     if windows.base == windows.seconds:
         return (
-            "WITH bars AS (SELECT timestamp AS begun, timestamp AS newest, open, high, low, close, volume, "
-            f"open_interest FROM {klines})"
+            "WITH bars AS (SELECT trading_day, timestamp AS begun, timestamp AS newest, open, high, low, close, "
+            f"volume, open_interest FROM {klines})"
         )
     columns = _PARTS
     busted = _has_busts(backend, source)
@@ -167,12 +176,15 @@ def _bars(backend: Backend, source: Source, windows: BarWindows, day_start: str 
     else:
         own = f"(SELECT * FROM {continuous.rows_of(source, 'trades')}) AS own"
         parts = _trades(source, windows, _without_volume_of_busts(source, own) if busted else own, day_start)
-    window = _window(windows, "timestamp")
-    groups = window
-    if not windows.of_days:
-        groups = f"trading_day, {window}"
-        columns = f"trading_day AS bar_day, {columns}"
-    return f"WITH {before}bars AS (SELECT MIN(timestamp) AS begun, {columns} FROM ({parts}) AS parts GROUP BY {groups})"
+    return f"WITH {before}bars AS ({_grouped(windows, parts, columns)})"
+
+
+def _grouped(windows: BarWindows, parts: str, columns: str) -> str:
+    """Return a SELECT that aggregates `parts`, which are in time order, by trading day and interval."""
+    return (
+        f"SELECT trading_day, MIN(timestamp) AS begun, {columns} FROM ({parts}) AS parts "
+        f"GROUP BY trading_day, {_window(windows, 'timestamp')}"
+    )
 
 
 def _without_volume_of_busts(source: Source, trades: str) -> str:

@@ -4,7 +4,7 @@ previous settlement.
 The index has one value after each log entry with a trade, rounded to the tick size of the main (most active) contract.
 On a day that began without open interest, it equals that contract's price. `snapshot` computes the current value and
 `points` defines the past ones, which `storage.queries.index_points` computes faster. All three must agree.
-`imported_bars` covers days that have only imported history.
+`imported_bars` covers days that have only imported history, and `approximate_bars` those whose trades are pruned.
 """
 
 # ruff: noqa: S608 (instrument ids are quoted by `text`, and all other values are integers)
@@ -124,6 +124,19 @@ def points(backend: Backend, source: Continuous) -> str:
 def imported_bars(backend: Backend, source: Continuous, period: int) -> str:
     """Return an SQL SELECT that computes a product's index bars from the imported bars of its contracts, for the days
     before the product was first traded on this exchange.
+    """
+    return _mean_bars(
+        backend, source, period, f"imported IS NOT NULL AND trading_day < {source.product.own_history_day}"
+    )
+
+
+def approximate_bars(backend: Backend, source: Continuous, period: int) -> str:
+    """Return an SQL SELECT like that of `imported_bars`, which also uses the exchange's own bars."""
+    return _mean_bars(backend, source, period, f"imported IS NULL OR trading_day < {source.product.own_history_day}")
+
+
+def _mean_bars(backend: Backend, source: Continuous, period: int, condition: str) -> str:
+    """Return an SQL SELECT of index bars from those bars of a product's contracts that meet `condition`.
 
     Each price is the mean over the contracts that have a bar at that time, weighted by their open interest.
     """
@@ -137,8 +150,7 @@ def imported_bars(backend: Backend, source: Continuous, period: int) -> str:
     return (
         f"SELECT trading_day, {_whole(0)} AS place, timestamp, {prices}, SUM(volume) AS volume, "
         f"SUM(open_interest) AS open_interest FROM klines WHERE {one_of(source.product.contracts)} "
-        f"AND period = {period} AND imported IS NOT NULL AND trading_day < {source.product.own_history_day} "
-        "GROUP BY trading_day, timestamp ORDER BY timestamp"
+        f"AND period = {period} AND ({condition}) GROUP BY trading_day, timestamp ORDER BY timestamp"
     )
 
 

@@ -134,12 +134,15 @@ class SeriesFeed:
         return clients
 
     async def pruned_rows(self) -> int:
-        """Count the rows that the history has lost since this feed numbered them. Raises ApiError."""
+        """Count the rows that the history has lost since this feed numbered them. Raises ApiError.
+
+        The count is negative if the approximation of an index's pruned days has more bars than their trades had.
+        """
         start_ns = self.series.start_of(self.series.first_id)
         held = None if start_ns is None else self.series.begun_until(start_ns)
         if start_ns is None or held is None:
             return 0
-        return max(0, held - await self.count_until(start_ns))
+        return held - await self.count_until(start_ns)
 
     async def read(self) -> None:
         """Load the most recent bars or ticks from the node's history into `series`. Raises ApiError."""

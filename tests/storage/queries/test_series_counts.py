@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from pathlib import Path
+from unittest import mock
 
 import msgspec
 import pytest
@@ -14,8 +15,9 @@ from storage.errors import DamagedHistory
 from storage.history import BOOKS, KLINES
 from storage.queries import series
 from storage.queries.dataframes import FrameCache, HistoryFrames, MemoryRows
+from storage.queries.query import Statement
 from storage.schema import Kind
-from tests.storage.days import ALL, FIRST_DAY, Days, files_read
+from tests.storage.days import ALL, FIRST_DAY, Days, Immutable, files_read
 
 DAYS = range(FIRST_DAY, FIRST_DAY + 5)
 ROLL_DAY = DAYS[1]  # the series has x until this day, and then y
@@ -110,3 +112,32 @@ def test_earlier_days_stay_cached_after_a_settlement(tmp_path):
     with files_read() as files:
         assert newest(days.days[-1]) == [0] + [days.days[-1]] * 40
     assert not files
+
+
+def test_a_removed_import_leaves_a_cached_series():
+    part = 1
+    rows = []
+    for day in DAYS:
+        values = {"trading_day": day, "timestamp": day, "instrument_id": "x", "period": 60}
+        row = [values.get(column.name, blank(column)) for column in KLINES.columns]
+        rows.append((KLINES.prefix(part, "x", 60) + keys.tail(day, 0), KLINES.encode(row)))
+    cache = FrameCache(10**8)
+
+    def load(*removals):
+        view = HistoryFrames([Immutable(1, rows)], {}, cache, 10**9, removals=removals)
+        return read_series(view, sql="SELECT timestamp FROM klines WHERE instrument_id = 'x'", count=9)
+
+    assert load() == ([(day,) for day in DAYS], 5)
+    assert load(("x", DAYS[1], DAYS[3], part + 1)) == ([(DAYS[0],), (DAYS[4],)], 2)
+
+
+def test_days_of_bars_take_one_run_for_each_batch(tmp_path):
+    market = Market(KLINES, tmp_path)
+    view = HistoryFrames([], {"klines": market.files}, FrameCache(10**8), 10**9)
+    sql = "SELECT timestamp, trading_day FROM klines WHERE period = 60 AND instrument_id = "
+    sql += f"CASE WHEN trading_day > {ROLL_DAY} THEN 'y' ELSE 'x' END"
+    with mock.patch.object(Statement, "run", autospec=True, side_effect=Statement.run) as run:
+        for _ in range(2):
+            rows, _ = read_series(view, sql=sql, batch_days=3, count=400)
+            assert [row[:1] for row in rows] == market.times
+    assert run.call_count == 2
