@@ -30,6 +30,15 @@ UNUSED_MAX: Final = 20  # ticks of a contract in a row that may be stale or out 
 TEMPORARY: Final = (Unavailable, OutcomeUnknown, RateLimited, ServerError)
 
 
+def _is_failure(error: BaseException | None) -> bool:
+    """Return whether a source has failed. A cancellation is no failure, because asyncio turns Ctrl-C into one."""
+    if isinstance(error, BaseExceptionGroup):
+        return any(map(_is_failure, error.exceptions))
+    if isinstance(error, SystemExit):
+        return error.code not in (None, 0)
+    return isinstance(error, Exception)
+
+
 class LiveMarket:
     """Plays live ticks on the exchange of `client`, which must be logged in as an administrator.
 
@@ -42,8 +51,8 @@ class LiveMarket:
     * `save` is a folder in which to record the ticks.
     * `any_time` plays ticks whatever their date and time, as a test feed needs. Settlement prices are then ignored.
 
-    Raises ValueError, OSError or ClientError. The end of the block withdraws the quotes. If an exception ends it, the
-    exchange treats that as a lost feed.
+    Raises ValueError, OSError or ClientError. The end of the block withdraws the quotes, as do Ctrl-C and
+    `sys.exit(0)`. If an error or another exit status ends it, the exchange treats that as a lost feed.
     """
 
     def __init__(
@@ -125,8 +134,11 @@ class LiveMarket:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        self.close() if kind is None or not issubclass(kind, Exception) else self._end()
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None = None, *_: object) -> None:
+        if _is_failure(error):
+            self._end()
+        else:
+            self.close()
 
     def _end(self) -> None:
         with self._changed:

@@ -116,7 +116,7 @@ async def follow_a_playback(folder: Path, path: Path, instrument_id: str, steps:
                     bars = [await bars_of(client, instrument_id, period, count) for client in (first, copy)]
                     assert bars[0] == bars[1]
 
-                process.send_signal(signal.SIGTERM)
+                process.send_signal(signal.SIGINT)
                 assert await process.wait() == 0, log.read_text()
                 await until(lambda: not node.machine.instruments[instrument_id].book.bids.volume)
                 assert SECRET not in log.read_text()

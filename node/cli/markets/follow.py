@@ -6,7 +6,7 @@ import os
 import re
 import signal
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated, Final, NoReturn
 
 import typer
 
@@ -20,6 +20,14 @@ app = group("")
 
 PASSWORD: Final = "QAEXCHANGE_FEED_PASSWORD"  # noqa: S105 (the name of a variable)
 _FRONT: Final = re.compile(r"(tcp|ssl)://[\w.-]{1,200}:\d{1,5}", re.ASCII)
+
+
+class _Terminated(SystemExit):
+    """Raised on SIGTERM. A reboot sends that signal too, so it does not mean that live prices are no longer wanted."""
+
+
+def _terminate(number: int, _frame: object) -> NoReturn:
+    raise _Terminated(128 + number)
 
 
 @app.command()
@@ -83,7 +91,8 @@ def follow(
             raise OperatorError(str(error)) from None
         except OSError as error:
             raise OperatorError(f"--save {save}: {error.strerror}") from None
-        signal.signal(signal.SIGTERM, signal.default_int_handler)
+        signal.signal(signal.SIGTERM, _terminate)
+        signal.signal(signal.SIGINT, signal.default_int_handler)  # a script's background job would ignore it
         try:
             with market:
                 if any(one.simulated for one in client.instruments(live=True)):
@@ -91,3 +100,9 @@ def follow(
                 CtpFeed(mdapi, FeedLogin(front, broker, feed_user, password), market).run()
         except KeyboardInterrupt:
             typer.echo("Stopped, and withdrew the quotes.", err=True)
+        except _Terminated:
+            typer.echo(
+                "Stopped by SIGTERM. The exchange waits for the feed to return, and alerts if it does not. "
+                "To end live prices, use Ctrl-C or SIGINT.",
+                err=True,
+            )
