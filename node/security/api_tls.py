@@ -20,7 +20,7 @@ from cryptography import x509
 from api.http.tls import server_context
 from node.config.loader import CERTIFICATE_WARN_DAYS, ClusterConfig
 from node.errors import SecretsError
-from node.runtime.clock import Clock
+from node.runtime.clock import Clock, SystemClock
 from node.security import private_files
 from node.security.certificates import how_to_renew
 from node.security.client_tls import config_relative, trust
@@ -38,7 +38,7 @@ class ApiCertificate:
     context: ssl.SSLContext
     path: Path
     files: tuple[bytes, bytes]  # contents of the certificate and key files
-    expires: datetime
+    expires: datetime  # of the certificate in the chain that ends first
     remedy: str  # instructions for renewal
 
     def warning(self, clock: Clock) -> str | None:
@@ -80,7 +80,21 @@ def load(config: ClusterConfig, name: str, known: ApiCertificate | None = None) 
         problem = f"does not belong to {path}" if mismatch else f"cannot be used with {path} ({error})"
         raise SecretsError(f"{key_path}: {problem}. {remedy}") from None
     _test_handshake(config, name, path, context)
-    return ApiCertificate(context, path, files, expires, _remedy(config, name, "", _EXPIRED))
+    renewal = _remedy(config, name, "", _EXPIRED)
+    chain_expires = min([expires, *_issuer_expiries(files[0])])
+    if chain_expires < expires:
+        renewal = f"An intermediate certificate in this file ends first. {renewal}"
+    return ApiCertificate(context, path, files, chain_expires, renewal)
+
+
+def _issuer_expiries(chain: bytes) -> list[datetime]:
+    """Return when the certificates after the first expire. Skip expired ones, since the handshake did not need them."""
+    try:
+        issuers = x509.load_pem_x509_certificates(chain)[1:]
+    except ValueError:  # OpenSSL accepts encodings that this parser rejects
+        return []
+    now_s = SystemClock().wall_ns() / 1e9
+    return [issuer.not_valid_after_utc for issuer in issuers if issuer.not_valid_after_utc.timestamp() > now_s]
 
 
 def _test_handshake(config: ClusterConfig, name: str, path: Path, server: ssl.SSLContext) -> None:

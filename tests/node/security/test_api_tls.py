@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import ssl
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
 
 from node.config.loader import ClusterConfig, load_config
 from node.errors import SecretsError
@@ -78,6 +82,22 @@ def test_custom_certificate_is_presented_and_its_ca_trusted(own):
     shown = api_tls.load(own, "n1")
     assert shown.path == own.path.parent / "shop.pem"
     assert not certificates.initialised(own) and certificates.needed(own), "peer connections have their own certificate"
+
+
+@pytest.mark.parametrize("days", [5, 5_000, -5])
+def test_the_first_coming_expiry_in_the_file_counts(own, days):
+    alone = api_tls.load(own, "n1")
+    key = ec.generate_private_key(ec.SECP256R1())
+    name = x509.Name.from_rfc4514_string("CN=intermediate")
+    end = datetime.now(UTC).replace(microsecond=0) + timedelta(days=days)
+    builder = x509.CertificateBuilder().subject_name(name).issuer_name(name).public_key(key.public_key())
+    builder = builder.serial_number(1).not_valid_before(end - timedelta(days=6_000)).not_valid_after(end)
+    alone.path.write_bytes(alone.files[0] + builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM))
+    chain = api_tls.load(own, "n1")
+    if days == 5:
+        assert chain.expires == end and "An intermediate" in chain.warning(SystemClock())
+    else:
+        assert chain.expires == alone.expires and chain.warning(SystemClock()) is None
 
 
 def test_certificate_is_reloaded_only_when_its_files_change(own, tmp_path):
