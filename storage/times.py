@@ -41,6 +41,19 @@ def time_ns(text: str) -> int | None:
     return (moment - EPOCH) // timedelta(seconds=1) * 10**9 + int((fraction or "").ljust(9, "0"))
 
 
+def has_offset(text: str) -> bool:
+    """Return whether a timestamp names its zone.
+
+    >>> has_offset("2026-11-23T02:00Z"), has_offset("2026-11-23 10:00:00+08"), has_offset("2026-11-23 10:00")
+    (True, True, False)
+    """
+    found = _MOMENT.fullmatch(text) or _MOMENT.fullmatch(text + ":00")
+    if found is None:
+        return False
+    *_, utc, sign, _hours, _minutes = found.groups()
+    return bool(utc or sign)
+
+
 def day_or_time_ns(text: str) -> int | None:
     """Like `time_ns`, but also accept what SQL does: a day for its midnight in Shanghai, and an offset in hours.
 

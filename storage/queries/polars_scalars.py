@@ -11,12 +11,13 @@ from sqlglot import exp
 from sqlglot.generator import Generator
 from sqlglot.generators.postgres import PostgresGenerator
 
-from storage.queries.sql_coercion import ZONES
+from storage.queries.sql_days import FIRST_DAY, LAST_DAY, LAST_DAY_NS
 from storage.queries.sql_types import (
     INT64_MAX,
     MOMENTS,
     NUMBERS,
     TEMPORAL,
+    ZONES,
     Base,
     Type,
     common_type,
@@ -25,7 +26,7 @@ from storage.queries.sql_types import (
     result_bound,
     type_of,
 )
-from storage.times import SHANGHAI_NS
+from storage.times import DAY_NS, SHANGHAI_NS
 
 _OPERATORS: Final[dict[type, str]] = {exp.Add: "+", exp.Sub: "-", exp.Mul: "*"}
 
@@ -155,6 +156,26 @@ def cast(writer: Generator, node: exp.Cast) -> str:
     elif target is Base.DECIMAL and node.to.expressions:
         return _decimal(function, value, source.base, node.to)
     return f"{function}({value} AS {name})"
+
+
+def midnight(writer: Generator, node: exp.Expr) -> str:
+    """Write a stored day as a stored time. Placeholders such as 0 and 99999999 lie before and after every time.
+
+    It avoids CAST, DIV and DATE, which polars refuses for the right table in the ON of a LEFT JOIN.
+    """
+    day = f"TRY_CAST({writer.sql(node.this)} AS BIGINT)"
+    year = _small_quotient(f"{day} - 300", 10_000)  # years start in March, so that a leap day comes last
+    month = f"(({_small_quotient(day, 100)} % 100 + 9) % 12)"
+    leap_days = f"{_small_quotient(year, 4)} - {_small_quotient(year, 100)} + {_small_quotient(year, 400)}"
+    days_before_month = _small_quotient(f"153 * {month} + 2", 5)
+    days_since_1970 = f"365 * {year} + {leap_days} + {days_before_month} + {day} % 100 - 719469"
+    midnight_ns = f"({days_since_1970}) * {DAY_NS} - {SHANGHAI_NS}"
+    return f"CASE WHEN {day} < {FIRST_DAY} THEN {day} WHEN {day} > {LAST_DAY} THEN {LAST_DAY_NS} ELSE {midnight_ns} END"
+
+
+def _small_quotient(dividend: str, divisor: int) -> str:
+    """Write the truncated quotient of a positive integer. The added half outweighs the rounding error of the float."""
+    return f"TRY_CAST((TRY_CAST({dividend} AS DOUBLE) + 5e-1) * {1 / divisor:e} AS BIGINT)"
 
 
 def _is_day_as_text(node: exp.Expr) -> bool:

@@ -16,6 +16,7 @@ from sqlglot.generators.postgres import PostgresGenerator
 
 from storage.queries import polars_aggregates, polars_scalars
 from storage.queries.polars_sorting import pin_sort_keys
+from storage.queries.sql_days import Midnight
 from storage.queries.sql_types import BadSql
 
 TRANSLATION_MAX: Final = 200_000  # characters for one expression; some translations repeat their operand
@@ -35,6 +36,7 @@ _TRANSLATIONS: Final[dict[type[exp.Expr], Translation]] = {
     exp.Bracket: polars_scalars.subscript,
     exp.Cast: polars_scalars.cast,
     exp.TryCast: polars_scalars.cast,
+    Midnight: polars_scalars.midnight,
     exp.Extract: polars_scalars.extract,
     exp.UnixToTime: polars_scalars.to_timestamp,
     exp.AtTimeZone: polars_scalars.at_time_zone,
@@ -44,21 +46,6 @@ _TRANSLATIONS: Final[dict[type[exp.Expr], Translation]] = {
     exp.Median: lambda writer, node: writer.func("MEDIAN", node.this),
     exp.Quantile: lambda writer, node: writer.func("QUANTILE_DISC", node.this, node.args["quantile"]),
     exp.EndsWith: lambda writer, node: writer.func("ENDS_WITH", node.this, node.expression),
-}
-_REMEDIES: Final = {  # by a part of the error of polars
-    "`i128` to `i64` failed": "the result needs more than 64 bits; cast an operand to DECIMAL(38, 0)",
-    "`f64` to `i64` failed": "the result is not a 64-bit integer; calculate in DOUBLE PRECISION",
-    "to `u32` failed": "for a negative power, cast the base to DOUBLE PRECISION",
-    "division by zero": "write x / NULLIF(y, 0)",
-    "with window frame": "write ROWS BETWEEN n PRECEDING AND CURRENT ROW, and reverse the order to look ahead",
-    "duplicate output name": "name each column with AS",
-    "datatypes of join keys": "cast both keys to one type",
-    "expression Tuple": "compare the columns one by one, joined by AND",
-    "EXISTS subquery is not": "join the two tables on their equal columns, and put the other conditions in WHERE",
-    "negative decimals": "write ROUND(x / 10) * 10",
-    "cannot compare string with numeric": "write numbers without quotes, and text in single quotes",
-    "appropriate format to parse": "write a day like '2026-12-21' or a time like '2026-12-21 09:30:00'",
-    "for dtype `duration": "write EXTRACT(EPOCH FROM x) for the seconds of an interval",
 }
 
 
@@ -90,11 +77,3 @@ def to_polars_sql(tree: exp.Expr) -> str:
         return tree.sql(dialect=PolarsDialect, copy=False, comments=False)
     except RecursionError:
         raise BadSql(TOO_DEEP) from None
-
-
-def with_remedy(error: str) -> str:
-    """Add what to write instead to an error of polars, if that is known."""
-    for symptom, remedy in _REMEDIES.items():
-        if symptom in error:
-            return f"{error}; {remedy}"
-    return error

@@ -39,8 +39,9 @@ from storage.queries.dataframes import NAMES, HistoryFrames, TableScan, schema_o
 from storage.queries.jobs import Settled
 from storage.queries.literals import TIMES, NameResolver, parse_int_literal
 from storage.queries.omissions import ALL_DAYS, DayRange
-from storage.queries.polars_sql import to_polars_sql, with_remedy
+from storage.queries.polars_sql import to_polars_sql
 from storage.queries.segments import ANY, KEYED, RANGED, SORTABLE, Bounds, Span, Top
+from storage.queries.sql_errors import polars_error
 from storage.schema import Access
 
 COLUMNS_MAX: Final = 100  # columns in one list of a request
@@ -280,7 +281,7 @@ def _resolve_names(condition: Filter, names: NameResolver) -> Filter:
 
 def _first_line(error: Exception) -> str:
     lines = str(error).strip().splitlines()
-    return with_remedy(lines[0][:ERROR_CHARACTERS_MAX]) if lines else type(error).__name__
+    return polars_error(lines[0][:ERROR_CHARACTERS_MAX]) if lines else type(error).__name__
 
 
 def visible(scope: Scope, name: str) -> tuple[frozenset[str] | None, bool]:

@@ -18,6 +18,7 @@ from sqlglot.errors import SqlglotError
 from storage.history import BY_NAME, TABLES, UNIONS
 from storage.queries.literals import NameResolver
 from storage.queries.polars_sql import TOO_DEEP, to_polars_sql
+from storage.queries.sql_errors import NO_ASOF_JOIN, syntax_error
 from storage.queries.sql_scopes import BY_POSITION, has_no_ties, resolve
 from storage.queries.sql_types import BadSql as BadSql
 
@@ -84,7 +85,7 @@ def validated_tree(text: str, tables: Collection[str], names: NameResolver | Non
     try:
         statements = sqlglot.parse(text, dialect=_Input)
     except (SqlglotError, RecursionError) as error:
-        raise BadSql(f"the query is not valid SQL: {str(error).splitlines()[0]}") from None
+        raise BadSql(syntax_error(error)) from None
     if len(statements) != 1 or statements[0] is None:
         raise BadSql(f"the SQL text has {len(statements)} statements; one SELECT is allowed per query")
     tree = statements[0]
@@ -147,6 +148,8 @@ def _fold(name: exp.Identifier, made: Collection[str]) -> None:
     small = name.name.lower()
     if not name.quoted and name.name not in made and small in _KNOWN:
         name.set("this", small)
+    if name.name == "offset":  # after a comma, polars would read this column as the keyword
+        name.set("quoted", True)
 
 
 def _inline_windows(nodes: list[exp.Expr]) -> None:
@@ -205,6 +208,8 @@ def _table(node: exp.Table, tables: Collection[str], own: Collection[str]) -> st
 
 def _check_join(node: exp.Join) -> None:
     """Allow only equality joins, because any other join is a cross product of whole tables."""
+    if node.method == "ASOF":
+        raise BadSql(NO_ASOF_JOIN)
     condition = node.args.get("on")
     if node.args.get("using"):
         return

@@ -14,6 +14,7 @@ from typing import Final
 from sqlglot import exp
 
 from storage.queries.literals import DAYS, TIMES, NameResolver, parse_int_literal
+from storage.queries.sql_days import align_days, note_days_beside_times
 from storage.queries.sql_types import (
     ARITHMETIC,
     CHOICES,
@@ -21,6 +22,7 @@ from storage.queries.sql_types import (
     MOMENTS,
     NUMBERS,
     TEMPORAL,
+    ZONES,
     Base,
     Type,
     choices_of,
@@ -29,9 +31,7 @@ from storage.queries.sql_types import (
     type_of,
     typed,
 )
-from storage.times import DAY_NS, SHANGHAI_NS, day_or_time_ns
-
-ZONES: Final = {"asia/shanghai": 0, "prc": 0, "utc": 8, "gmt": 8}  # hours behind Shanghai
+from storage.times import DAY_NS, SHANGHAI_NS, day_or_time_ns, has_offset
 
 _MIRRORED: Final[dict[type, type[exp.Binary]]] = {
     exp.EQ: exp.EQ, exp.NEQ: exp.NEQ, exp.GT: exp.LT, exp.GTE: exp.LTE, exp.LT: exp.GT, exp.LTE: exp.GTE,
@@ -55,8 +55,12 @@ def coerce(node: exp.Expr, names: NameResolver) -> exp.Expr:
     if isinstance(node, CHOICES):
         if isinstance(node, exp.Case) and node.this is not None:
             _compare([node.this, *(branch.this for branch in node.args["ifs"])], names)
+        elif isinstance(node, exp.Greatest | exp.Least):
+            align_days(choices_of(node), names)
         _choose(choices_of(node))
     elif isinstance(node, ARITHMETIC):
+        if isinstance(node, exp.Sub):
+            note_days_beside_times([node.left, node.right], names)
         return _arithmetic(node)
     elif isinstance(node, exp.Cast):
         _check_cast(node, names)
@@ -135,7 +139,7 @@ def _compare(operands: Sequence[exp.Expr], names: NameResolver) -> None:
                 raise refusal(operand, f"this is not a day or a time; {_A_TIME}")
         else:
             converted.append(operand)
-    _align_moments(converted)
+    _align_moments(align_days(converted, names))
 
 
 def _formats_of(value: exp.Expr) -> Type:
@@ -156,7 +160,8 @@ def _read(text: str, wanted: Type) -> exp.Expr | None:
         moment_ns = day_or_time_ns(text)
         if moment_ns is not None:
             is_date = wanted.is_day or wanted.base is Base.DATE
-            return _cast(_moment_literal(moment_ns, is_date), exp.DType.DATE if is_date else exp.DType.TIMESTAMP)
+            literal = _written_moment(text, moment_ns, is_date)
+            return _cast(literal, exp.DType.DATE if is_date else exp.DType.TIMESTAMP)
     if wanted.base in (Base.TIME, Base.INTERVAL):
         return _cast(typed(exp.Literal.string(text)), exp.DType[wanted.base.name])
     if wanted.base not in NUMBERS:
@@ -186,7 +191,10 @@ def _align_moments(operands: Sequence[exp.Expr]) -> None:
     """If numbers stand beside dates or times, convert one side to the other."""
     temporal = [operand for operand in operands if type_of(operand).base in TEMPORAL]
     numbers = [operand for operand in operands if type_of(operand).base in NUMBERS]
-    if not temporal or not numbers:
+    if not temporal:
+        return
+    if not numbers:
+        _align_zones(temporal)
         return
     for operand in temporal:
         if type_of(operand).base not in MOMENTS:
@@ -203,6 +211,19 @@ def _align_moments(operands: Sequence[exp.Expr]) -> None:
     else:
         for operand, number in zip(temporal, stored, strict=True):
             operand.replace(_number(str(number)))
+
+
+def _align_zones(operands: Sequence[exp.Expr]) -> None:
+    """Beside timestamps in UTC, write each constant that has an offset in UTC instead of Shanghai time."""
+    variables = [operand for operand in operands if _constant_ns(operand) is None]
+    if not common_type(variables).is_utc:
+        return
+    constants = [operand for operand in operands if _constant_ns(operand) is not None]
+    for operand in constants:
+        for literal in list(operand.find_all(exp.Literal)):
+            if "instant_ns" in literal.meta:
+                literal.replace(_moment_literal(literal.meta["instant_ns"] - SHANGHAI_NS, is_date=False))
+                typed(operand, type_of(operand)._replace(is_utc=True))
 
 
 def _stored_form(node: exp.Expr, wanted: Type) -> int | None:
@@ -235,6 +256,14 @@ def _constant_ns(node: exp.Expr) -> int | None:
     return start_ns + length_ns if isinstance(node, exp.Add) else start_ns - length_ns
 
 
+def _written_moment(text: str, moment_ns: int, is_date: bool) -> exp.Expr:
+    """Return the literal for a user's day or time. One with an offset remembers its instant, for `_align_zones`."""
+    literal = _moment_literal(moment_ns, is_date)
+    if has_offset(text) and not is_date:
+        literal.meta["instant_ns"] = moment_ns
+    return literal
+
+
 def _moment_literal(moment_ns: int, is_date: bool) -> exp.Expr:
     """Return the date or the time in Shanghai, as a string in ISO format."""
     seconds, fraction_ns = divmod(moment_ns + SHANGHAI_NS, 10**9)
@@ -262,17 +291,22 @@ def _as_temporal(node: exp.Expr) -> None:
     _cast(node, exp.DType.DATE if type_of(node).is_day else exp.DType.TIMESTAMP)
 
 
-def _require_stored_moment(node: exp.Expr) -> None:
+def _infer_stored_moment(node: exp.Expr) -> bool:
+    """Return whether a number is a stored day or time. If only its digits or its name say so, give it that type."""
     known = type_of(node)
     if known.is_stored_moment:
-        return
+        return True
     digits = len(node.name) if isinstance(node, exp.Literal) and known.base is Base.INTEGER else 0
     name = node.name if isinstance(node, exp.Column) and not known.unit_ns else ""
     if digits == 8 or name in DAYS:
         typed(node, known._replace(is_day=True))
     elif digits >= 18 or name in TIMES:
         typed(node, known._replace(unit_ns=1))
-    else:
+    return type_of(node).is_stored_moment
+
+
+def _require_stored_moment(node: exp.Expr) -> None:
+    if not _infer_stored_moment(node):
         raise refusal(
             node,
             "this number is not a day or a time; cast the column before you calculate, as in "
@@ -312,7 +346,7 @@ def _check_cast(node: exp.Cast, names: NameResolver) -> None:
     if node.this.is_string and target.base in MOMENTS:
         moment_ns = day_or_time_ns(node.this.name)
         if moment_ns is not None:
-            node.set("this", _moment_literal(moment_ns, is_date=target.base is Base.DATE))
+            node.set("this", _written_moment(node.this.name, moment_ns, is_date=target.base is Base.DATE))
     elif source.base in NUMBERS and target.base is Base.INTERVAL:
         raise refusal(node, "a number has no unit; multiply it by an interval such as INTERVAL '1 second'")
     elif source.base in NUMBERS and target.base in TEMPORAL:
@@ -321,8 +355,18 @@ def _check_cast(node: exp.Cast, names: NameResolver) -> None:
                 "a cast to TIMESTAMP(9) or of a divided time counts in UTC; "
                 "CAST(timestamp AS TIMESTAMP) gives Shanghai time"
             )
+        elif target.base is Base.TIME and not source.unit_ns and not _infer_stored_moment(node.this):
+            names.add_note(
+                "a cast of a calculated number to TIME counts nanoseconds since midnight; "
+                "CAST(timestamp AS TIME) gives the time of day in Shanghai"
+            )
         else:
             _require_stored_moment(node.this)
+    elif target.base is Base.INTEGER and source.is_divided and not source.is_quotient:
+        names.add_note(
+            "a cast to an integer rounds a quotient unless both operands are integers; "
+            "write FLOOR(x / y) for bars and bands, or ROUND(x / y) to round without this note"
+        )
     elif source.base in (Base.DATE, Base.TIMESTAMP) and target.base in NUMBERS:
         names.add_note("a cast of a date or timestamp to a number is not a stored day or time; compare it without one")
 

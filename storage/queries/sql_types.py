@@ -20,6 +20,7 @@ INT32_MAX: Final = 2**31 - 1
 INT64_MAX: Final = 2**63 - 1
 COUNT_MAX: Final = INT32_MAX  # assumed for the rows in a sum
 STORED_INT_MAX: Final = 2**32  # assumed for the average of a column of lots or ids
+ZONES: Final = {"asia/shanghai": 0, "prc": 0, "utc": 8, "gmt": 8}  # hours behind Shanghai
 
 
 class BadSql(ValueError):
@@ -62,6 +63,8 @@ class Type(NamedTuple):
     column: str = ""  # the stored column that they come from unchanged, whose formats apply
     is_day: bool = False  # a number of the form YYYYMMDD
     unit_ns: Fraction | int = 0  # for a number that counts from 1970: 1 for `timestamp`, 1000 for `timestamp / 1000`
+    is_utc: bool = False  # a stored time, or a timestamp that shows it in UTC, to which nothing has been added
+    is_divided: bool = False  # a number that may have a fraction from a division
     is_quotient: bool = False  # a float that would be an integer if `/` were integer division
     is_numeric: bool = False  # an integer or float for which PostgreSQL has a decimal: a sum or an average
     bound: int = INT64_MAX  # for an integer, the largest absolute value
@@ -78,7 +81,7 @@ class Type(NamedTuple):
 UNKNOWN: Final = Type(Base.UNKNOWN)
 _STORED: Final = {
     Kind.INT: Type(Base.INTEGER, bound=STORED_INT_MAX),
-    Kind.TIME: Type(Base.INTEGER, unit_ns=1, bound=2**62 - 1),
+    Kind.TIME: Type(Base.INTEGER, unit_ns=1, is_utc=True, bound=2**62 - 1),
     Kind.DAY: Type(Base.INTEGER, is_day=True, bound=99_999_999),
     Kind.PRICE: Type(Base.FLOAT),
     Kind.MONEY: Type(Base.DECIMAL),
@@ -114,7 +117,7 @@ _TEXTS: Final = (exp.Lower, exp.Upper, exp.Substring, exp.Trim, exp.Concat, exp.
 _BOOLEANS: Final = (exp.Boolean, exp.Predicate, exp.Connector, exp.Not, exp.StartsWith, exp.EndsWith)
 _UNCHANGED: Final = (
     exp.Paren, exp.Alias, exp.Filter, exp.Window, exp.Order, exp.Min, exp.Max, exp.First, exp.Last, exp.FirstValue,
-    exp.LastValue, exp.Nullif, exp.Abs, exp.Round, exp.Floor, exp.Ceil,
+    exp.LastValue, exp.Nullif, exp.Abs,
 )  # fmt: skip
 CHOICES: Final = (exp.Case, exp.If, exp.Coalesce, exp.Greatest, exp.Least, exp.Lag, exp.Lead)
 ARITHMETIC: Final = (exp.Add, exp.Sub, exp.Mul, exp.Div, exp.IntDiv, exp.Mod)
@@ -179,6 +182,8 @@ def common_type(nodes: Sequence[exp.Expr]) -> Type:
         column=first.column if all(each.column == first.column for each in variables) else "",
         is_day=all(each.is_day for each in variables),
         unit_ns=first.unit_ns if all(each.unit_ns == first.unit_ns for each in variables) else 0,
+        is_utc=all(each.is_utc for each in variables),
+        is_divided=any(each.is_divided for each in types),
         is_quotient=base is Base.FLOAT and all(map(_is_whole, types)),
         is_numeric=any(each.is_numeric for each in types) and not any(map(_is_double, types)),
         bound=max(each.bound for each in types),
@@ -199,6 +204,8 @@ def _infer(node: exp.Expr) -> Type:
         return _literal(node)
     if isinstance(node, _UNCHANGED):
         return UNKNOWN if node.this is None else type_of(node.this)
+    if isinstance(node, exp.Round | exp.Floor | exp.Ceil) and node.this is not None:
+        return type_of(node.this)._replace(is_divided=False)
     if isinstance(node, _BOOLEANS):
         return Type(Base.BOOLEAN, bound=1)
     if isinstance(node, ARITHMETIC):
@@ -241,9 +248,13 @@ def _function(node: exp.Expr) -> Type:
     if isinstance(node, exp.UnixToTime):
         return Type(Base.INSTANT)
     if isinstance(node, exp.TimestampTrunc):
-        return Type(Base.INSTANT if type_of(node.this).base is Base.INSTANT else Base.TIMESTAMP)
+        if type_of(node.this).base is Base.INSTANT:
+            return Type(Base.INSTANT)
+        return Type(Base.TIMESTAMP, is_utc=type_of(node.this).is_utc)
     if isinstance(node, exp.AtTimeZone):
-        return Type(Base.INSTANT if type_of(node.this).base is Base.TIMESTAMP else Base.TIMESTAMP)
+        if type_of(node.this).base is Base.TIMESTAMP:
+            return Type(Base.INSTANT)
+        return Type(Base.TIMESTAMP, is_utc=ZONES[node.args["zone"].name.lower()] == ZONES["utc"])
     return UNKNOWN
 
 
@@ -269,6 +280,8 @@ def _cast(node: exp.Cast) -> Type:
         return _STORED[Kind.TIME]
     if target.base is Base.INTEGER and source.base in (Base.INTEGER, Base.BOOLEAN):
         target = target._replace(bound=min(source.bound, target.bound))
+    if target.base in (Base.TIMESTAMP, *NUMBERS):
+        target = target._replace(is_utc=source.is_utc)
     if target.base is source.base or (target.base in NUMBERS and source.base in NUMBERS):
         return target._replace(column=source.column, is_day=source.is_day, unit_ns=source.unit_ns)
     return target
@@ -278,7 +291,7 @@ def _sum(value: Type) -> Type:
     if value.base is Base.BOOLEAN:
         return Type(Base.INTEGER, bound=COUNT_MAX, capacity=0)
     if value.base is not Base.INTEGER:
-        return Type(value.base, is_quotient=value.is_quotient)
+        return Type(value.base, is_divided=value.is_divided, is_quotient=value.is_quotient)
     if value.unit_ns == 1:
         return Type(Base.DECIMAL)
     return _integer(value.bound * COUNT_MAX, value.capacity)._replace(is_numeric=True)
@@ -341,7 +354,18 @@ def _arithmetic(node: exp.Binary) -> Type:
         result = Type(Base.FLOAT, is_quotient=True)
     else:
         result = _integer(result_bound(node), common.capacity)
-    return result._replace(unit_ns=_unit_ns(node, left.unit_ns, right.unit_ns), is_numeric=common.is_numeric)
+    unit_ns = _unit_ns(node, left.unit_ns, right.unit_ns)
+    return result._replace(
+        unit_ns=unit_ns,
+        is_utc=bool(unit_ns) and (left.is_utc or right.is_utc) and not _may_change_zone(node),
+        is_divided=isinstance(node, exp.Div) or common.is_divided,
+        is_numeric=common.is_numeric,
+    )
+
+
+def _may_change_zone(node: exp.Binary) -> bool:
+    """Return whether this shifts a time, as users do to get Shanghai time. `timestamp - timestamp % n` only rounds."""
+    return isinstance(node, exp.Add | exp.Sub) and not isinstance(node.right.unnest(), exp.Mod)
 
 
 def _unit_ns(node: exp.Binary, left: Fraction | int, right: Fraction | int) -> Fraction | int:

@@ -1,0 +1,87 @@
+"""A stored day that is compared with a stored time counts as its midnight in Shanghai.
+
+Both are integers, so `timestamp >= 20270105` would otherwise match every row. Where the day cannot be converted, the
+query runs as it is written, with a note. Other numbers, as in `timestamp > 0`, are nanoseconds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from sqlglot import exp
+
+from storage.queries.literals import NameResolver
+from storage.queries.sql_types import NUMBERS, Base, Type, type_of, typed
+from storage.times import day_or_time_ns
+
+FIRST_DAY: Final = 19700102
+LAST_DAY: Final = 22620101  # nanoseconds outgrow 64 bits in that year
+LAST_DAY_NS: Final = 9_214_617_600 * 10**9
+Midnight: Final = exp.TimeToUnix  # users cannot write this node, so it is free to mean "the stored time of a day"
+_TIME: Final = Type(Base.INTEGER, unit_ns=1)
+_NOTE: Final = (
+    "a day like 20270105 and a time since 1970 are used together as plain numbers; "
+    "write CAST(trading_day AS DATE) and CAST(timestamp AS TIMESTAMP) before you calculate or compare"
+)
+
+
+def align_days(operands: Sequence[exp.Expr], names: NameResolver) -> list[exp.Expr]:
+    """Convert the days among compared values if one value is a time. Return the values as they now are in the tree."""
+    has_time = any(type_of(operand).unit_ns == 1 for operand in operands)
+    if has_time:
+        operands = [_as_time(operand) for operand in operands]
+    note_days_beside_times(operands, names)
+    return list(operands)
+
+
+def note_days_beside_times(operands: Sequence[exp.Expr], names: NameResolver) -> None:
+    """Add a note if one operand is a time and another comes from a day."""
+    if any(map(_is_time, operands)) and any(map(_comes_from_day, operands)):
+        names.add_note(_NOTE)
+
+
+def _as_time(node: exp.Expr) -> exp.Expr:
+    is_subquery_of_in = node.arg_key == "query"
+    is_returned = isinstance(node.parent, exp.Nullif) and node.arg_key == "this"
+    if is_subquery_of_in or is_returned:
+        return node
+    midnight_ns = _literal_midnight_ns(node)
+    if midnight_ns is not None:
+        return node.replace(typed(exp.Literal.number(midnight_ns), _TIME))
+    if not type_of(node).is_day:
+        return node
+    midnight = node.replace(Midnight())
+    midnight.set("this", node)
+    return typed(midnight, _TIME)
+
+
+def _digits(node: exp.Expr) -> str:
+    """Return the digits of an integer literal, or "" for any other node."""
+    node = node.unnest()
+    if isinstance(node, exp.Literal) and type_of(node).base is Base.INTEGER:
+        return node.name
+    return ""
+
+
+def _literal_midnight_ns(node: exp.Expr) -> int | None:
+    """Return the start of a day that is written like 20270105, or None if the node is no such day after 1970."""
+    digits = _digits(node)
+    if len(digits) != 8 or int(digits) < FIRST_DAY:
+        return None
+    midnight_ns = day_or_time_ns(digits)
+    if midnight_ns is None:
+        return None
+    return min(midnight_ns, LAST_DAY_NS)
+
+
+def _is_time(node: exp.Expr) -> bool:
+    return bool(type_of(node).unit_ns) or len(_digits(node)) == 19
+
+
+def _comes_from_day(node: exp.Expr) -> bool:
+    """Return whether a number is a day, or a sum such as `trading_day + 1`."""
+    if type_of(node).base not in NUMBERS or _is_time(node):
+        return False
+    terms = node.walk(prune=lambda term: not isinstance(term, exp.Add | exp.Sub | exp.Paren))
+    return any(type_of(term).is_day or _literal_midnight_ns(term) for term in terms)
