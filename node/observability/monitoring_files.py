@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -16,6 +17,7 @@ from node.security import client_tls
 _HERE: Final = Path(__file__).resolve().parents[1]
 RULES: Final = "rules.yml"
 PROMETHEUS: Final = "prometheus.yml"
+INVALID: Final = "prometheus.yml.invalid"
 DASHBOARDS: Final = "dashboards"
 AUTHORITY: Final = "qaexchange-ca.pem"
 _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
@@ -83,19 +85,39 @@ def files(config: ClusterConfig, docs: str = "") -> Iterator[tuple[str, str]]:
 
 
 def write(config: ClusterConfig, target: Path, docs: str = "", *, replace: bool = False) -> list[Path]:
-    """Write all files under `target` and return the new or changed ones. Raises MonitoringError."""
+    """Write all files under `target` and return the new or changed ones. Raises MonitoringError.
+
+    An existing prometheus.yml keeps the operator's settings. One that cannot be understood is copied aside.
+    """
     wanted = {target / name: text for name, text in files(config, docs)}
     try:
         found = {path: path.read_text("utf-8") for path in wanted if path.exists()}
+        prometheus = target / PROMETHEUS
+        is_invalid = False
+        if prometheus in found and found[prometheus] != wanted[prometheus]:
+            from node.observability.prometheus_config import merge  # other commands need no YAML parser
+
+            merged = merge(found[prometheus], wanted[prometheus], target)
+            is_invalid = merged is None
+            wanted[prometheus] = merged or wanted[prometheus]
         changed = [path for path, text in wanted.items() if found.get(path) != text]
         others = [path for path in changed if path in found]
         if others and not replace:
             raise MonitoringError(
-                f"{others[0]} already exists and differs; nothing was changed. --replace overwrites it"
+                f"these files already exist and differ: {', '.join(map(str, others))}; nothing was changed. "
+                f"--replace updates this cluster's job in {PROMETHEUS}, and overwrites the other files"
             )
+        copies = []
+        if is_invalid:
+            copies.append(Path(shutil.copy(prometheus, target / INVALID)))
         for path in changed:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(wanted[path], "utf-8")
     except (OSError, UnicodeDecodeError) as error:
         raise MonitoringError(f"{target}: cannot be written ({error})") from error
-    return changed
+    return changed + copies
+
+
+def names_alertmanager(target: Path) -> bool:
+    """Return whether the prometheus.yml in `target` has a list of Alertmanagers outside its comments."""
+    return bool(re.search(r"^[^#\n]*\balertmanagers\b", (target / PROMETHEUS).read_text("utf-8"), re.MULTILINE))

@@ -35,7 +35,9 @@ def write(
     directory: Annotated[Path, typer.Argument(metavar="DIR", help="Directory to write the files to.")],
     docs: DocsOption = "",
     config: ConfigOption = None,
-    replace: Annotated[bool, typer.Option("--replace", help="Overwrite existing files that differ.")] = False,
+    replace: Annotated[
+        bool, typer.Option("--replace", help="Update existing files. Your own settings in prometheus.yml stay.")
+    ] = False,
 ) -> None:
     """Write prometheus.yml for this cluster, the rules and the Grafana dashboards."""
     cluster = load_config(config)
@@ -44,6 +46,10 @@ def write(
         say(str(path))
     if not changed:
         say(f"{directory} is already up to date.")
+    if directory / monitoring_files.INVALID in changed:
+        typer.echo(f"The old prometheus.yml was not valid, and is now {monitoring_files.INVALID}.", err=True)
+    if not monitoring_files.names_alertmanager(directory):
+        typer.echo("prometheus.yml names no Alertmanager, so alerts reach nobody; see docs/monitoring.md.", err=True)
     authority, copy = monitoring_files.authority(cluster), directory / monitoring_files.AUTHORITY
     if authority is not None and not copy.exists():
         say(f"No CA certificate could be read from {authority}. Prometheus needs it: copy it to {copy}.")

@@ -1,0 +1,76 @@
+"""`monitoring write` updates the cluster's job, and keeps the rest of the operator's prometheus.yml."""
+
+import random
+
+import pytest
+import yaml
+from typer.testing import CliRunner
+
+from node.cli.operations.monitoring import app
+from node.config.loader import load_config
+from node.observability import monitoring_files
+
+OWN = """\
+# 值班: ask the night shift
+alerting:
+  alertmanagers:
+  - static_configs:
+    - targets: ['127.0.0.1:9093']  # the pager
+rule_files:
+  # none yet
+
+scrape_configs:
+  - job_name: machines
+    basic_auth: {username: 'on', password: 0123}
+    static_configs: [{targets: ['127.0.0.1:9100']}]
+"""
+
+
+def cluster(directory, ports=(8101,), clients="plain"):
+    text = f'[cluster]\nid = "shop"\n[tls]\nclients = "{clients}"\n'
+    for port in ports:
+        text += f'[[nodes]]\nname = "n{port}"\nraft = "127.0.0.1:{port - 1000}"\napi = "127.0.0.1:{port}"\n'
+    (directory / "cluster.toml").write_text(text)
+    return load_config(directory / "cluster.toml", {})
+
+
+def test_only_the_job_follows_changes_of_the_cluster(tmp_path):
+    path = tmp_path / "prometheus.yml"
+    path.write_text(OWN, "utf-8")
+    with pytest.raises(monitoring_files.MonitoringError, match="--replace"):
+        monitoring_files.write(cluster(tmp_path), tmp_path)
+    rng = random.Random(1)
+    for _ in range(8):
+        ports = rng.sample(range(8101, 8107), rng.choice((1, 3, 5)))
+        clients = rng.choice(("plain", "tls"))
+        config = cluster(tmp_path, ports, clients)
+        monitoring_files.write(config, tmp_path, replace=True)
+        assert monitoring_files.write(config, tmp_path) == []
+        text = path.read_text("utf-8")
+        written = yaml.safe_load(text)
+        job = written["scrape_configs"].pop()
+        assert written == yaml.safe_load(OWN) | {"rule_files": ["rules.yml"]}
+        assert all(part in text for part in ("# 值班", "# the pager", "# none yet", "0123"))
+        assert sorted(job["static_configs"][0]["targets"]) == [f"127.0.0.1:{port}" for port in sorted(ports)]
+        assert (job.get("scheme") == "https") == bool(job.get("tls_config")) == (clients == "tls")
+
+
+def test_the_job_keeps_its_labels_and_settings_and_the_rules_load_once(tmp_path):
+    groups = [{"targets": [f"127.0.0.1:{port}"], "labels": {"site": f"s{port}"}} for port in (8101, 8102)]
+    job = {"job_name": "shop", "scrape_interval": "5s", "static_configs": groups}
+    own = {"rule_files": [f"{tmp_path}/rule*.yml"], "scrape_configs": [job]}
+    path = tmp_path / "prometheus.yml"
+    path.write_text(yaml.safe_dump(own))
+    monitoring_files.write(cluster(tmp_path, (8101, 8102, 8103)), tmp_path, replace=True)
+    groups.append({"targets": ["127.0.0.1:8103"]})
+    assert yaml.safe_load(path.read_text()) == own
+
+
+@pytest.mark.parametrize("broken", ["mine", "alerting: [", "scrape_configs: 3"])
+def test_a_broken_file_is_kept_aside_and_the_missing_alertmanager_is_named(tmp_path, broken):
+    (tmp_path / "prometheus.yml").write_text(broken)
+    words = ["write", str(tmp_path), "--replace", "--config", str(cluster(tmp_path).path)]
+    result = CliRunner().invoke(app, words)
+    assert result.exit_code == 0 and "names no Alertmanager" in result.stderr
+    assert (tmp_path / "prometheus.yml.invalid").read_text() == broken
+    assert yaml.safe_load((tmp_path / "prometheus.yml").read_text())["rule_files"] == ["rules.yml"]
