@@ -77,7 +77,9 @@ def first_and_second_start(tmp_path: Path, *programs: Path, more: Mapping[str, s
                 status == 0 and "received a stop signal signal=SIGTERM" in text and text.rstrip().endswith("stopped")
             ), text
         assert ("Installed n1 of cluster" in text) == (start == "first")
+        assert ("not used, because the volume holds a node" in text) == (start == "second")
         asked = healthy(place, environ)
         assert asked.returncode == 1 and "refused" in asked.stdout
+        subprocess.run(["chmod", "-R", "g+rw", place], check=True)  # as Kubernetes' fsGroup does
     assert not list(place.glob(".bundle*"))
     assert (prepared / "bundles").exists()
