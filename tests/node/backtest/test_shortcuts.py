@@ -30,11 +30,12 @@ def outcome(market: Market, seed: int, *, shortcuts: bool) -> tuple[dict[str, An
     queues, rounds, show_book = [], [], engine.book
 
     def book(name: str, depth: int) -> Any:
-        """Also note the queues and the last risk check, which a strategy sees only through later fills."""
+        """Also note the queues, the bound and the last risk check, which a strategy sees only through later fills."""
         shown, whole = show_book(name, depth), engine.machine.instruments[name].book
         for side in (whole.bids, whole.asks):
             orders = sorted(side.orders(), key=lambda order: order.price_ticks)
             queues.append([(order.price_ticks, order.left, max(0, order.order_id)) for order in orders])
+            queues.append(side.edge_key)
         rounds.append(engine.machine.monitor.round_ns)
         return shown
 
