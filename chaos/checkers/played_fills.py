@@ -2,7 +2,8 @@
 price-bound). The reopening checker runs this, and tells it about pauses.
 
 It knows nothing of matching. It reads the snapshots, orders and trades from the log, and takes only the instruments'
-terms, phases and pauses, and who is an entrant, from the replayed state.
+terms, phases and pauses, and who is an entrant, from the replayed state. The state also gives a previous bound that
+the checker has not followed, such as one from before the log begins.
 """
 
 from __future__ import annotations
@@ -105,6 +106,7 @@ class PlayedFills:
         self._goes_on = goes_on
         self._rules = FIRST  # of the current command
         self._paused: set[str] = set()  # the played markets that had no quotes after the previous entry, and still none
+        self._unfollowed: dict[str, list[int]] = {}  # the prices that may bound an instrument outside `_sources`
         self._contested: set[str] = set()  # before the current entry
         self._knows_pauses = True  # no earlier command of the entry can have withdrawn quotes unseen
         self._due: list[tuple[str, int]] = []  # the instruments and ids of the orders that the entry must fill whole
@@ -134,6 +136,8 @@ class PlayedFills:
             self._paused.discard(name)
             if before is not None:
                 self._sources[name] = _Source([min(before.prices), max(before.prices), *prices], is_certain=False)
+            else:
+                self._unfollowed.setdefault(name, []).extend(prices)
         elif phase in _TAKES_SNAPSHOTS or self._starts_matching(name):
             source = self._sources[name] = _Source(prices)
             was_quoting = name not in self._paused
@@ -143,6 +147,9 @@ class PlayedFills:
                 if before is not None and was_quoting:
                     self._keep_edges(snapshot, before, machine.instruments[name])
                     self._expect_fills(snapshot, before, machine.instruments[name])
+                elif was_quoting and name in self._unfollowed:
+                    unfollowed = _Source(self._unfollowed[name], is_certain=False)
+                    self._keep_edges(snapshot, unfollowed, machine.instruments[name])
                 if not reopens:
                     self._passed[name] = before.prices if before else list(limits_of(machine.instruments[name]))
                 if before is not None and before.snapshot is not None:
@@ -263,7 +270,7 @@ class PlayedFills:
             if order_id in self._orders[name]:
                 wrong.append(f"in {name}, order {order_id} waits, although the market has passed it by ten ticks")
         self._due.clear()
-        self._read_state(machine)
+        self.read_state(machine)
         for name, source in self._sources.items():
             instrument = machine.instruments[name]
             if self._limits.get(name) != limits_of(instrument):
@@ -275,12 +282,18 @@ class PlayedFills:
                 wrong += self._check_waiting(name, source)
         return wrong
 
-    def _read_state(self, machine: Machine) -> None:
+    def read_state(self, machine: Machine) -> None:
+        """Read what the log does not tell from the state between two entries."""
         instruments = machine.instruments.items()
         self._rules = machine.rules
         self._paused = {name for name, held in instruments if held.played and not held.played.is_quoting}
         self._contested = {name for name, held in instruments if held.contested}
         self._knows_pauses = True
+        self._unfollowed = {
+            name: [held.played.low_ticks, held.played.high_ticks]
+            for name, held in instruments
+            if held.played and held.played.high_ticks
+        }
 
     def _check_waiting(self, name: str, source: _Source) -> Iterator[str]:
         orders = self._orders[name].values()

@@ -54,6 +54,7 @@ class Reopening(Checker):
         self._quoting = {name for name, one in begin.machine.instruments.items() if one.played is not None}
         self._open = _open(begin.machine)
         self.played.begin(begin.machine)
+        self.bounded.read_state(begin.machine)
 
     def step(self, step: Step) -> None:
         is_open = _open(step.machine)

@@ -19,7 +19,7 @@ from tests.chaos.test_feature_checkers import against_the_market, problems, trad
 from tests.node.exchange.admin.test_contest_market import fills as fills_of
 from tests.node.exchange.admin.test_contest_market import play
 from tests.node.exchange.admin.test_private_fills import new_terms, rich
-from tests.node.exchange.driver import BUY
+from tests.node.exchange.driver import BUY, copper
 from tests.node.exchange.markets.test_price_bound import Thin
 from tests.node.exchange.stream.openings import SOURCES, OpeningStream
 
@@ -115,6 +115,17 @@ def test_the_checker_finds_an_order_that_outlives_its_bound(level):
     market.do(SetLive([market.cu.instrument_id], False))
     found = " ".join(problems(Reopening(every_level=True), market))
     assert ("was released" in found) == (level == ELEVEN.level)
+
+
+def test_the_checker_knows_the_kept_edge_of_snapshots_without_a_source():
+    market = Thin(BUY, source="")
+    market.play([(100, 1)], [(-100, 1)])
+    market.take(market.ada, 1, 50)
+    market.do(copper("SHFE.cu2702"))
+    market.do(SetLive(["SHFE.cu2702"], False))
+    market.play([], [(-50, 1)])
+    assert market.offer(market.bob, 1, 50) == [(50, 1)]
+    assert problems(Reopening(), market) == []
 
 
 def passed_bid():
