@@ -2,6 +2,11 @@
 import { addTexts, type Translation } from './words'
 
 const TEXTS = {
+  currentProblems: ['当前问题', 'Current problems'],
+  settlementOverdue: [
+    '结算已逾期。结算完成前，下一个交易日无法开始。',
+    'The settlement is overdue. The next trading day cannot open without it.',
+  ],
   // FIX sessions
   fixSessions: ['FIX 会话', 'FIX sessions'],
   fixSession: ['会话', 'Session'],

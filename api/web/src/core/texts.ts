@@ -735,11 +735,6 @@ export const TEXTS = {
   computedPrice: ['计算价', 'Computed price'],
   override: ['指定价', 'Override'],
   execute: ['执行结算', 'Settle the day'],
-  currentProblems: ['当前问题', 'Current problems'],
-  settlementOverdue: [
-    '结算已逾期。结算完成前，下一个交易日无法开始。',
-    'The settlement is overdue. The next trading day cannot open without it.',
-  ],
   priceRule: ['定价依据', 'Price rule'],
   rule_manual: ['手动设置', 'set manually'],
   rule_day_average: ['全天成交均价', 'average of the day'],
