@@ -5,8 +5,9 @@ import type { Instrument, TradingDay } from '../core/api'
 import { formatTime, percent, price as asPrice, trend, signed, integer } from '../core/format'
 import { instrumentOf } from '../core/instruments'
 import { clickLadder, oneKeyOrders } from '../core/keys'
-import { instrumentName, phaseName } from '../core/products'
+import { hasEnded, instrumentName, phaseName } from '../core/products'
 import { useQuery } from '../core/queries'
+import { href } from '../core/route'
 import {
   account,
   hasPermission,
@@ -25,7 +26,7 @@ import { ClickLadder } from '../parts/ClickLadder'
 import { Holding } from '../parts/Holding'
 import { Ladder } from '../parts/Ladder'
 import { MainMark } from '../parts/MainMark'
-import { defaultInstrument, NoAccount } from '../parts/Shell'
+import { defaultInstrument, mainOf, NoAccount } from '../parts/Shell'
 import { Shortcuts } from '../parts/Shortcuts'
 import { token } from '../core/session'
 import { connection } from '../core/socket'
@@ -157,6 +158,7 @@ function Head({ instrument, day }: Props) {
       <dd class={tone}>{value}</dd>
     </div>
   )
+  const successor = hasEnded(instrument) && mainOf(instrument)
   const by = (value: number | null | undefined) => trend(value ? value - from : 0)
   return (
     <>
@@ -175,6 +177,7 @@ function Head({ instrument, day }: Props) {
         {limit && <em class="limit">{t(limit)}</em>}
       </p>
       <Phase instrument={instrument} day={day} />
+      {successor && <a href={href('trade', successor)}>{t('goToMain', successor)}</a>}
       <dl class="figures">
         {figure('open', asPrice(now?.open ?? instrument.open, step), by(now?.open ?? instrument.open))}
         {figure('dayHigh', asPrice(now?.high ?? instrument.high, step), by(now?.high ?? instrument.high))}
@@ -185,6 +188,7 @@ function Head({ instrument, day }: Props) {
         {figure('preSettlement', asPrice(instrument.pre_settlement, step))}
         {figure('upperLimit', asPrice(instrument.upper_limit, step), 'up')}
         {figure('lowerLimit', asPrice(instrument.lower_limit, step), 'down')}
+        {instrument.expiry_day && figure('expires', instrument.expiry_day)}
       </dl>
     </>
   )
