@@ -172,7 +172,10 @@ class PlayedFills:
             return
         lower, upper = limits_of(instrument)
         bottom, top = bound_of(before.prices, (lower, upper))
+        was_outside_limits = {1: max(before.prices) > upper, -1: min(before.prices) < lower}
         for order_id, (direction, limit) in self._orders[name].items():
+            if was_outside_limits[direction]:
+                continue
             edge, quotes = (top, snapshot.asks) if direction > 0 else (bottom, snapshot.bids)
             was_within = direction * limit <= direction * edge
             if was_within and has_passed(snapshot, direction, limit) and lower <= quotes[0][0] <= upper:

@@ -161,6 +161,9 @@ def _play_continuous(
     state: State, instrument: Instrument, played: Played, snapshot: PlaySnapshot, until: int, events: list[Event]
 ) -> None:
     """Execute a snapshot's trades, and bring the market's orders to its levels."""
+    # A price outside the limits widens the bound to the limit. The orders there must not count as passed afterwards.
+    was_above_limit = played.high_ticks > instrument.upper_limit_ticks
+    was_below_limit = 0 < played.low_ticks < instrument.lower_limit_ticks
     if state.rules.bounds_prices:
         _move_bound(instrument, played, snapshot)
     reopens = state.rules.reopens_at_market and not played.is_quoting
@@ -184,10 +187,11 @@ def _play_continuous(
     if reopens:
         _lead_locked_queue(instrument, snapshot)
     else:
-        book = instrument.book
-        if snapshot.asks and book.bids.keys and book.bids.keys[-1] >= snapshot.asks[0][0] + BOUND_TICKS:
+        bid_keys = instrument.book.bids.keys
+        ask_keys = instrument.book.asks.keys
+        if snapshot.asks and bid_keys and bid_keys[-1] >= snapshot.asks[0][0] + BOUND_TICKS and not was_above_limit:
             price_bound.fill_passed(state, instrument, 1, snapshot.asks[0][0], until, events)
-        if snapshot.bids and book.asks.keys and book.asks.keys[-1] >= BOUND_TICKS - snapshot.bids[0][0]:
+        if snapshot.bids and ask_keys and ask_keys[-1] >= BOUND_TICKS - snapshot.bids[0][0] and not was_below_limit:
             price_bound.fill_passed(state, instrument, -1, snapshot.bids[0][0], until, events)
     played.bids.previous_edge_key = played.asks.previous_edge_key = BEYOND_KEYS
     if played.lots_ahead and not is_empty:

@@ -286,6 +286,17 @@ def test_a_reopening_or_a_quote_outside_the_limits_fills_no_order_whole(market):
     assert market.play([(-LIMIT - 1, 1)]) == []
 
 
+@pytest.mark.parametrize(
+    ("offers", "trades"),
+    [([(0, 2), (LIMIT + 1, 1)], []), ([(0, 2)], [(LIMIT + 1, 1, 1)])],
+    ids=["quote", "trade"],
+)
+def test_a_price_outside_the_limits_does_not_fill_a_waiting_order_at_the_limit(market, offers, trades):
+    market.take(market.ada, 20)
+    market.play(offers, trades=trades)
+    assert market.play([(1, 3)]) == [(1, 3)]
+
+
 def test_a_liquidation_returns_to_the_last_price_when_the_source_ends(market):
     liquidate_behind_a_large_order(market)
     market.do(commands.SetLive([CU], False))
