@@ -93,3 +93,16 @@ def test_the_remainder_of_a_triggered_stop_is_restored():
     market.depth = 1
     run(market, 90, Market.kill, first=guard)
     assert run(market, 90, 85) == [1, 1, 0]
+
+
+@pytest.mark.parametrize("lots", [2, 5])
+def test_a_net_stop_is_restored_for_the_lots_that_it_closes(lots):
+    market = Market()
+    run(market, Market.kill, first=lambda template: template.short(90, lots, stop=True, net=True))
+    assert run(market, 90, 85)[-1] == market.lots == 0
+
+
+def test_a_new_net_stop_replaces_the_restored_one():
+    market = Market()
+    run(market, Market.kill, first=guard)
+    assert run(market, 90, 85, first=lambda template: template.short(70, 2, stop=True, net=True))[-1] == 2

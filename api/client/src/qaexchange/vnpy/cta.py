@@ -149,8 +149,9 @@ class _Engine(Leg):
         name, now = f"{STOPORDER_PREFIX}.{next(adapter.stop_numbers)}", adapter.time()
         shown = real = rounded(price, watch.contract.price_tick)
         order = waiting = StopOrder(cta.vt_symbol, direction, offset, shown, volume, name, cta.strategy_name, now)
-        if lock and adapter.live:
-            order.lock = True  # to be saved with it
+        if adapter.live:  # they decide how it is saved
+            order.lock = lock
+            order.net = net
         if adapter.adjust:
             self._shown_stops[name], waiting, real = order, copy(order), self.real_price(price)
         fire = partial(self._fire, lock=lock, net=net) if lock or net else self._fire

@@ -36,7 +36,11 @@ class TemplateStops(StopOwner):
         for key, trigger in watch.triggers.items():
             stop = trigger.stop
             lots = int(round(stop.volume))  # noqa: RUF046 (it may be one of NumPy's numbers)
-            if lots > 0 and stop.offset not in (Offset.OPEN, Offset.NONE):
+            if stop.offset in (Offset.OPEN, Offset.NONE):
+                if not (stop.net or stop.lock):
+                    continue
+                lots = min(lots, -trigger.sign * round(leg.pos))  # those options ignore the offset
+            if lots > 0:
                 locks = stop in self._locking if isinstance(stop, Order) else bool(stop.lock)
                 found[key] = SavedStop(name, "BUY" if trigger.sign > 0 else "SELL", "CLOSE", lots, float(trigger.price))
                 found[key].lock = locks
