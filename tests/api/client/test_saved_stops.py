@@ -1,13 +1,15 @@
 """The rules for the stops and orders of an earlier run, against a scripted exchange."""
 
 import re
+import sys
 from contextlib import suppress
 from pathlib import Path
+from subprocess import PIPE, Popen
 from types import SimpleNamespace as Body
 
 import pytest
 
-from qaexchange.strategy import Strategy, live, stop_file
+from qaexchange.strategy import Strategy, live, run_lock, stop_file
 from qaexchange.strategy.marks import Marks
 from tests.api.client.test_live_strategy import NAME, Client
 
@@ -248,3 +250,80 @@ def test_a_clean_exit_cancels_the_orders_of_a_killed_run_and_no_others():
     market.run(bidder, Market.kill, parameters={"risk": 2})
     assert restored(market) == [(1, 5), (1, 10)]
     assert [order.price for order in market.orders().items] == [10]
+
+
+def test_a_second_copy_has_its_own_orders_and_stops(market, monkeypatch, capsys):
+    def bid(self):
+        self.submit(NAME, "BUY", "OPEN", 1, 5)
+
+    def run_copies(_):
+        assert restored(market) == [(1, 5)]
+        market.run(placing((1, 70)))
+        assert restored(market) == [(1, 5), (1, 70)]
+
+    monkeypatch.setattr(stop_file, "HANDOVER_S", 0)
+    market.run(placing(on_start=bid), run_copies)
+    printed = capsys.readouterr().out
+    assert printed.count("this run is copy 2") == 3
+    assert "not restoring" not in printed
+    assert restored(market) == [(2, 90)]
+    assert "was another copy" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("is_reported", [False, True])
+def test_a_start_warns_once_of_lots_that_the_strategy_has_not_heard_of(is_reported, capsys):
+    market = Market()
+    bidder = placing(on_start=lambda self: self.submit(NAME, "BUY", "OPEN", 3, 5))
+    if is_reported:
+        market.run(bidder, lambda _: market.fill("O0", 2), Market.kill)
+    else:
+        market.run(bidder, Market.kill)
+        market.fill("O0", 2)
+    market.buy(1)
+    market.run(placing())
+    market.run(placing())
+    warned = re.findall(r"warning: an earlier run has opened (.*?),", capsys.readouterr().out)
+    assert warned == ([] if is_reported else [f"BUY 2 {NAME}"])
+
+
+def test_a_kill_between_an_order_and_its_fill_is_reported(capsys):
+    market = Market()
+    market.kills_after_order = True
+    market.run(placing(on_start=lambda self: self.submit(NAME, "BUY", "OPEN", 3)))
+    market.run(placing())
+    assert f"has opened BUY 3 {NAME}" in capsys.readouterr().out
+
+
+def test_a_strategy_that_names_another_month_keeps_its_stop_in_the_main_contract():
+    market = Market()
+    guarded = placing(on_start=lambda self: self.submit_stop("SHFE.ru", "SELL", "CLOSE", 2, 90))
+    market.run(guarded, trade="SHFE.ru2101")
+    assert restored(market, trade="SHFE.ru2101") == [(2, 90)]
+    market.run(placing(), 90, trade="SHFE.ru2101")
+    assert market.lots == 0
+
+
+def test_a_fake_client_needs_no_user(monkeypatch):
+    monkeypatch.delattr(Client, "me")
+    market = Market()
+    market.run(placing((1, 90), (1, 80)), 90)
+    assert market.lots == 1
+    assert restored(Market()) == []
+
+
+def test_a_lock_excludes_other_processes_until_its_own_is_killed(tmp_path):
+    path = tmp_path / "lock"
+    program = (
+        "import runpy, sys; lock = runpy.run_path(sys.argv[1]); "
+        "print([lock['acquire'](sys.argv[2], name) for name in 'ab'], flush=True); input()"
+    )
+    assert run_lock.acquire(path, "a")
+    assert run_lock.acquire(path, "b")
+    run_lock.release(path, "b")
+    with Popen([sys.executable, "-c", program, run_lock.__file__, path], stdin=PIPE, stdout=PIPE, text=True) as other:
+        assert other.stdout.readline() == "[False, True]\n"
+        assert not run_lock.acquire(path, "b")
+        other.kill()
+    assert run_lock.acquire(path, "b")
+    for name in "ab":
+        run_lock.release(path, name)

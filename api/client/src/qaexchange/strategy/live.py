@@ -187,10 +187,8 @@ class Live:
         months = [name for name, watch in self._trader.watches.items() if watch.named]
         self.marks = Marks(kind.__name__, parameters or {}, [*months, *self._trader.products])
         self._is_template = not issubclass(kind, Strategy)
-        # Addresses change, and account ids repeat. The real time of the user's registration tells exchanges apart.
-        exchange = self._ask(client.me).created_at_ns
-        file = StopFile(f"{kind.__name__}-{account_id}-{exchange:x}", self.marks, self._trader.log)
-        self.stops = StopKeeper(self, self._trader, file)
+        self._file = StopFile(f"{kind.__name__}-{account_id}-{self._exchange_id()}", self.marks, self._trader.log)
+        self.stops = StopKeeper(self, self._trader, self._file)
         self.bookmark = Bookmark(0)  # after the last trade that was read
         self.inherited: list[Order] = []  # the orders of the strategy's earlier runs that were live at the start
         self._trader.before_stops = self.stops.trim
@@ -213,9 +211,19 @@ class Live:
         self._seen = defaultdict[str, tuple[int, int]](lambda: (-1, 0))  # the log index and time of the newest tick
         self._open_until_ns = defaultdict[str, int](int)
 
+    def _exchange_id(self) -> str:
+        """Identify the exchange by the real time of the user's registration. Addresses change, and ids repeat."""
+        if not hasattr(self._client, "me"):  # a test's fake client needed none before 0.16.0
+            return self.marks.run
+        return f"{self._ask(self._client.me).created_at_ns:x}"
+
+    @property
+    def has_orders(self) -> bool:
+        return bool(self._own or self._requests)
+
     def run(self, step: float) -> None:
         trader = self._trader
-        with trader.running(), self._stopped_by_signals(), suppress(_Interrupted):
+        with self._file.claimed(), trader.running(), self._stopped_by_signals(), suppress(_Interrupted):
             try:
                 self._guards_stops = not step  # a stepped market waits for the strategy
                 self._begin()
@@ -273,6 +281,11 @@ class Live:
         for name in self._trader.watches:
             self._tick(name)  # sets the clock
         self.bookmark = Bookmark(self._now_ns)
+        if self.marks.copy > 1:
+            self._trader.log(
+                f"warning: the same strategy is already running in this account, so this run is copy {self.marks.copy}"
+                ", with its own orders and stops. To take over the first run's stops, end both and start again"
+            )
         earlier = self._earlier_orders()
         if self._is_template:  # it has forgotten their ids
             for order_id in earlier:

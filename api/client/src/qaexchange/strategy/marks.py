@@ -39,9 +39,16 @@ class Marks:
 
     def __init__(self, class_name: str, parameters: Mapping[str, Any], instruments: Iterable[str]) -> None:
         identity = repr((class_name, sorted(parameters.items()), sorted(instruments)))
-        self.strategy = hashlib.sha256(identity.encode()).hexdigest()[:_DIGITS]
+        self._digest = hashlib.sha256(identity.encode()).hexdigest()[:_DIGITS]
+        self.copy = 1  # identical runs at the same time get different numbers, and count as different strategies
         self.run = random_id()[:_DIGITS]
         self._numbers = count(1)
+
+    @property
+    def strategy(self) -> str:
+        if self.copy == 1:
+            return self._digest
+        return f"{self._digest}{self.copy}"
 
     def next_id(self, *, for_target: bool) -> str:
         kind = "t" if for_target else "o"

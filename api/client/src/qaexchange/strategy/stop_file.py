@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Final
 
 import msgspec
 
 from qaexchange.requests import Direction
+from qaexchange.strategy import run_lock
 from qaexchange.strategy.bookmarks import Bookmark
 from qaexchange.strategy.marks import Marks
+
+HANDOVER_S: Final = 5.0  # a start waits this long for an identical run, which may be exiting
+POLL_S: Final = 0.05
+COPIES_MAX: Final = 1_000
 
 
 class SavedStop(msgspec.Struct, omit_defaults=True):
@@ -23,7 +29,7 @@ class SavedStop(msgspec.Struct, omit_defaults=True):
     offset: str
     volume: Annotated[int, msgspec.Meta(gt=0)]
     price: float
-    rolls: bool = False  # it follows its product's main contract
+    product: str = ""  # whose main contract it follows, if it rolls
     is_firing: bool = False  # its order may have traded since the save
     lock: bool = False  # vn.py's option
 
@@ -31,6 +37,11 @@ class SavedStop(msgspec.Struct, omit_defaults=True):
 class Saved(msgspec.Struct):
     stops: list[SavedStop] = []
     bookmark: Bookmark = Bookmark(0)
+    has_orders: bool = False  # they may fill while no run watches
+
+    @property
+    def is_empty(self) -> bool:
+        return not (self.stops or self.has_orders)
 
 
 def folder() -> Path:
@@ -39,15 +50,41 @@ def folder() -> Path:
 
 
 class StopFile:
-    """One strategy's file, which exists only while it has stops. `prefix` names its class, account and exchange."""
+    """One strategy's file, kept while it has stops or orders. `prefix` names its class, account and exchange."""
 
     def __init__(self, prefix: str, marks: Marks, log: Callable[[str], None]) -> None:
         self._prefix = f"{prefix}-"
-        self._path = folder() / f"{prefix}-{marks.strategy}.json"
-        self._new_path = self._path.with_suffix(f".{marks.run}")
+        self._folder = folder()
+        self._lock_path = self._folder / "lock"
+        self._marks = marks
         self._log = log
         self._is_failing = False
         self.content = Saved()  # as it was last read or written
+
+    @property
+    def _path(self) -> Path:
+        return self._folder / f"{self._prefix}{self._marks.strategy}.json"
+
+    @contextmanager
+    def claimed(self) -> Iterator[None]:
+        """Give this run the lowest copy number that no live run has, and with it a file and marks of its own."""
+        marks = self._marks
+        deadline = time.monotonic() + HANDOVER_S
+        with suppress(OSError):  # the first save warns of an unusable folder
+            self._make_folder()
+            while not run_lock.acquire(self._lock_path, self._path.name) and marks.copy < COPIES_MAX:
+                if time.monotonic() < deadline:
+                    time.sleep(POLL_S)
+                else:
+                    marks.copy += 1
+        try:
+            yield
+        finally:
+            run_lock.release(self._lock_path, self._path.name)
+
+    def _make_folder(self) -> None:
+        self._folder.parent.mkdir(0o700, parents=True, exist_ok=True)  # saved logins go there too
+        self._folder.mkdir(0o700, exist_ok=True)
 
     def read(self) -> Saved:
         try:
@@ -60,17 +97,19 @@ class StopFile:
 
     def write(self, saved: Saved) -> None:
         """Replace the file in one step, if its content has changed. After a failure, the next call tries again."""
-        if saved == self.content or not (saved.stops or self.content.stops):
+        if saved == self.content or (saved.is_empty and self.content.is_empty):
             return
         try:
-            if saved.stops:
-                self._path.parent.parent.mkdir(0o700, parents=True, exist_ok=True)  # saved logins go there too
-                self._path.parent.mkdir(0o700, exist_ok=True)
-                self._new_path.write_bytes(msgspec.json.encode(saved))
-                self._new_path.replace(self._path)
-            else:
+            if saved.is_empty:
                 self._path.unlink(missing_ok=True)
+            else:
+                self._make_folder()
+                new_path = self._path.with_suffix(f".{self._marks.run}")
+                new_path.write_bytes(msgspec.json.encode(saved))
+                new_path.replace(self._path)
         except OSError as error:
+            if not (saved.stops or self.content.stops):
+                return
             if not self._is_failing:
                 self._log(
                     f"warning: cannot save the stops in {self._path}: {error.strerror}. They still work, "
@@ -82,9 +121,10 @@ class StopFile:
         self._is_failing = False
 
     def siblings(self) -> Iterator[tuple[Path, Saved]]:
-        """Yield the files of the same class and account, with other parameters or instruments."""
+        """Yield the files of the same class and account that no live run has."""
         with suppress(OSError):
-            for path in sorted(self._path.parent.glob("*.json")):
-                if path.name.startswith(self._prefix) and path != self._path:
+            for path in sorted(self._folder.glob("*.json")):
+                if path.name.startswith(self._prefix) and run_lock.acquire(self._lock_path, path.name):
+                    run_lock.release(self._lock_path, path.name)
                     with suppress(OSError, ValueError, msgspec.DecodeError):
                         yield path, msgspec.json.decode(path.read_bytes(), type=Saved)

@@ -70,15 +70,15 @@ class StopKeeper:
         if not self._has_restored:
             return
         self.trim()
-        rolling = [product.main for product in self._trader.products.values() if product.traded]
+        rolling = {product.main: product.key for product in self._trader.products.values() if product.traded}
         stops = []
         for watch in self._trader.watches.values():
             for stop in self._owner.closing_stops(watch).values():
-                stop.rolls = watch in rolling
+                stop.product = rolling.get(watch, "")
                 stops.append(stop)
         if after_error and len(stops) < len(self._file.content.stops):
             return  # a callback may have failed between `cancel_all` and its new stop
-        self._file.write(Saved(stops, self._host.bookmark))
+        self._file.write(Saved(stops, self._host.bookmark, self._host.has_orders))
 
     # Restoring
 
@@ -86,18 +86,20 @@ class StopKeeper:
         """Place the saved stops whose lots are still held, and print what became of each."""
         self._owner = owner or self._owner
         saved = self._file.read()
-        if saved.stops:
+        if not saved.is_empty:
             trades = self._host.trades_after(saved.bookmark, complete=False)
             with self._host.unguarded():
                 self._restore_all(saved.stops, trades)
-        else:
-            self._warn_of_siblings()
+            self._warn_of_missed(trades)
+        self._warn_of_siblings()
         self._has_restored = True
 
     def _restore_all(self, stops: Sequence[SavedStop], trades: Sequence[models.Trade]) -> None:
         emptied = self._emptied_sides(trades)
         fired = self._fired_lots(stops, trades)
         for saved in stops:
+            if saved.product and saved.product not in self._trader.products:
+                self._follow(saved.product)
             stop = Order(saved.instrument_id, saved.direction, saved.offset, saved.volume, saved.price)
             stop.status = "Waiting"
             side = _side_of(stop)
@@ -112,6 +114,12 @@ class StopKeeper:
             else:
                 stop.volume -= traded
                 self._place(stop, saved)
+
+    def _follow(self, product: str) -> None:
+        """Watch the main contract of a product, of which the strategy's `instruments` name only a month."""
+        self._trader.watch(product)
+        for name, watch in self._trader.watches.items():
+            watch.position = self._lots[name, "SELL"] - self._lots[name, "BUY"]
 
     def _emptied_sides(self, trades: Sequence[models.Trade]) -> set[Side]:
         """Return the sides that were flat after one of these trades. Their current lots are another position."""
@@ -139,8 +147,7 @@ class StopKeeper:
         watch = trader.watches[stop.instrument_id]
         product = trader.products.get(product_key(watch.contract))
         if product is not None:
-            product.used |= saved.rolls
-            trader.traded(product.code if saved.rolls else stop.instrument_id)  # starts a roll that is due
+            trader.traded(saved.product or stop.instrument_id)  # starts a roll that is due
             if product.traded and watch in product.former:
                 before, after = product.prices_at(len(product.rolls) - 1)
                 stop.price = round(saved.price + after - before, 4)
@@ -152,10 +159,23 @@ class StopKeeper:
         self._restored.append(stop)
         trader.log(f"restored the stop {_text(stop)}")
 
+    def _warn_of_missed(self, trades: Sequence[models.Trade]) -> None:
+        """Name the lots that were opened after the last save, because many strategies place their stops at a fill."""
+        openings = [trade for trade in trades if trade.offset == "OPEN"]
+        missed = Counter[tuple[str, str]]()
+        for trade, _ in self._host.own_trades(openings):
+            missed[trade.instrument_id, trade.direction] += trade.volume
+        for (name, direction), lots in missed.items():
+            self._trader.log(
+                f"warning: an earlier run has opened {direction} {lots} {name}, but ended before it had handled "
+                "that fill. The strategy gets no callback for it, so check that those lots have a stop"
+            )
+
     def _warn_of_siblings(self) -> None:
         for path, saved in self._file.siblings():
             if any(stop.instrument_id in self._trader.watches and self._lots[_side_of(stop)] for stop in saved.stops):
-                self._trader.log(f"not restoring the stops in {path}: their run has other parameters or instruments")
+                reason = "their run had other parameters or instruments, or was another copy"
+                self._trader.log(f"not restoring the stops in {path}: {reason}")
 
     # Following the position
 

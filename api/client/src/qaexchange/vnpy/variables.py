@@ -45,6 +45,8 @@ class Variables:
         self._start = trader.host.bookmark
         setting = repr(template.get_parameters()) + legs[0].adapter.adjust + "".join(leg.key for leg in legs[1:])
         name = f"{template.strategy_name}-{trader.host.account_id}-{legs[0].key}-{zlib.crc32(setting.encode()):08x}"
+        if trader.host.marks.copy > 1:
+            name += f"-{trader.host.marks.copy}"
         self._path = path = get_folder_path("qaexchange") / f"{self._prefix}{name}.json"
         try:
             saved = json.loads(path.read_bytes())
