@@ -10,11 +10,10 @@ import signal
 import threading
 import time
 from collections import defaultdict, deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from datetime import date, timedelta
-from functools import cache, partial
-from itertools import count, dropwhile, takewhile
+from functools import partial
 from typing import Any, Final, TypeVar
 
 import httpx
@@ -26,13 +25,14 @@ from qaexchange.output_queue import OUTPUT
 from qaexchange.random_pool import random_id
 from qaexchange.rest import SyncClient
 from qaexchange.strategy import loading, retries
+from qaexchange.strategy.account_reader import AccountReader
 from qaexchange.strategy.base import Strategy
 from qaexchange.strategy.bookmarks import Bookmark
 from qaexchange.strategy.conflicts import Conflicts
 from qaexchange.strategy.due_bars import DueBars, Row, period_end_ns
 from qaexchange.strategy.host import NEVER, Change, Request, Roll, Watch
 from qaexchange.strategy.listener import Listener
-from qaexchange.strategy.marks import Mark, Marks, parse
+from qaexchange.strategy.marks import Marks
 from qaexchange.strategy.products import evening_ns
 from qaexchange.strategy.records import (
     MINUTE_NS,
@@ -53,8 +53,6 @@ from qaexchange.strategy.trader import Trader, checked_period, print_line
 
 T = TypeVar("T")
 
-PAGE_SIZE: Final = 200
-LISTED_MAX: Final = 1_000  # an account's older trades are only in the history
 RETRY_S: Final = 1.0
 HISTORY_TIMEOUT_S: Final = 120.0  # a busy node answers queries of the history last
 ROLL_CHECK_S: Final = 10.0  # an expired main contract sends no tick that would prompt a check
@@ -187,15 +185,16 @@ class Live:
         months = [name for name, watch in self._trader.watches.items() if watch.named]
         self.marks = Marks(kind.__name__, parameters or {}, [*months, *self._trader.products])
         self._is_template = not issubclass(kind, Strategy)
+        query = partial(self._query, guard=None)
+        self.reader = AccountReader(client, self._patient, account_id, self.marks, self._ask, query)
         self._file = StopFile(f"{kind.__name__}-{account_id}-{self._exchange_id()}", self.marks, self._trader.log)
         self.stops = StopKeeper(self, self._trader, self._file)
-        self.bookmark = Bookmark(0)  # after the last trade that was read
         self.inherited: list[Order] = []  # the orders of the strategy's earlier runs that were live at the start
         self._trader.before_stops = self.stops.trim
         self._trader.print_line = _queue_line
         self._trader.due_bars = partial(self._due_bars, for_all_bars=False)
         self._trader.due_all_bars = partial(self._due_bars, for_all_bars=True)
-        self._conflicts = Conflicts(self._trader, self.marks.run, self._mark_of)
+        self._conflicts = Conflicts(self._trader, self.marks.run, self.reader.mark_of)
         self._postponed = _Postponed()
         self._guards_stops = False  # slow queries check the stops meanwhile
         self._advanced_at = 0.0  # the real time at which the current ticks arrived
@@ -207,7 +206,6 @@ class Live:
         self._stopping = False
         self._exit_wait_s = EXIT_WAIT_S
         self._now_ns = 0
-        self._fills_index = -1  # fills up to this log index were delivered, or precede this run
         self._seen = defaultdict[str, tuple[int, int]](lambda: (-1, 0))  # the log index and time of the newest tick
         self._open_until_ns = defaultdict[str, int](int)
 
@@ -280,13 +278,13 @@ class Live:
     def _begin(self) -> None:
         for name in self._trader.watches:
             self._tick(name)  # sets the clock
-        self.bookmark = Bookmark(self._now_ns)
+        self.reader.bookmark = Bookmark(self._now_ns)
         if self.marks.copy > 1:
             self._trader.log(
                 f"warning: the same strategy is already running in this account, so this run is copy {self.marks.copy}"
                 ", with its own orders and stops. To take over the first run's stops, end both and start again"
             )
-        earlier = self._earlier_orders()
+        earlier = self.reader.own_order_ids()
         if self._is_template:  # it has forgotten their ids
             for order_id in earlier:
                 self._trader.log(f"cancelling order {order_id} of an earlier run")
@@ -308,38 +306,6 @@ class Live:
         self._find_first_bars(due)  # `on_start` may have chosen the period
         self._refresh()
         self._execute()
-
-    def _earlier_orders(self) -> list[str]:
-        orders = self._pages(partial(self._client.orders, alive=True))
-        return sorted({order.order_id for order in orders if self.marks.is_same_strategy(order.client_order_id)})
-
-    def trades_after(self, bookmark: Bookmark, *, complete: bool) -> list[models.Trade]:
-        """Return the trades from a bookmark to the last one that this run has read, oldest first. With `complete`, wait
-        for the history if the leader's memory does not reach back that far.
-        """
-        found: dict[tuple[str, str], models.Trade] = {}
-
-        def collect(trades: Iterable[models.Trade]) -> bool:
-            for trade in trades:
-                if bookmark.is_reached(trade):
-                    return True
-                found.setdefault((trade.exchange_id, trade.trade_id), trade)
-            return False
-
-        if not collect(self._pages(self._client.trades)) and complete:
-            past = partial(self._patient.iter_trades, self.account_id, start_ns=bookmark.time_ns, allow_gaps=True)
-            self._query(lambda: collect(past()), guard=None)
-        newest_first = dropwhile(lambda trade: not self.bookmark.is_reached(trade), found.values())
-        return [trade for trade in newest_first if not trade.busted][::-1]
-
-    def own_trades(self, trades: Iterable[models.Trade]) -> Iterator[tuple[models.Trade, Mark]]:
-        """Yield the trades that any run of this strategy has made, each with its order's mark."""
-        mark_of = cache(self._mark_of)
-        for trade in trades:
-            if trade.order_id:
-                mark = mark_of(trade.order_id)
-                if mark is not None and mark.strategy == self.marks.strategy:
-                    yield trade, mark
 
     def _find_first_bars(self, due: DueBars) -> None:
         trader = self._trader
@@ -571,7 +537,7 @@ class Live:
     def _orders(self) -> list[Change]:
         """Return the state of the orders that are live, or were at the last call."""
         trader, client = self._trader, self._client
-        rows = {one.order_id: one for one in self._pages(partial(client.orders, alive=True))}
+        rows = {one.order_id: one for one in self.reader.live_orders()}
         try:
             rows |= {name: self._ask(client.order, name) for name in trader.placed.keys() - rows.keys()}
         except errors.NotFound as error:
@@ -587,49 +553,16 @@ class Live:
         return changes
 
     def _new_trades(self, *, complete: bool) -> list[models.Trade]:
-        """Return the trades since the last call, oldest first; with `complete`, also those that are only in the
-        history. If there are none, adopt the exchange's positions, which a bust changes without a fill.
-        """
+        """Return the new trades. If there are none, adopt the exchange's positions, which a bust may have changed."""
         positions = self._ask(self._client.positions, self.account_id)
-        trades: dict[tuple[str, str], models.Trade] = {}  # a new trade makes a page repeat the end of the last one
-        for trade in self._pages(self._client.trades):
-            if trade.log_index <= self._fills_index:
-                break
-            trades[trade.exchange_id, trade.trade_id] = trade
-        if complete and len(trades) >= LISTED_MAX:
-            oldest = min(trade.log_index for trade in trades.values())
-            for trade in self._query(self._past_trades, guard=None):
-                if trade.log_index <= oldest:
-                    trades.setdefault((trade.exchange_id, trade.trade_id), trade)
-        if trades:
-            self._fills_index = max(trade.log_index for trade in trades.values())
-            newest = next(iter(trades.values()))
-            self.bookmark = Bookmark(newest.trade_time_ns, newest.instrument_id, newest.trade_id)
-        else:
+        trades = self.reader.new_trades(complete=complete)
+        if not trades:
             self.stops.set_positions(positions)
             held = {one.instrument_id: one.volume_long - one.volume_short for one in positions}
             for name, watch in self._trader.watches.items():
                 watch.position = held.get(name, 0)
-        oldest_first = list(reversed(trades.values()))
-        self._conflicts.check(oldest_first)
-        return oldest_first
-
-    def _mark_of(self, order_id: str) -> Mark | None:
-        try:
-            return parse(self._ask(self._client.order, order_id).client_order_id or "")
-        except errors.NotFound:  # an expiry has no order
-            return None
-
-    def _past_trades(self) -> list[models.Trade]:
-        trades = self._patient.iter_trades(self.account_id, allow_gaps=True)
-        return list(takewhile(lambda trade: trade.log_index > self._fills_index, trades))
-
-    def _pages(self, call: Callable[..., Any]) -> Iterator[Any]:
-        for page in count(1):
-            items = self._ask(call, self.account_id, page=page, page_size=PAGE_SIZE).items
-            yield from items
-            if len(items) < PAGE_SIZE:
-                return
+        self._conflicts.check(trades)
+        return trades
 
     # The trader's side
 

@@ -78,7 +78,7 @@ class StopKeeper:
                 stops.append(stop)
         if after_error and len(stops) < len(self._file.content.stops):
             return  # a callback may have failed between `cancel_all` and its new stop
-        self._file.write(Saved(stops, self._host.bookmark, self._host.has_orders))
+        self._file.write(Saved(stops, self._host.reader.bookmark, self._host.has_orders))
 
     # Restoring
 
@@ -87,7 +87,7 @@ class StopKeeper:
         self._owner = owner or self._owner
         saved = self._file.read()
         if not saved.is_empty:
-            trades = self._host.trades_after(saved.bookmark, complete=False)
+            trades = self._host.reader.trades_after(saved.bookmark, complete=False)
             with self._host.unguarded():
                 self._restore_all(saved.stops, trades)
             self._warn_of_missed(trades)
@@ -137,7 +137,7 @@ class StopKeeper:
         firing = {_side_of(stop) for stop in stops if stop.is_firing}
         closes = [trade for trade in trades if trade.offset != "OPEN" and _side_of(trade) in firing]
         fired = Counter[Side]()
-        for trade, mark in self._host.own_trades(closes):
+        for trade, mark in self._host.reader.own_trades(closes):
             if not mark.for_target:
                 fired[_side_of(trade)] += trade.volume
         return fired
@@ -163,7 +163,7 @@ class StopKeeper:
         """Name the lots that were opened after the last save, because many strategies place their stops at a fill."""
         openings = [trade for trade in trades if trade.offset == "OPEN"]
         missed = Counter[tuple[str, str]]()
-        for trade, _ in self._host.own_trades(openings):
+        for trade, _ in self._host.reader.own_trades(openings):
             missed[trade.instrument_id, trade.direction] += trade.volume
         for (name, direction), lots in missed.items():
             self._trader.log(

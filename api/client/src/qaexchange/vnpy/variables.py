@@ -42,7 +42,7 @@ class Variables:
         template, legs, trader = self._template, self._legs, self._trader
         if not isinstance(trader.host, Live):
             return
-        self._start = trader.host.bookmark
+        self._start = trader.host.reader.bookmark
         setting = repr(template.get_parameters()) + legs[0].adapter.adjust + "".join(leg.key for leg in legs[1:])
         name = f"{template.strategy_name}-{trader.host.account_id}-{legs[0].key}-{zlib.crc32(setting.encode()):08x}"
         if trader.host.marks.copy > 1:
@@ -78,9 +78,10 @@ class Variables:
         for leg, state in zip(self._legs, states, strict=True):
             owners[state.contract] = leg, state
             owners[leg.watch.contract.instrument_id] = leg, state
-        trades = [trade for trade in host.trades_after(bookmark, complete=True) if trade.instrument_id in owners]
+        later = host.reader.trades_after(bookmark, complete=True)
+        trades = [trade for trade in later if trade.instrument_id in owners]
         missed = Counter[Leg]()
-        for trade, mark in host.own_trades(trades):
+        for trade, mark in host.reader.own_trades(trades):
             leg, state = owners[trade.instrument_id]
             if trade.offset == "OPEN":
                 state.contract = trade.instrument_id
