@@ -13,6 +13,8 @@ from typing import Any
 
 from ruamel.yaml import YAML, YAMLError
 
+from node.observability.monitoring_files import AUTHORITY
+
 Section = dict[str, Any]
 
 
@@ -78,9 +80,11 @@ def _update_job(config: Section, ours: Section) -> None:
 
 
 def _update_authority(job: Section, wanted: Section) -> None:
-    """Set the CA file, or remove it if the system's CAs apply. Other jobs may share the old mapping by an anchor."""
+    """Set the CA file, or remove our copy if none is needed. Other jobs may share the old mapping by an anchor."""
     before = dict(job.get("tls_config") or {})
-    after = {key: value for key, value in before.items() if key != "ca_file"}
+    after = dict(before)
+    if Path(after.get("ca_file") or "").name == AUTHORITY:
+        del after["ca_file"]
     after.update(wanted.get("tls_config", {}))
     if after != before:
         job["tls_config"] = after

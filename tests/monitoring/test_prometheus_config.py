@@ -9,6 +9,7 @@ from typer.testing import CliRunner
 from node.cli.operations.monitoring import app
 from node.config.loader import load_config
 from node.observability import monitoring_files
+from node.observability.prometheus_config import merge
 
 OWN = """\
 # 值班: ask the night shift
@@ -64,6 +65,12 @@ def test_the_job_keeps_its_labels_and_settings_and_the_rules_load_once(tmp_path)
     monitoring_files.write(cluster(tmp_path, (8101, 8102, 8103)), tmp_path, replace=True)
     groups.append({"targets": ["127.0.0.1:8103"]})
     assert yaml.safe_load(path.read_text()) == own
+
+
+def test_the_operators_ca_file_stays_if_the_cluster_has_none(tmp_path):
+    generated = monitoring_files.scrape(cluster(tmp_path)) + "    scheme: https\n"
+    own = generated + "    tls_config: {ca_file: /etc/company-ca.pem}\n"
+    assert merge(own, generated, tmp_path) == own
 
 
 @pytest.mark.parametrize("broken", ["mine", "alerting: [", "scrape_configs: 3"])
