@@ -56,7 +56,8 @@ async def while_connected(work: Callable[[], Awaitable[T]]) -> T:
     if failure is not None:
         raise failure
     if not done:
-        raise Unavailable(SERVICE_UNAVAILABLE, "the client closed the connection before the request was processed")
+        text = "the client closed the connection before the request was processed"
+        raise Unavailable(SERVICE_UNAVAILABLE, text, is_routine=True)
     return done[0]
 
 

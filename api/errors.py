@@ -156,7 +156,8 @@ class ApiError(Exception):
     """An error response. `body` is sent to the client; `status` and `headers` apply to REST only.
 
     `message` replaces the code's English message. `zh` is the same detail in Chinese, and is appended to the code's
-    Chinese message; `message_zh` replaces that message instead.
+    Chinese message; `message_zh` replaces that message instead. `is_routine` marks a 503 that a healthy node also
+    gives, such as for a user's own limit, so that it raises no alert.
     """
 
     def __init__(
@@ -171,9 +172,11 @@ class ApiError(Exception):
         retry_after_ms: int | None = None,
         details: dict[str, Any] | None = None,
         headers: dict[str, str] | None = None,
+        is_routine: bool = False,
     ) -> None:
         text = redact(message) or code.message
         super().__init__(text)
+        self.is_routine = is_routine
         self.status = code.status
         self.headers = headers or {}
         details = details or {}

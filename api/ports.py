@@ -105,6 +105,10 @@ class QueryRefused(Exception):
         self.ended = ended
 
 
+class OwnQueryLimit(QueryRefused):
+    """A history query was rejected because of the same user's other queries."""
+
+
 @dataclass(frozen=True, slots=True)
 class Requester:
     """The user who runs a history query. `routine` is True if the server built the query rather than the user."""

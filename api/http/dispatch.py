@@ -103,7 +103,7 @@ async def _handle(
 
 def _failure_response(services: Services, route: Route, error: ApiError, request: HttpRequest) -> HttpResponse:
     """Build the response for a route's error, and count it if the server is at fault."""
-    is_routine = route.path in _CHECKS or error.body.code == SETTLEMENT_IN_PROGRESS.code
+    is_routine = error.is_routine or route.path in _CHECKS or error.body.code == SETTLEMENT_IN_PROGRESS.code
     if error.status >= HTTPStatus.INTERNAL_SERVER_ERROR and not is_routine:
         services.context.server_errors.count(f"{error.body.name} from {route.method} {route.path}")
     return error_response(services, error, request)

@@ -22,7 +22,7 @@ from api.context import ApiContext
 from api.errors import BAD_REQUEST, PERMISSION_DENIED, SERVICE_UNAVAILABLE, ApiError, Malformed
 from api.identity.principal import Principal
 from api.limits import request_cost
-from api.ports import Form, QueryOutput, QueryRefused, Refusal, Requester, Scope
+from api.ports import Form, OwnQueryLimit, QueryOutput, QueryRefused, Refusal, Requester, Scope
 from api.schemas.trading import PastQuery
 
 Row = dict[str, Any]
@@ -40,6 +40,13 @@ _CODES: Final[dict[Refusal, Any]] = {
     "forbidden": PERMISSION_DENIED,
     "busy": SERVICE_UNAVAILABLE,
     "failed": SERVICE_UNAVAILABLE,
+}
+# The server writes a chart's query, so these refusals are its own errors. A busy chart is retried.
+_CHART_FAULTS: Final[dict[Refusal, str]] = {
+    "bad": "a chart that the query engine could not compute",
+    "failed": "a chart whose query failed; the log has the reason",
+    "too_long": "a chart that exceeded [history] query_seconds",
+    "too_much": "a chart that exceeded a limit of [history], such as query_megabytes",
 }
 
 
@@ -91,13 +98,20 @@ async def run_query(
     try:
         answer = await while_connected(partial(context.queries.ask, request, scope, form, requester))
     except QueryRefused as refused:
+        if form == "series" and refused.kind in _CHART_FAULTS:
+            context.server_errors.count(_CHART_FAULTS[refused.kind])
         is_slow_chart = form == "series" and refused.kind == "too_long"
         if is_slow_chart or (fixed and refused.ended):
             raise _over_limit(context, refused) from None
         if refused.kind in ("busy", "failed"):
             zh = "历史查询繁忙，请稍后重试" if refused.kind == "busy" else "历史查询失败，请重试"
             raise ApiError(
-                _CODES[refused.kind], str(refused), zh=zh, retry="after_ms", retry_after_ms=refused.retry_ms
+                _CODES[refused.kind],
+                str(refused),
+                zh=zh,
+                retry="after_ms",
+                retry_after_ms=refused.retry_ms,
+                is_routine=isinstance(refused, OwnQueryLimit),
             ) from None
         raise ApiError(_CODES[refused.kind], str(refused)) from None
     if (answer.pruned or answer.withheld or answer.gaps) and (incomplete := _incomplete.get()) is not None:

@@ -43,7 +43,9 @@ async def library(call: Call) -> Result:
         raise Unavailable(SERVICE_UNAVAILABLE, text, zh="库文件编译失败，请管理员查看节点日志")
     if version not in build.archives:
         text, zh = "the library is being built", "正在编译库文件"
-        raise Unavailable(SERVICE_UNAVAILABLE, text, zh=zh, retry="after_ms", retry_after_ms=BUILD_RETRY_MS)
+        raise Unavailable(
+            SERVICE_UNAVAILABLE, text, zh=zh, retry="after_ms", retry_after_ms=BUILD_RETRY_MS, is_routine=True
+        )
     headers = {"Content-Disposition": f'attachment; filename="qaexchange-ctp-{version}-{system}.zip"'}
     return Result(None, document=build.archives[version], headers=headers | {"Content-Type": ZIP})
 

@@ -230,6 +230,7 @@ def error_of(failure: Failure) -> ApiError:
     kind = getattr(errors, failure.kind)
     error: ApiError = kind.__new__(kind, failure.text)
     error.body, error.status, error.headers = failure.body, 400, {}
+    error.is_routine = False
     return error
 
 

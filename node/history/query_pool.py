@@ -294,7 +294,7 @@ class QueryPool:
                 if not isinstance(error, QueryDamageError):
                     raise
                 if error.path in repaired:
-                    raise QueryRefused("busy", "this node cannot read one of its history files; try again") from None
+                    raise QueryRefused("failed", "this node cannot read one of its history files; try again") from None
                 repaired.add(error.path)
                 await trio.to_thread.run_sync(self._history.repair, error.path)  # the result then reports the gap
 

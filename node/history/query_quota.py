@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from api.ports import QueryRefused, Requester
+from api.ports import OwnQueryLimit, QueryRefused, Requester
 
 PAUSE_S: Final = 10.0  # wait imposed on a user whose query was cancelled
 OWN, ROUTINE, ADMINISTRATOR = "own", "routine", "administrator"  # query classes
@@ -67,11 +67,10 @@ class QuerySlots:
             common = self._slots - busy[OWN] - max(0, busy[ROUTINE] - 1) - max(0, busy[ADMINISTRATOR] - 1)
             free = common + (kind == ROUTINE and not busy[ROUTINE])
         if free <= 0:
-            raise QueryRefused(
-                "busy", f"{busy.total()} queries are running, which is the limit of this node; try again"
-            )
+            refusal = OwnQueryLimit if user and self._by_user[user] else QueryRefused
+            raise refusal("busy", f"{busy.total()} queries are running, which is the limit of this node; try again")
         if user and self._by_user[user] and free == 1:
-            raise QueryRefused(
+            raise OwnQueryLimit(
                 "busy", f"{user} already has a query running, and the last slot is reserved for other users; try again"
             )
 
@@ -90,4 +89,4 @@ class QuerySlots:
             text = (
                 f"the last query of {user} exceeded a time or memory limit and was cancelled; retry in {left_s:.1f} s"
             )
-            raise QueryRefused("busy", text, retry_ms=int(left_s * 1000) + 1)
+            raise OwnQueryLimit("busy", text, retry_ms=int(left_s * 1000) + 1)

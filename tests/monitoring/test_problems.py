@@ -7,15 +7,20 @@ from __future__ import annotations
 import re
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
 import trio
 
+from api import cancellation
+from api.errors import ApiError
 from api.limits.defaults import METRICS_S
 from api.monitoring import problem_list
 from api.monitoring.problems import CRITICAL, KINDS, WARNING
 from api.monitoring.server_errors import ServerErrors
+from api.ports import Requester
+from api.queries.history_pages import run_series
 from node.console.cluster_table import plain_line
 from node.doctor.cluster import examine
 from node.exchange.commands import AdvanceClock, SetGenerator, SettleDay
@@ -137,6 +142,52 @@ async def test_server_errors_count_but_health_checks_and_bad_requests_do_not(sta
             texts = {problem["kind"]: problem["text"] for problem in (await client.cluster())["problems"]}
         assert "an exception in api.http" in texts["server_errors"]
         assert "private" not in texts["server_errors"]
+
+
+@pytest.mark.integration
+async def test_a_users_own_limits_and_disconnects_are_no_server_errors(start, monkeypatch):
+    async with start() as (cluster, node):
+        counted = []
+        monkeypatch.setattr(node.context.server_errors, "count", counted.append)
+        user, _ = await cluster.trader(1)
+        slots = node.queries._slots
+        with slots.take(Requester(user)):
+            assert (await cluster.ask(user, "/api/data/query", QUERY)).status_code == 503
+        assert not counted
+
+        async def never_answers(*_):
+            await trio.sleep_forever()
+
+        async def client_leaves(_descriptor, scope):
+            scope.cancel()
+
+        with monkeypatch.context() as patch:
+            patch.setattr(cancellation, "_cancel_when_left", client_leaves)
+            patch.setattr(node.queries, "ask", never_answers)
+            assert "closed the connection" in (await cluster.ask(user, "/api/data/query", QUERY)).text
+        assert not counted
+
+        with slots.take(Requester("first")), slots.take(Requester("second")):
+            assert (await cluster.ask(user, "/api/data/query", QUERY)).status_code == 503
+        assert len(counted) == 1, "a full node is not this user's doing"
+        slots.pause(Requester(user))
+        assert (await cluster.ask(user, "/api/data/query", QUERY)).status_code == 503
+        assert len(counted) == 1
+
+
+@pytest.mark.integration
+async def test_the_charts_of_sockets_fail(start, shown, monkeypatch):
+    async with start() as (cluster, node):
+        minutes = [0]
+        node.context.server_errors._now_s = lambda: minutes[0] * 60
+        for kind in ("busy", "too_long", "too_much", "failed", "bad", "too_long"):
+            assert "server_errors" not in kinds(node)
+            minutes[0] += 1
+            monkeypatch.setattr(node.queries, "ask", AsyncMock(side_effect=query_pool.QueryRefused(kind, "private")))
+            with pytest.raises(ApiError):
+                await run_series(node.context, {}, {}, "")
+        assert "server_errors" in kinds(node)
+        await shown(cluster, node, "server_errors", "a chart that exceeded [history] query_seconds")
 
 
 @pytest.mark.integration
