@@ -94,6 +94,10 @@ class AccountReader:
                 if mark is not None and mark.strategy == self._marks.strategy:
                     yield trade, mark
 
+    def is_own_order(self, order_id: str) -> bool:
+        mark = self.mark_of(order_id)
+        return mark is not None and mark.strategy == self._marks.strategy
+
     def mark_of(self, order_id: str) -> Mark | None:
         try:
             return parse(self._ask(self._client.order, order_id).client_order_id or "")

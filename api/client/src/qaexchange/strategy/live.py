@@ -191,6 +191,7 @@ class Live:
         self.stops = StopKeeper(self, self._trader, self._file)
         self.inherited: list[Order] = []  # the orders of the strategy's earlier runs that were live at the start
         self._trader.before_stops = self.stops.trim
+        self._trader.rolling.is_own_order = self.reader.is_own_order
         self._trader.print_line = _queue_line
         self._trader.due_bars = partial(self._due_bars, for_all_bars=False)
         self._trader.due_all_bars = partial(self._due_bars, for_all_bars=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING
@@ -48,6 +48,7 @@ class Rolling:
         self.held: dict[Order, tuple[int, list[Request]]] = {}
         self.resent: set[Order] = set()  # those from after the last close. They wait for the lots without a time limit
         self.fills: dict[Fill, tuple[str, int]] = {}  # the fills of rolls, with the old month and the lots that roll
+        self.is_own_order: Callable[[str], bool] = lambda _: True  # a live run may share its account
 
     def add(self, old: Watch, new: Watch) -> None:
         earlier = self.moves.pop(old, None)
@@ -65,7 +66,7 @@ class Rolling:
             return 0 if move.old.carry else missing
         if watch.target is not None or not missing:
             return missing
-        if not watch.position:
+        if not watch.position and not any(self._trader.host.lots(watch.contract.instrument_id, missing < 0)):
             watch.carry = 0
         due = move.begun or not move.new.carry or not move.new.key
         return missing if due and self._free(watch, "BUY" if missing > 0 else "SELL", 1) else 0
@@ -124,6 +125,9 @@ class Rolling:
             move.day_end_ns = _day_end_ns(fill.time_ns)
         elif watch is move.old and (watch.order is None or watch.order.order_id != fill.order_id):
             closed = overlap(lots, watch.carry)  # by an exit or a liquidation, so these lots do not roll
+            if closed and not self.is_own_order(fill.order_id):  # it takes the account's other lots first
+                still_held = overlap(watch.position, -watch.carry)
+                closed = overlap(lots, watch.carry + still_held)
             watch.carry -= closed
             move.new.carry -= overlap(-closed, move.new.carry)
 
