@@ -23,18 +23,20 @@ from api.ports import Requester
 from api.queries.history_pages import run_series
 from node.console.cluster_table import plain_line
 from node.doctor.cluster import examine
-from node.exchange.commands import AdvanceClock, SetGenerator, SettleDay
+from node.exchange.commands import AdvanceClock, PlaceConditional, PlaySnapshot, SetGenerator, SettleDay
+from node.exchange.types import Comparison, ConditionType, Offset, PriceType
 from node.history import archiver, query_pool
 from node.local.cluster import loopback_nodes
 from node.observability.cluster_status import StatusPoller
-from node.tasks import api_handover, port_probe, quote_probe, warnings
+from node.tasks import api_handover, long_pauses, port_probe, quote_probe, warnings
 from qaexchange import TrioClient
 from tests.api.client.real import until
 from tests.fork_server import start_worker
 from tests.monitoring import ROOT
 from tests.monitoring.nodes import Disks, nodes
 from tests.monitoring.scenarios import alerts
-from tests.monitoring.test_alert_faults import PATIENT
+from tests.monitoring.test_alert_faults import PATIENT, SHARE
+from tests.node.exchange.driver import BUY
 
 QUERY = {"query_type": {"Sql": {"query": "SELECT count(*) FROM trades"}}}
 
@@ -240,6 +242,31 @@ async def test_the_generator_hangs(start, shown):
         del node._generator.step
         released.set()
         await until(has_recovered)
+
+
+@pytest.mark.integration
+async def test_a_stop_waits_for_quotes(start, shown, monkeypatch):
+    monkeypatch.setattr(long_pauses, "LONG_MINUTES", 0)
+    name = SHARE["instrument_id"]
+    async with start(instruments=[SHARE]) as (cluster, node):
+        node._generator.step = trio.sleep_forever
+        node.replica.before_proposal = lambda _commands: None
+        _, account = await cluster.trader(1_000_000)
+        ticks = node.machine.instruments[name].pre_settlement_ticks
+        book = [(ticks, 5)], [(ticks + 1, 5)]
+        terms = PriceType.MARKET, 0, ConditionType.STOP_LOSS, Comparison.AT_OR_ABOVE, ticks + 5
+        await cluster.apply(
+            SetGenerator(True, 7, 0),
+            PlaySnapshot(name, 1, *book, []),
+            PlaceConditional(account, name, BUY, Offset.OPEN, 1, *terms),
+            PlaySnapshot(name, 2, [], [], []),
+        )
+        node._long_pauses.check()
+        assert "stops_waiting" in kinds(node)
+        await shown(cluster, node, "stops_waiting", "stops or liquidations have waited")
+        await cluster.apply(PlaySnapshot(name, 3, *book, []))
+        node._long_pauses.check()
+        assert "stops_waiting" not in kinds(node)
 
 
 @pytest.mark.integration
