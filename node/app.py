@@ -107,6 +107,7 @@ from node.tasks.disk_space import DiskMonitor
 from node.tasks.generator import MarketGenerator, demo_settings
 from node.tasks.held_orders import HoldingReplica
 from node.tasks.history_handover import HistoryHandover
+from node.tasks.log_probe import LogProbe
 from node.tasks.long_pauses import LongPauses
 from node.tasks.member_versions import MemberVersions
 from node.tasks.port_probe import PortProbe
@@ -483,6 +484,7 @@ class Node:
         self.replica.before_proposal = self._supervisor.guard("generator", self._generator.before_proposal)
         self._quote_probe = QuoteProbe(self.machine, lambda: self.replica.status().can_commit and self._may_generate())
         self._port_probe = PortProbe(config, name, self.replica.status)
+        self._log_probe = LogProbe(name, config.node_dir(name))
         self._risks = RiskWarnings(self.machine)
         self._role_changed = trio.Event()
         self.replica.add_role_listener(RoleLog(name).changed)
@@ -594,6 +596,7 @@ class Node:
             "snapshots": self._write_snapshots,
             "config_edits": partial(self._config_edits.run, self.replica),
             "warnings": WarningLogger(lambda: log_lines(self.problems())).run,
+            "log_probe": self._log_probe.run,
             "port_probe": self._port_probe.run,
             "query_probe": self.queries.retry_starts,
             "quote_probe": self._quote_probe.run,
@@ -699,6 +702,7 @@ class Node:
         if self.queries.cannot_start:
             text = "cannot start a query process, so charts and history queries fail; its log has the reason"
             yield from problems.report("queries_failing", text, name)
+        yield from self._log_probe.problems()
         yield from self._port_probe.problems()
         yield from self._quote_probe.problems()
 

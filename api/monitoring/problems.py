@@ -34,6 +34,7 @@ KINDS: Final = {
     "disk_full": CRITICAL,
     "generator_silent": CRITICAL,
     "leader_api_closed": CRITICAL,
+    "log_deleted": CRITICAL,
     "queries_failing": CRITICAL,
     "ctp_closed": WARNING,
     "disk_low": WARNING,

@@ -9,6 +9,7 @@
 * `long_pauses`: names the contracts whose stops or liquidations have waited long for quotes
 * `disk_space`: warns about low disk space, and stops accepting orders before the disk is full
 * `member_versions`: asks the other members which release they run and which trading rules they support
+* `log_probe`: notices deleted log files
 * `port_probe`, `quote_probe`: notice a closed FIX port or CTP front, and a generator that does not quote
 * `warnings`: logs the list of problems
 """

@@ -28,7 +28,7 @@ from node.exchange.types import Comparison, ConditionType, Offset, PriceType
 from node.history import archiver, query_pool
 from node.local.cluster import loopback_nodes
 from node.observability.cluster_status import StatusPoller
-from node.tasks import api_handover, long_pauses, port_probe, quote_probe, warnings
+from node.tasks import api_handover, log_probe, long_pauses, port_probe, quote_probe, warnings
 from qaexchange import TrioClient
 from tests.api.client.real import until
 from tests.fork_server import start_worker
@@ -267,6 +267,18 @@ async def test_a_stop_waits_for_quotes(start, shown, monkeypatch):
         await cluster.apply(PlaySnapshot(name, 3, *book, []))
         node._long_pauses.check()
         assert "stops_waiting" not in kinds(node)
+
+
+@pytest.mark.integration
+async def test_the_log_files_are_deleted(start, shown, monkeypatch):
+    monkeypatch.setattr(log_probe, "POLL_S", 0.05)
+    async with start() as (cluster, node):
+        assert not node._log_probe._is_empty()
+        for path in cluster.config.node_dir("n1").glob("raft/*.wal"):
+            path.unlink()
+        await shown(cluster, node, "log_deleted", "log files were deleted")
+        async with node.context.backups.open() as chunks:  # the advised remedy still works
+            assert [chunk async for chunk in chunks]
 
 
 @pytest.mark.integration

@@ -37,6 +37,7 @@ from node.tasks.daily_settlement import DailySettlement
 from node.tasks.disk_space import DiskMonitor
 from node.tasks.generator import MarketGenerator
 from node.tasks.history_handover import HistoryHandover
+from node.tasks.log_probe import LogProbe
 from node.tasks.long_pauses import LongPauses
 from node.tasks.port_probe import PortProbe
 from node.tasks.quote_probe import QuoteProbe
@@ -76,6 +77,7 @@ TASKS = {
     "mail": (Mailer, "run"),
     "market_data": (Fanout, "run"),
     "playback": (Player, "run"),
+    "log_probe": (LogProbe, "run"),
     "port_probe": (PortProbe, "run"),
     "query_probe": (QueryPool, "retry_starts"),
     "quote_probe": (QuoteProbe, "run"),
