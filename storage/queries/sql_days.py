@@ -24,6 +24,10 @@ _NOTE: Final = (
     "a day like 20270105 and a time since 1970 are used together as plain numbers; "
     "write CAST(trading_day AS DATE) and CAST(timestamp AS TIMESTAMP) before you calculate or compare"
 )
+_UNQUOTED_NOTE: Final = (
+    "a day or time is compared with a number that looks like another format; stored times are nanoseconds, and "
+    "2027-01-05 is a subtraction, so write it in quotes, like '2027-01-05' or '2027-01-05 21:00'"
+)
 
 
 def align_days(operands: Sequence[exp.Expr], names: NameResolver) -> list[exp.Expr]:
@@ -32,6 +36,8 @@ def align_days(operands: Sequence[exp.Expr], names: NameResolver) -> list[exp.Ex
     if has_time:
         operands = [_as_time(operand) for operand in operands]
     note_days_beside_times(operands, names)
+    if _has_other_format(operands):
+        names.add_note(_UNQUOTED_NOTE)
     return list(operands)
 
 
@@ -39,6 +45,19 @@ def note_days_beside_times(operands: Sequence[exp.Expr], names: NameResolver) ->
     """Add a note if one operand is a time and another comes from a day."""
     if any(map(_is_time, operands)) and any(map(_comes_from_day, operands)):
         names.add_note(_NOTE)
+
+
+def _has_other_format(operands: Sequence[exp.Expr]) -> bool:
+    """Return whether a day or time stands beside an unquoted date, or a time beside a count of seconds or the like."""
+    types = [type_of(operand) for operand in operands]
+    has_stored_time = any(known.unit_ns == 1 and known.is_utc for known in types)
+    if has_stored_time and any(10 <= len(_digits(operand)) <= 17 for operand in operands):
+        return True
+    return any(known.is_stored_moment for known in types) and any(map(_is_unquoted_date, operands))
+
+
+def _is_unquoted_date(node: exp.Expr) -> bool:
+    return isinstance(node, exp.Sub) and isinstance(node.left, exp.Sub) and len(_digits(node.left.left)) == 4
 
 
 def _as_time(node: exp.Expr) -> exp.Expr:
@@ -83,5 +102,5 @@ def _comes_from_day(node: exp.Expr) -> bool:
     """Return whether a number is a day, or a sum such as `trading_day + 1`."""
     if type_of(node).base not in NUMBERS or _is_time(node):
         return False
-    terms = node.walk(prune=lambda term: not isinstance(term, exp.Add | exp.Sub | exp.Paren))
+    terms = node.walk(prune=lambda term: not isinstance(term, exp.Add | exp.Sub | exp.Paren | exp.Coalesce))
     return any(type_of(term).is_day or _literal_midnight_ns(term) for term in terms)
