@@ -37,13 +37,20 @@ async def rows(
     last_try = end if series is None else trio.current_time() + CHART_TIMEOUT_S
     if charted:
         await prepare_chart(context, charted)
+    has_met_gap = False
     while True:
         late = trio.current_time() >= (last_try if context.history_fetching() else end)
-        if not context.history_gaps() or late:
+        is_final = late or not context.history_gaps()
+        # Rows that no node has may be missing for ever, so only the queries of their tables wait for them.
+        if is_final or not (has_met_gap or context.history_fetching()):
             try:
                 if series is not None:
-                    return await run_series(context, {"sql": sql, **series}, SCOPE, whose)
-                return await run_select(context, sql, SCOPE, whose)
+                    answer = await run_series(context, {"sql": sql, **series}, SCOPE, whose)
+                else:
+                    answer = await run_select(context, sql, SCOPE, whose)
+                if is_final or not answer.gaps:
+                    return answer
+                has_met_gap = True
             except ApiError as error:
                 if error.body.retry != "after_ms" or trio.current_time() >= last_try:
                     raise

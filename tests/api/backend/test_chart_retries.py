@@ -29,11 +29,20 @@ async def test_a_chart_waits_for_rows_that_are_being_fetched(autojump_clock, mon
         return [(1, 2)] if trio.current_time() < 120 else []
 
     async def run_series(context, request, scope, whose):
-        return not gaps()
+        return mock.Mock(gaps=gaps())
 
     monkeypatch.setattr(history, "run_series", run_series)
     context = mock.Mock(history_gaps=gaps, history_fetching=lambda: is_fetching)
-    assert await history.rows(context, "", "ada", series={}) == is_whole
+    answer = await history.rows(context, "", "ada", series={})
+    assert (not answer.gaps) == is_whole
+    assert trio.current_time() >= history.TIMEOUT_S
+
+
+async def test_a_chart_does_not_wait_for_lost_rows_of_other_tables(autojump_clock, monkeypatch):
+    monkeypatch.setattr(history, "run_series", mock.AsyncMock(return_value=mock.Mock(gaps=[])))
+    context = mock.Mock(history_gaps=lambda: [(1, 2)], history_fetching=lambda: False)
+    await history.rows(context, "", "ada", series={})
+    assert trio.current_time() == 0
 
 
 async def test_a_chart_is_retried_after_the_time_limit_but_not_after_the_memory_limit(autojump_clock):
