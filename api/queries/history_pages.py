@@ -216,7 +216,10 @@ def gap_header() -> dict[str, str]:
 
 def omission_notes() -> list[str]:
     """Return sentences that say which rows the current request's queries lacked, and why."""
-    return list(dict.fromkeys(note for answer in _incomplete.get() or () for note in answer.notes))
+    notes = list(dict.fromkeys(note for answer in _incomplete.get() or () for note in answer.notes))
+    if gap_header():
+        notes.append("this node lacks a part of its history, so these figures may be incomplete")
+    return notes
 
 
 def omission_headers(answers: Sequence[QueryOutput]) -> dict[str, str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from operator import itemgetter
 from typing import Any
 
@@ -92,6 +93,21 @@ async def test_a_response_reports_gaps_in_the_history(node: Node) -> None:
         for missing, reported in (([], None), ([(3, 5)], "[[3,5]]")):
             object.__setattr__(node.context, "history_gaps", missing.copy)
             assert [(await http.get(path)).headers.get("X-Gaps") for path in asked] == [reported] * len(asked)
+
+
+@pytest.mark.integration
+async def test_statistics_say_that_rows_are_missing(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    alice, account = await node.add_trader("alice")
+    ask = node.context.queries.ask
+
+    async def with_gap(*arguments):
+        return replace(await ask(*arguments), gaps=[(3, 5)])
+
+    monkeypatch.setattr(node.context.queries, "ask", with_gap)
+    async with client(node, alice) as http:
+        for name in ("trades", "pnl"):
+            response = await http.get(f"/api/data/statistics/{name}?account_id={account}")
+            assert "lacks a part of its history" in "".join(response.json()["data"]["notes"])
 
 
 async def test_endless_queries_do_not_block_lists_or_the_audit_trail(node: Node) -> None:
