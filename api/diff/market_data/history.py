@@ -172,7 +172,8 @@ def _bars(backend: Backend, source: Source, windows: BarWindows, day_start: str 
         parts = _trades(source, windows, "points", day_start)
         if (period := base_of(windows.seconds)) and backend.ask(ImportVersion(source.product.contracts)):
             before += f"past AS ({index.imported_bars(backend, source, period)}), present AS ({parts}), "
-            parts = f"SELECT {_PART_COLUMNS} FROM past UNION ALL SELECT {_PART_COLUMNS} FROM present"
+            both = f"SELECT {_PART_COLUMNS} FROM past UNION ALL SELECT {_PART_COLUMNS} FROM present"
+            parts = f"SELECT * FROM ({both}) AS united ORDER BY place, timestamp"  # a union loses its inputs' order
     else:
         own = f"(SELECT * FROM {continuous.rows_of(source, 'trades')}) AS own"
         parts = _trades(source, windows, _without_volume_of_busts(source, own) if busted else own, day_start)
