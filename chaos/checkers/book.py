@@ -36,6 +36,7 @@ from node.exchange.events import (
     InstrumentListed,
     InstrumentModified,
     InstrumentSettled,
+    MissedTradesAdded,
     OrderAccepted,
     OrderCancelled,
     OrderModified,
@@ -184,7 +185,7 @@ class Book(Checker):
                     self._refill_copies(event, step.machine.instruments[event.instrument_id])
                 if isinstance(event, _CHANGE_LIMITS):
                     self._follow_limits(step.machine.instruments[event.instrument_id])
-                elif isinstance(event, SnapshotPlayed) and step.machine.rules.market_keeps_place:
+                elif isinstance(event, SnapshotPlayed | MissedTradesAdded) and step.machine.rules.market_keeps_place:
                     self._rest()
                     self._limits.pop(event.instrument_id, None)
                 elif isinstance(event, RulesRaised):

@@ -173,6 +173,12 @@ def test_the_checker_finds_a_wrong_price_in_continuous_trading():
     assert "outside its bound of 18980 to 19002" in far
 
 
+@pytest.mark.integration
+def test_only_time_counts_at_a_limit_once_a_feed_has_sent_its_missed_trades():
+    found, _ = check_seed(160_168)  # a contract gets those trades before its first snapshot
+    assert found == []
+
+
 if __name__ == "__main__":
     total = Counter()
     for number in range(int(sys.argv[1]), int(sys.argv[2]) + 1):
