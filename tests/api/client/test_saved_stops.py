@@ -303,6 +303,17 @@ def test_a_strategy_that_names_another_month_keeps_its_stop_in_the_main_contract
     assert market.lots == 0
 
 
+def test_it_also_knows_its_order_in_the_main_contract():
+    def on_start(self):
+        self.submit_stop("SHFE.ru", "SELL", "CLOSE", 2, 90)
+        self.submit("SHFE.ru", "BUY", "OPEN", 1, 95)
+
+    market = Market()
+    market.run(placing(on_start=on_start), Market.kill, trade="SHFE.ru2101")
+    assert restored(market, trade="SHFE.ru2101") == [(1, 95), (2, 90)]
+    assert market.orders().items == []
+
+
 def test_a_fake_client_needs_no_user(monkeypatch):
     monkeypatch.delattr(Client, "me")
     market = Market()

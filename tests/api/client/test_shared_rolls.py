@@ -17,6 +17,7 @@ class Holder(Strategy):
         self.host = live.Live(self, trader.client, trader.account_id, parameters={"number": number})
         if rolls_own_lots:  # as a vn.py template does
             self._trader.rolled_lots = lambda *_: lots
+            self._trader.rolling.by_side = True
         self.host._begin()
 
     def on_start(self):
@@ -36,7 +37,8 @@ def test_the_roll_of_another_run_is_not_an_exit():
         old = exchange.quote("rb", 3000)
         traders = []
         runs = []
-        for shares, rolls_own_lots in (((2, 2), True), ((1, 3), True), ((2, -2), True), ((2, 2), False)):
+        templates = [(shares, True) for shares in ((2, 2), (1, 3), (2, -2), (2, 2, -2))]
+        for shares, rolls_own_lots in (*templates, ((2, 2), False)):
             trader = exchange.trader()
             traders.append(trader)
             runs += [Holder(trader, *share, rolls_own_lots=rolls_own_lots) for share in enumerate(shares)]

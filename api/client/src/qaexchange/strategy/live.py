@@ -297,16 +297,24 @@ class Live:
         self._find_first_bars(due)  # the market may open during `on_start`
         self._advanced_at = time.monotonic()
         trader.history_end_ns = due.history_end_ns
-        trader.adopt(self._orders())
-        self.inherited = [trader.placed[order_id] for order_id in earlier if order_id in trader.placed]
-        self._own.update(self.inherited)
+        self._inherit(earlier)
         if not self._is_template:  # its adapter does that once `pos` is known
+            watched = len(trader.watches)
             self.stops.restore()
+            if len(trader.watches) > watched:  # a stop has added its product's main contract
+                self._inherit(earlier)
         trader.start()
         trader.history_end_ns = None
         self._find_first_bars(due)  # `on_start` may have chosen the period
         self._refresh()
         self._execute()
+
+    def _inherit(self, order_ids: list[str]) -> None:
+        """Adopt the live orders in the watched contracts, and own those of the strategy's earlier runs."""
+        trader = self._trader
+        trader.adopt(self._orders())
+        self.inherited = [trader.placed[order_id] for order_id in order_ids if order_id in trader.placed]
+        self._own.update(self.inherited)
 
     def _find_first_bars(self, due: DueBars) -> None:
         trader = self._trader
@@ -531,7 +539,7 @@ class Live:
         trader, changes = self._trader, self._orders()
         trades = self._new_trades(complete=True)
         fills = [_as(Fill, one) for one in trades if one.instrument_id in trader.watches and not one.busted]
-        self.stops.count(trade for trade in trades if not trade.busted)
+        trader.rolling.lots_after = self.stops.count(trade for trade in trades if not trade.busted)
         trader.report(fills, changes)
         self.stops.save()
 

@@ -49,6 +49,8 @@ class Rolling:
         self.resent: set[Order] = set()  # those from after the last close. They wait for the lots without a time limit
         self.fills: dict[Fill, tuple[str, int]] = {}  # the fills of rolls, with the old month and the lots that roll
         self.is_own_order: Callable[[str], bool] = lambda _: True  # a live run may share its account
+        self.by_side = False  # a vn.py template rolls its own side, and a native strategy the net position
+        self.lots_after: dict[tuple[str, str], int] = {}  # of a live run; see `StopKeeper.count`
 
     def add(self, old: Watch, new: Watch) -> None:
         earlier = self.moves.pop(old, None)
@@ -126,10 +128,18 @@ class Rolling:
         elif watch is move.old and (watch.order is None or watch.order.order_id != fill.order_id):
             closed = overlap(lots, watch.carry)  # by an exit or a liquidation, so these lots do not roll
             if closed and not self.is_own_order(fill.order_id):  # it takes the account's other lots first
-                still_held = overlap(watch.position, -watch.carry)
-                closed = overlap(lots, watch.carry + still_held)
+                closed = overlap(lots, watch.carry + self._still_held(watch, fill))
             watch.carry -= closed
             move.new.carry -= overlap(-closed, move.new.carry)
+
+    def _still_held(self, watch: Watch, fill: Fill) -> int:
+        """Return the signed lots that can still roll after another program's fill."""
+        if not self.by_side:
+            return overlap(watch.position, -watch.carry)
+        if fill.offset == "OPEN":
+            return -watch.carry
+        held = self.lots_after[fill.trade_id, fill.order_id]
+        return max(-held, min(held, -watch.carry))
 
     def release(self, changes: Sequence[Change]) -> list[Change]:
         """Send the orders whose lots have arrived or will not, and forget the rolls of earlier days.

@@ -185,14 +185,20 @@ class StopKeeper:
             self._lots[position.instrument_id, "SELL"] = position.volume_long
             self._lots[position.instrument_id, "BUY"] = position.volume_short
 
-    def count(self, trades: Iterable[models.Trade]) -> None:
-        """Follow new trades one by one, because a position may be closed and opened again between two reads."""
+    def count(self, trades: Iterable[models.Trade]) -> dict[tuple[str, str], int]:
+        """Follow new trades one by one, because a position may be closed and opened again between two reads.
+
+        Return the lots that each trade has left on its side, by trade id and order id.
+        """
+        lots_after = {}
         for trade in trades:
             side, change = _change_of(trade)
             self._lots[side] += change
+            lots_after[trade.trade_id, trade.order_id] = self._lots[side]
             is_expiry = trade.trade_id.startswith("E")  # a roll may open those lots again
             if self._restored and side[0] in self._trader.watches and not is_expiry and not self._held(side):
                 self._trim_side(side)
+        return lots_after
 
     def _held(self, side: Side) -> int:
         """Return the account's lots, with those that a roll has yet to bring."""

@@ -167,6 +167,7 @@ class Adapter(Strategy):
     def begin_trading(self) -> None:
         trader = self._trader
         trader.rolled_lots, trader.rolls_all = self._roll, True  # a template never sees the new id
+        trader.rolling.by_side = True
         trader.takes_ticks = not self.only_bars
         for name, leg in list(self.legs.items()):
             trader.traded(name)
@@ -276,8 +277,11 @@ class Leg(ABC):
 
     def holding_month(self) -> str:
         """Return the contract that has the template's lots, which during a roll is still the old one."""
-        leaving = (one for one in (self.product.former if self.product else ()) if one.carry * one.position < 0)
-        return next((one.contract.instrument_id for one in leaving), self.held_in)
+        for former in self.product.former if self.product else ():
+            name = former.contract.instrument_id
+            if former.carry and any(self.trader.host.lots(name, former.carry < 0)):
+                return name
+        return self.held_in
 
     # Orders
 
