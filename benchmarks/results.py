@@ -93,8 +93,8 @@ class Results:
         return [name for source, name in wanted if source == benchmark and self.figure(source, name) is None]
 
     def to_publish(self) -> list[str]:
-        """Return the benchmarks of a full run: those that have a saved run, and those that the READMEs show."""
-        shown = {row.benchmark for row in IN_README}
+        """Return the benchmarks of a full run: those that have a saved run, and those that the documents cite."""
+        shown = {row.benchmark for row in IN_README} | {"outages", "reconnect", "async_client"}
         return [name for name in BENCHMARKS if name in self.runs or name in shown]
 
     def origins(self) -> list[str]:

@@ -100,12 +100,15 @@ async def _run_client(build: Build, job: Job, times: list[float]) -> None:
         with suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGTERM)
 
+    environ = build.environ
+    if job.name == "tqsdk" and "PYTHONPATH" in os.environ:  # it may be installed there, with the other peers
+        environ["PYTHONPATH"] += os.pathsep + os.environ["PYTHONPATH"]
     run = partial(
         trio.run_process,
         [sys.executable, "-P", "-m", "benchmarks.outages.clients"],
         stdin=msgspec.json.encode(job),
         stdout=subprocess.PIPE,
-        env=build.environ,
+        env=environ,
         start_new_session=True,
         deliver_cancel=stop,
     )

@@ -227,7 +227,8 @@ def test_quick_and_busy_runs_are_not_published(
 def test_a_full_run_measures_every_row_of_the_readmes_table(tmp_path: Path) -> None:
     results = Results(tmp_path)
     results.save(made("settlement", Report("", [])))
-    assert results.to_publish() == ["headline", "alternatives", "failover", "hung_disk", "settlement"]
+    in_readme = {"headline", "alternatives", "failover", "hung_disk"}
+    assert set(results.to_publish()) == in_readme | {"outages", "reconnect", "async_client", "settlement"}
     assert results.missing("hung_disk") == ["hung disk, p50", "etcd, hung disk, p50"]
 
 
