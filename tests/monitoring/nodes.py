@@ -27,6 +27,8 @@ from node.local.cluster import LocalCluster
 from node.security.secrets import ADMIN_USERNAME
 from tests.node.exchange.driver import YUAN
 
+DISK_MEGABYTES = 100_000  # a twentieth of it is still above `disk.low_megabytes`
+
 
 class OffsetClock:
     """One node's clock: the system clock plus an offset."""
@@ -57,10 +59,10 @@ class Disks:
             sync(descriptor)
 
         def statvfs(path: Any) -> Any:
-            """Report fixed free space, because other processes also write to the real disk."""
-            found = look(path)
-            left = found.f_blocks // (20 if self.full is not None and Path(path).is_relative_to(self.full) else 2)
-            return SimpleNamespace(f_blocks=found.f_blocks, f_frsize=found.f_frsize, f_bavail=left, f_bfree=left)
+            """Report a fixed size and free space, so that no alert depends on the real disk."""
+            look(path)  # raises for a missing path
+            left = DISK_MEGABYTES // (20 if self.full is not None and Path(path).is_relative_to(self.full) else 2)
+            return SimpleNamespace(f_blocks=DISK_MEGABYTES, f_frsize=2**20, f_bavail=left, f_bfree=left)
 
         patch.setattr(os, "fdatasync", fdatasync)
         patch.setattr(os, "statvfs", statvfs)
