@@ -115,7 +115,7 @@ class ExportQuery(FileQuery, frozen=True, kw_only=True):
     """Query parameters that select the data to export: either a `table` with filters, or a SELECT in `sql`."""
 
     table: Text = ""  # The history table to export, such as `fills`.
-    sql: Annotated[str, Meta(max_length=20_000)] = ""  # A SELECT, in place of `table`.
+    sql: Annotated[str, Meta(max_length=20_000)] = ""  # A SELECT, in place of `table`. POST one too long for a URL.
     start_ns: Nanoseconds = 0
     end_ns: Nanoseconds = INT64_MAX
     account_id: Text = ""  # Only this account's rows of `table`.

@@ -20,6 +20,7 @@ CONFIG = Path(__file__).with_name("schemathesis.toml")
 # These routes revoke the test's token (logout, password or role change), or are for nodes only.
 APART = "/auth/logout|/auth/password|/admin/users/|/admin/history/|/cluster/"
 SECONDS = 15
+LONG_SEED = ("--seed", "19799191997537467177668158892313073157")
 
 
 async def run(node: Node, user_id: str, *arguments: str) -> None:
@@ -31,7 +32,8 @@ async def run(node: Node, user_id: str, *arguments: str) -> None:
     command += ["--max-response-time", "60", "--generation-database", "none", *arguments]
     with trio.fail_after(1_500):
         done = await trio.run_process(command, capture_stdout=True, stderr=subprocess.STDOUT, check=False)
-    assert done.returncode == 0, done.stdout.decode()[-20_000:]
+    lines = [line[:500] for line in done.stdout.decode().splitlines()]  # a long URL would hide the failure
+    assert done.returncode == 0, "\n".join(lines[-400:])
 
 
 @pytest.mark.timeout(1_600)
@@ -43,8 +45,8 @@ async def test_schemathesis_finds_nothing(node: Node, request: pytest.FixtureReq
         limits = ("--phases", "fuzzing", "--max-examples", "2", "--max-time", str(SECONDS), "--seed", "1")
         await run(node, root, "--exclude-path-regex", APART, *limits)
         return
-    await run(
-        node, root, "--exclude-path-regex", APART, "--phases", "examples,coverage,fuzzing", "--max-examples", "20"
-    )
+    limits = ("--phases", "examples,coverage,fuzzing", "--max-examples", "20", *LONG_SEED)
+    await run(node, root, "--exclude-path-regex", APART, *limits)
     other, _ = await node.add_trader("other", role=Role.ADMIN)
-    await run(node, other, "--include-path-regex", APART, "--phases", "coverage,fuzzing", "--max-examples", "10")
+    limits = ("--phases", "coverage,fuzzing", "--max-examples", "10", *LONG_SEED)
+    await run(node, other, "--include-path-regex", APART, *limits)
