@@ -334,8 +334,12 @@ class Session:
             self._check_header(message, now_ns)
         except InvalidMessage as problem:
             if problem.reason in (Reason.COMP_ID, Reason.SENDING_TIME):
+                reject = session_reject(message, problem)
+                if number == self._next_in and message.get("35") in ORDER_TYPES:
+                    self._orders.reply(reject)  # this is the order's only answer, so keep it for a resend
+                else:
+                    self._sender.send(reject)
                 self._next_in += number == self._next_in
-                self._sender.send(session_reject(message, problem))
                 raise LogOut(str(problem)) from None
             message.problem = message.problem or problem
         kind = message["35"]

@@ -246,6 +246,22 @@ async def test_invalid_messages_are_rejected_and_use_their_sequence_number(node:
     await alice.expect("8", (150, 0))
 
 
+@pytest.mark.parametrize(("header", "reason"), [({52: "20200101-00:00:00"}, 10), ({49: "other"}, 9)])
+async def test_the_reject_of_an_order_that_ends_the_session_is_resent(node: Node, header, reason) -> None:
+    alice = await Peer.trader(node)
+    await alice.send("D", *alice.order_fields("a"), header=header)
+    reject = await alice.expect("3", (45, 2), (373, reason))
+    await alice.expect("5")
+    assert await alice.read() is None
+    await alice.drop()
+
+    assert (await alice.ask_logon())[35] == "A"
+    await alice.send("2", (7, reject[34]), (16, reject[34]))
+    alice.next_in = int(reject[34])
+    await alice.expect("3", (43, "Y"), (45, 2), (373, reason))
+    assert not node.machine.orders
+
+
 async def test_serious_violations_end_the_session(node: Node) -> None:
     user_id, _ = await node.add_trader("alice")
     stale = time.strftime("%Y%m%d-%H:%M:%S", time.gmtime(time.time() - 600))
