@@ -15,11 +15,13 @@ from pathlib import Path
 from typing import Any, Final
 
 import trio
+from msgspec.structs import replace
 
 from api.ports import RecordingRefused
 from consensus.errors import ConsensusError
 from node.exchange import rejects
 from node.exchange.admin import contest_market
+from node.exchange.admin.contests import Status
 from node.exchange.codec import CodecError, decode_command, encode_command
 from node.exchange.commands import Command, PlayMoment, StartPlayback
 from node.exchange.events import CommandRejected
@@ -48,6 +50,7 @@ SPEED_WINDOW_S: Final = 3.0
 # A settlement disconnects CTP programs. They get this long to log in again, but at most a recorded hour.
 OVERNIGHT_S: Final = 5.0
 OVERNIGHT_RECORDED_S: Final = 3_600
+SETTLE_EARLY_NS: Final = SECOND_NS  # a settlement at the opening itself would delay the start of the first bars
 IMPORTS: Final = ("ImportBars", "ImportTicks")
 TRANSIENT: Final = (rejects.SNAPSHOT_OUT_OF_ORDER.code, rejects.SETTLEMENT_IN_PROGRESS.code, rejects.NO_PLAYBACK.code)
 
@@ -269,11 +272,16 @@ class Player:
             self._pacer.forget()
             self.problem = "waiting for the instruments to open"
             await self._sleep(POLL_S)
+        elif schedule.is_suspended(machine):
+            self._pacer.forget()
+            self.problem = "waiting while the instruments are suspended; resume them, or the class that halts them"
+            await self._sleep(POLL_S)
         elif (wait_s := self._overnight_s()) > 0:
             self._pacer.forget()
             await self._sleep(wait_s)
         else:
-            await self._advance(schedule.next_commands(machine, manifest, self._part[1]))
+            commands = schedule.next_commands(machine, manifest, self._part[1], settle_early_ns=SETTLE_EARLY_NS)
+            await self._advance(commands)
 
     def _overnight_s(self) -> float:
         """Return the seconds left of the pause after a settlement. A step and the highest speed have none."""
@@ -289,6 +297,8 @@ class Player:
         """
         playback = self._machine.playback
         if (pace := opening.requested_pace(self._data_dir)) is not None:
+            if playback.paused and self._is_between_lessons():
+                pace = replace(pace, paused=1)  # resuming the class resumes the recording
             await self._propose([pace])
             opening.forget_pace(self._data_dir)
         for digest in manifest.history if playback.position_ns <= playback.start_ns else ():
@@ -299,6 +309,13 @@ class Player:
             removed = {name for name, known in self._machine.imports.contracts.items() if known.removals}
             imports: list[Any] = [command for command in commands if type(command).__name__ in IMPORTS]
             await self._propose([command for command in imports if command.instrument_id not in removed])
+
+    def _is_between_lessons(self) -> bool:
+        """Return True if a paused contest halts the market, and no other contest is open."""
+        contests = self._machine.contests.by_id.values()
+        if any(contest.status == Status.OPEN for contest in contests):
+            return False
+        return any(contest.halts_market for contest in contests)
 
     async def _advance(self, commands: Iterator[Command]) -> None:
         playback, first = self._machine.playback, next(commands, None)

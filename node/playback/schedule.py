@@ -81,6 +81,17 @@ def is_open(machine: Machine) -> bool:
     return any(machine.instruments[name].phase in OPEN_PHASES for name in machine.playback.instruments)
 
 
+def is_suspended(machine: Machine) -> bool:
+    """Return True if all of the playback's current contracts are suspended, so that its snapshots would be lost."""
+    instruments = [machine.instruments[name] for name in machine.playback.instruments]
+    statuses = {
+        instrument.status
+        for instrument in instruments
+        if instrument.status < InstrumentStatus.DELISTED and instrument.terms.listing_day <= machine.trading_day
+    }
+    return statuses == {InstrumentStatus.SUSPENDED}
+
+
 def _is_played(machine: Machine, next_ns: int) -> bool:
     """Return True if the playback should wait for the next recorded market snapshot instead of jumping ahead to it.
 
@@ -99,11 +110,14 @@ def _is_played(machine: Machine, next_ns: int) -> bool:
     return False
 
 
-def next_commands(machine: Machine, manifest: Manifest, part: Sequence[Moment]) -> Iterator[Command]:
+def next_commands(
+    machine: Machine, manifest: Manifest, part: Sequence[Moment], *, settle_early_ns: int = 0
+) -> Iterator[Command]:
     """Yield the next commands of a market data playback, in order, as many as fit in one log entry. The caller may
     propose only the first few.
 
-    `part` holds the market snapshots that follow the playback's position, and is empty after the last one.
+    `part` holds the market snapshots that follow the playback's position, and is empty after the last one. If the
+    recording lacks days, the day before them is settled `settle_early_ns` before the next recorded day starts.
     """
     playback = machine.playback
     position_ns = playback.position_ns
@@ -121,7 +135,7 @@ def next_commands(machine: Machine, manifest: Manifest, part: Sequence[Moment]) 
     if day is None:
         yield StopPlayback(playback.recording)
     elif day.trading_day != machine.trading_day or position_ns >= day.last_ns:
-        yield from [_skip(machine, change_ns)] if change_ns else _settlement(machine, manifest, day)
+        yield from [_skip(machine, change_ns)] if change_ns else _settlement(machine, manifest, day, settle_early_ns)
     elif position_ns <= day.start_ns and (changes := _day_terms(machine, manifest, day)):
         yield from changes
     elif position_ns < day.start_ns - LEAD_NS:
@@ -221,7 +235,7 @@ def _moments(machine: Machine, part: Sequence[Moment], place: int, change_ns: in
         place += time_ns == recorded_ns
 
 
-def _settlement(machine: Machine, manifest: Manifest, day: PlannedDay) -> list[Command]:
+def _settlement(machine: Machine, manifest: Manifest, day: PlannedDay, early_ns: int) -> list[Command]:
     """Return the commands that settle the current trading day of a playback, after its last session has ended.
 
     A settlement opens the next day whose sessions are still in the future. To skip the days that the recording lacks,
@@ -234,6 +248,8 @@ def _settlement(machine: Machine, manifest: Manifest, day: PlannedDay) -> list[C
         and sessions.next_trading_day(machine) < following.trading_day
         and machine.playback.position_ns < following.start_ns
     ):
+        if machine.playback.position_ns < following.start_ns - early_ns:
+            return [_skip(machine, following.start_ns - early_ns)]
         return [_skip(machine, following.start_ns)]
     prices = [
         (one.instrument_id, min(max(one.settlement, instrument.lower_limit_ticks), instrument.upper_limit_ticks))

@@ -132,10 +132,18 @@ async def _set_status(call: Call, status: Status) -> Result:
         contests = call.context.machine.contests.by_id.values()
         ends_pause = not any(other.halts_market for other in contests if other is not found)
     resumes = ends_pause and playback.active and playback.paused
+    if halt and playback.running and found.running and number == found.round:
+        await _pause_recording(call)
     done = await _change(call, commands.SetContestStatus(found.contest_id, number, status, halt, by))
     if resumes or (halt and playback.running):  # otherwise playback would continue during the halt
         await call.submit(commands.SetPace(paused=int(halt), by=by))
     return done
+
+
+async def _pause_recording(call: Call) -> None:
+    """Pause the recording before a halt, in which its next snapshots would be lost."""
+    # `submit_all` does not raise the rejection of a recording that has just ended.
+    await call.submit_all([commands.SetPace(paused=1, by=call.principal.user_id)])
 
 
 async def reset(call: Call) -> Result:

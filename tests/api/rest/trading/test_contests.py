@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from node.exchange.admin import contest_halts
 from node.exchange.commands import AdvanceClock, PlaceOrder, PlaySnapshot, SetSettlementPrices, SettleDay, StartPlayback
 from node.exchange.types import InstrumentStatus, Role
 from tests.api.exchange import COPPER, PASSWORD, Node, client
@@ -177,6 +178,27 @@ async def test_a_recording_waits_during_a_pause(node: Node, root: str) -> None:
         await ask(node, root, "POST", f"{CUP}/{action}", **body)
         assert node.machine.playback.running == playing
         assert (node.machine.instruments[COPPER].status == InstrumentStatus.ACTIVE) == playing
+
+
+async def test_a_recording_pauses_before_the_halt(node: Node, root: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A snapshot that is played between the two commands would be lost."""
+    await open_cup(node, root)
+    await ask(node, root, "POST", f"{CUP}/reset", round=1)
+    await node.apply(StartPlayback("0" * 64, "ticks", [COPPER], 10**18, 2 * 10**18, False, 1_000))
+    await ask(node, root, "POST", f"{CUP}/pause", 409)  # not started
+    await ask(node, root, "POST", f"{CUP}/open")
+    await ask(node, root, "POST", f"{CUP}/pause", 409, round=1)
+    assert node.machine.playback.running
+    halt_market = contest_halts.halt_market
+    running = []
+
+    def observed(state, contest, events):
+        running.append(state.playback.running)
+        halt_market(state, contest, events)
+
+    monkeypatch.setattr(contest_halts, "halt_market", observed)
+    await ask(node, root, "POST", f"{CUP}/pause")
+    assert running == [False]
 
 
 async def test_lifting_a_halt_restarts_the_recording_and_keeps_the_class_paused(node: Node, root: str) -> None:
