@@ -16,6 +16,7 @@ from api.ctp.records import market, new_orders, orders, positions
 from api.ctp.records.common import EXCHANGES, compact, is_visible, moment, names
 from api.limits.quote_wait import batches
 from qaexchange import ClientError, NotFound, Position
+from qaexchange.paging import PAGE_SIZE
 
 Query = Callable[[Row], Awaitable[Iterable[Row]]]
 
@@ -31,12 +32,22 @@ _FILTERS: Final = ("ExchangeID", "InstrumentID", "ExchangeInstID", "ProductID", 
 class Queries:
     """`by_name` has a function for each supported query, which returns its rows before they are filtered."""
 
-    def __init__(self, login: Login, flow: PrivateFlow, conditionals: ConditionalOrders, *, strict: bool) -> None:
+    def __init__(
+        self,
+        login: Login,
+        flow: PrivateFlow,
+        conditionals: ConditionalOrders,
+        *,
+        strict: bool,
+        reconnected: bool = False,
+    ) -> None:
         self._login = login
         self._market = login.market
         self._flow = flow
         self._conditionals = conditionals
         self._strict = strict
+        self._reconnected = reconnected
+        self._earlier_sides: list[tuple[str, str]] | None = None
         queries: dict[str, Query] = {
             "BrokerTradingParams": self._trading_parameters,
             "ClassifiedInstrument": self._instruments,
@@ -131,10 +142,28 @@ class Queries:
         return [positions.account(await self._login.socket.query_account(self._login.account_id))]
 
     async def _positions(self, _: Row) -> list[Row]:
+        earlier = await self._sides_of_earlier_days()
         held = {one.instrument_id: one for one in await self._flow.positions()}
         totals, terms = self._flow.totals, self._market.terms
         closed = {name: Position(self._login.account_id, name) for name in totals.traded}
-        return [row for name, one in (closed | held).items() if name in terms for row in totals.rows(one, terms[name])]
+        rows = [row for name, one in (closed | held).items() if name in terms for row in totals.rows(one, terms[name])]
+        listed = set(map(_position_key, rows))
+        empty = [positions.empty(self._login.account_id, terms[name], side) for name, side in earlier if name in terms]
+        return rows + [row for row in empty if _position_key(row) not in listed]
+
+    async def _sides_of_earlier_days(self) -> list[tuple[str, str]]:
+        """Return the contract and side of the last trades before today, if the program has reconnected.
+
+        vn.py updates only the positions that are listed. Without a record of 0 lots, it would keep a position that was
+        closed between its last query and the settlement.
+        """
+        if not self._reconnected or not self._market.began_ns:
+            return []
+        if self._earlier_sides is None:
+            login = self._login
+            page = await login.client.trades(login.account_id, end_ns=self._market.began_ns, page_size=PAGE_SIZE)
+            self._earlier_sides = sorted({(fill.instrument_id, positions.side_of(fill)) for fill in page.items})
+        return self._earlier_sides
 
     async def _lots(self, _: Row) -> list[Row]:
         lots, terms = await self._login.client.lots(self._login.account_id), self._market.terms
@@ -193,6 +222,10 @@ def pieces(text: str) -> Iterator[str]:
         piece = data[start : start + STATEMENT_PIECE_BYTES].decode(ENCODING, "ignore")
         start += len(piece.encode(ENCODING))
         yield piece
+
+
+def _position_key(row: Row) -> tuple[str, str, str]:
+    return row["ExchangeID"], row["InstrumentID"], row["PosiDirection"]
 
 
 def _matching(query: Row, rows: Iterable[Row]) -> Iterator[Row]:

@@ -151,7 +151,8 @@ class TraderSession(Session):
         start(conditionals.follow, feed)
         start(self._answer_queries)
 
-        queries = Queries(login, flow, conditionals, strict=strict)
+        reconnected = saved is not None and self._greeting.mode == frames.RECONNECT
+        queries = Queries(login, flow, conditionals, strict=strict, reconnected=reconnected)
         slow = dict.fromkeys(queries.by_name, queries.answer) | Transfers(login).handlers
         self.handlers |= {name: partial(self._queue, handler) for name, handler in slow.items()}
         self.handlers |= {

@@ -26,6 +26,16 @@ def account(funds: Account) -> Row:
     }  # fmt: skip
 
 
+def side_of(fill: Trade) -> str:
+    """Return the side of the position that a trade has changed."""
+    return SIDES[(fill.direction == "BUY") != (fill.offset == "OPEN")]
+
+
+def empty(account_id: str, terms: Instrument, side: str) -> Row:
+    """Return the record of a side without lots."""
+    return dict(_parts(Position(account_id, terms.instrument_id), terms, side, 0))[TODAY]
+
+
 class DayTotals:
     """An account's openings and closes of today, which give its positions at the start of the day.
 
@@ -40,7 +50,7 @@ class DayTotals:
 
     def add(self, fill: Trade, sign: int = 1) -> None:
         opens = fill.offset == "OPEN"
-        side = SIDES[(fill.direction == "BUY") != opens]
+        side = side_of(fill)
         is_older = fill.offset not in ("OPEN", "CLOSETODAY") and fill.instrument_id.partition(".")[0] in DATED_LOTS
         totals: Any = self._totals[fill.instrument_id, side, OLDER if is_older else TODAY]
         totals["OpenVolume" if opens else "CloseVolume"] += sign * fill.volume

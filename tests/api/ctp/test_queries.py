@@ -10,13 +10,13 @@ import trio
 from api.ctp.front.settings import FrontSettings
 from api.ctp.interface.abi import abi_of
 from api.settings import Bank
-from node.exchange.commands import CorrectSettlement, PublishAnnouncement, SetSchedule
+from node.exchange.commands import CorrectSettlement, PlaceOrder, PublishAnnouncement, SetSchedule
 from node.exchange.types import MONEY_SCALE, Role
 from qaexchange import TrioClient
 from tests.api.ctp.desk import Desk, open_desk
 from tests.api.ctp.test_flow import fill
 from tests.api.exchange import COPPER, PASSWORD
-from tests.node.exchange.driver import BUY, SELL, copper
+from tests.node.exchange.driver import BUY, CLOSETODAY, SELL, copper
 
 pytestmark = pytest.mark.integration
 
@@ -183,6 +183,32 @@ async def test_a_bust_leaves_the_totals_of_a_new_login(desk: Desk) -> None:
         await ada.take("OnRtnTradingNotice"), await flat.take("OnRtnTradingNotice")
         for program in (ada, flat, await desk.logged_in()):
             assert pick(await program.query("InvestorPosition"), *names) == [expected]
+
+
+@pytest.mark.parametrize("days_away", [0, 2])
+async def test_a_running_program_learns_of_a_close_before_a_settlement(desk: Desk, days_away: int) -> None:
+    names = ("InstrumentID", "PosiDirection", "Position", "YdPosition")
+    ada = await desk.logged_in()
+    await fill(desk)
+    await desk.quote(BUY, 7_000, 2)
+    ada.insert(LimitPrice=70_000.0, Direction="1")
+    await ada.take("OnRtnTrade", 2)
+    assert pick(await ada.query("InvestorPosition"), *names) == [("cu2701", "2", 1, 0), ("cu2701", "3", 1, 0)]
+
+    if days_away:
+        await desk.stop_front()
+    await desk.node.apply(PlaceOrder(desk.account, COPPER, SELL, CLOSETODAY, 1, 0, 7_000))
+    for _ in range(max(1, days_away)):
+        await desk.settle()
+    if days_away:
+        await desk.start_front()
+    await ada.log_in()
+    short = ("cu2701", "3", 1, 1)
+    assert pick(await ada.query("InvestorPosition"), *names) == [short, ("cu2701", "2", 0, 0)]
+    started_today = await desk.logged_in()
+    assert pick(await started_today.query("InvestorPosition"), *names) == [short]
+    await fill(desk)
+    assert pick(await ada.query("InvestorPosition"), *names) == [("cu2701", "2", 1, 0), short]
 
 
 async def test_queries_leave_out_yesterdays_conditional_orders_and_notices(desk: Desk) -> None:
