@@ -29,6 +29,8 @@ from node.recordings.options import ReadOptions
 from node.security.secrets import ADMIN_USERNAME
 from qaexchange import NewOrder, TrioClient
 from qaexchange.vnpy import QaexchangeGateway, contracts
+from qaexchange.vnpy.bars import bars as load_bars
+from qaexchange.vnpy.quotes import PACE_S, Quotes
 from qaexchange.vnpy.translation import CHINA
 from tests.api.client.real import PASSWORD, Cluster, all_orders, order, trader, until
 from tests.examples.programs import run_example
@@ -379,6 +381,46 @@ async def test_later_contracts_and_new_price_limits_arrive(cluster: Cluster, des
         await until(lambda: getattr(engine.get_tick(vt_symbol), "limit_up", 0) == 77_000)
         await office.modify_instrument("SHFE.cu2912", limit_up_rate=Decimal("0.05"))
         await until(lambda: engine.get_tick(vt_symbol).limit_up == 73_500)
+
+
+async def test_no_tick_lacks_its_limits_while_those_of_a_new_day_are_fetched(cluster: Cluster) -> None:
+    name = "SHFE.cu2805"
+    limits = []
+
+    def record(day, bids, asks, terms) -> None:
+        limits.append(terms and terms.upper_limit)
+
+    class SlowClient(TrioClient):
+        async def instrument(self, instrument_id):
+            if limits:  # the book changes before the answer comes
+                await self.submit(NewOrder(buyer, name, "BUY", "OPEN", 1, 69_000))
+                await trio.sleep(3 * PACE_S)
+            return await super().instrument(instrument_id)
+
+    async with SlowClient(cluster.urls) as client, TrioClient(cluster.urls) as office:
+        buyer = await trader(client, "noa")
+        await office.login(ADMIN_USERNAME, str(cluster.nodes.administrator_password))
+        seller = (await office.open_account("seller", init_cash=1_000_000)).account_id
+        await office.list_instrument(name, 70_000, limit_up_rate=Decimal("0.1"))
+        await office.submit(NewOrder(seller, name, "SELL", "OPEN", 1, 71_000))
+        await client.submit(NewOrder(buyer, name, "BUY", "OPEN", 1, 71_000))
+        async with client.open_socket() as socket, trio.open_nursery() as nursery:
+            quotes = Quotes(client, socket, record)
+            nursery.start_soon(quotes.run)
+            nursery.start_soon(quotes.follow, name)
+            await until(lambda: 77_000 in limits)
+            await office.settle((await office.session_state()).trading_day)
+            await until(lambda: 78_100 in limits)
+            nursery.cancel_scope.cancel()
+    assert set(limits) == {77_000, 78_100}
+
+
+async def test_bars_may_take_longer_than_other_requests(cluster: Cluster) -> None:
+    start = datetime(2020, 1, 6, tzinfo=CHINA)
+    request = HistoryRequest("cu2701", Exchange.SHFE, start, start + timedelta(1), Interval.MINUTE)
+    async with TrioClient(cluster.urls) as client:
+        await trader(client, "ivy")
+        assert await load_bars(client.with_options(timeout_s=0.000_001), request, "ivy") == []
 
 
 async def test_the_documented_example_connects(cluster: Cluster) -> None:

@@ -15,6 +15,7 @@ from qaexchange.vnpy.translation import instrument_id_of, moment, nanoseconds
 
 PERIODS: Final[dict[Interval, Period]] = {Interval.MINUTE: "1m", Interval.HOUR: "60m", Interval.DAILY: "1d"}
 _ROWS_MAX: Final = 10_000  # per response
+_TIMEOUT_S: Final = 60.0  # per response; a first query is slow, and after a failure vn.py starts without bars
 _PRESENT_NS: Final = 300 * 10**9  # a request that ends this close to the computer's time ends now
 _DAY_NS: Final = 86_400 * 10**9
 
@@ -29,6 +30,7 @@ async def bars(client: TrioClient, request: HistoryRequest, gateway_name: str) -
         raise ValueError(
             f"interval {interval.value} is not supported; use one of {', '.join(i.value for i in PERIODS)}"
         )
+    client = client.with_options(timeout_s=_TIMEOUT_S)
     start_ns, end_ns = await _range(client, request)
     found: list[BarData] = []
     while True:

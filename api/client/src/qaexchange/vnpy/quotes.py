@@ -87,6 +87,8 @@ class Quotes:
                 day, book = self._days.get(instrument_id), self._books[instrument_id]
                 if day is None or not book.ready or self._played[instrument_id]:
                     continue  # a tick will follow
+                if instrument_id not in self._terms:
+                    continue  # its price limits would be 0; their arrival wakes this task
                 if day.played and book.log_index > day.log_index and self._waited.get(instrument_id) is not day:
                     self._waited[instrument_id] = day  # this may be the book of the next snapshot, so wait for its tick
                     self._wake(instrument_id)
