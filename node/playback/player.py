@@ -50,7 +50,6 @@ SPEED_WINDOW_S: Final = 3.0
 # A settlement disconnects CTP programs. They get this long to log in again, but at most a recorded hour.
 OVERNIGHT_S: Final = 5.0
 OVERNIGHT_RECORDED_S: Final = 3_600
-SETTLE_EARLY_NS: Final = SECOND_NS  # a settlement at the opening itself would delay the start of the first bars
 IMPORTS: Final = ("ImportBars", "ImportTicks")
 TRANSIENT: Final = (rejects.SNAPSHOT_OUT_OF_ORDER.code, rejects.SETTLEMENT_IN_PROGRESS.code, rejects.NO_PLAYBACK.code)
 
@@ -272,15 +271,15 @@ class Player:
             self._pacer.forget()
             self.problem = "waiting for the instruments to open"
             await self._sleep(POLL_S)
-        elif schedule.is_suspended(machine):
+        elif playback.recorded_time and schedule.is_halted(machine):
             self._pacer.forget()
-            self.problem = "waiting while the instruments are suspended; resume them, or the class that halts them"
+            self.problem = "the instruments are suspended, closed or in an auction; resume them or the paused class"
             await self._sleep(POLL_S)
         elif (wait_s := self._overnight_s()) > 0:
             self._pacer.forget()
             await self._sleep(wait_s)
         else:
-            commands = schedule.next_commands(machine, manifest, self._part[1], settle_early_ns=SETTLE_EARLY_NS)
+            commands = schedule.next_commands(machine, manifest, self._part[1], settles_early=True)
             await self._advance(commands)
 
     def _overnight_s(self) -> float:

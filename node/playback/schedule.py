@@ -37,6 +37,7 @@ from node.playback.disguise import round_up
 from node.playback.files import DayPrices, Manifest, Moment, PlannedDay
 
 BAR_NS: Final = 3 * SECOND_NS  # the shortest K-line; all trades of a log entry go into the same bar
+HOUR_NS: Final = 3_600 * SECOND_NS  # the longest K-line within a day
 LEAD_NS: Final = 300 * SECOND_NS  # this much of an open market is played before a day's first snapshot
 BREAK_NS: Final = 60 * SECOND_NS  # in the exchange's own time, a longer gap between two snapshots is skipped
 CLOCK_TICKS_PER_S: Final = 4  # clock updates without snapshots per second of real time, at high speeds
@@ -81,15 +82,18 @@ def is_open(machine: Machine) -> bool:
     return any(machine.instruments[name].phase in OPEN_PHASES for name in machine.playback.instruments)
 
 
-def is_suspended(machine: Machine) -> bool:
-    """Return True if all of the playback's current contracts are suspended, so that its snapshots would be lost."""
+def is_halted(machine: Machine) -> bool:
+    """Return True if all of the playback's current contracts are suspended, or closed or in an auction by hand.
+
+    A playback in recorded time would take that for closed hours, and skip its snapshots.
+    """
     instruments = [machine.instruments[name] for name in machine.playback.instruments]
     statuses = {
         instrument.status
         for instrument in instruments
         if instrument.status < InstrumentStatus.DELISTED and instrument.terms.listing_day <= machine.trading_day
     }
-    return statuses == {InstrumentStatus.SUSPENDED}
+    return bool(statuses) and InstrumentStatus.ACTIVE not in statuses
 
 
 def _is_played(machine: Machine, next_ns: int) -> bool:
@@ -111,13 +115,14 @@ def _is_played(machine: Machine, next_ns: int) -> bool:
 
 
 def next_commands(
-    machine: Machine, manifest: Manifest, part: Sequence[Moment], *, settle_early_ns: int = 0
+    machine: Machine, manifest: Manifest, part: Sequence[Moment], *, settles_early: bool = False
 ) -> Iterator[Command]:
     """Yield the next commands of a market data playback, in order, as many as fit in one log entry. The caller may
     propose only the first few.
 
     `part` holds the market snapshots that follow the playback's position, and is empty after the last one. If the
-    recording lacks days, the day before them is settled `settle_early_ns` before the next recorded day starts.
+    recording lacks days, the day before them is settled when the next recorded day starts. With `settles_early`, it is
+    settled before that hour, because a node starts no bar earlier than the last settlement.
     """
     playback = machine.playback
     position_ns = playback.position_ns
@@ -135,7 +140,7 @@ def next_commands(
     if day is None:
         yield StopPlayback(playback.recording)
     elif day.trading_day != machine.trading_day or position_ns >= day.last_ns:
-        yield from [_skip(machine, change_ns)] if change_ns else _settlement(machine, manifest, day, settle_early_ns)
+        yield from [_skip(machine, change_ns)] if change_ns else _settlement(machine, manifest, day, settles_early)
     elif position_ns <= day.start_ns and (changes := _day_terms(machine, manifest, day)):
         yield from changes
     elif position_ns < day.start_ns - LEAD_NS:
@@ -235,7 +240,7 @@ def _moments(machine: Machine, part: Sequence[Moment], place: int, change_ns: in
         place += time_ns == recorded_ns
 
 
-def _settlement(machine: Machine, manifest: Manifest, day: PlannedDay, early_ns: int) -> list[Command]:
+def _settlement(machine: Machine, manifest: Manifest, day: PlannedDay, settles_early: bool) -> list[Command]:
     """Return the commands that settle the current trading day of a playback, after its last session has ended.
 
     A settlement opens the next day whose sessions are still in the future. To skip the days that the recording lacks,
@@ -248,8 +253,9 @@ def _settlement(machine: Machine, manifest: Manifest, day: PlannedDay, early_ns:
         and sessions.next_trading_day(machine) < following.trading_day
         and machine.playback.position_ns < following.start_ns
     ):
-        if machine.playback.position_ns < following.start_ns - early_ns:
-            return [_skip(machine, following.start_ns - early_ns)]
+        early_ns = following.start_ns // HOUR_NS * HOUR_NS - SECOND_NS
+        if settles_early and machine.playback.position_ns < early_ns:
+            return [_skip(machine, early_ns)]
         return [_skip(machine, following.start_ns)]
     prices = [
         (one.instrument_id, min(max(one.settlement, instrument.lower_limit_ticks), instrument.upper_limit_ticks))

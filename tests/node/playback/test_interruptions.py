@@ -8,6 +8,7 @@ import trio
 from node.exchange import commands
 from node.exchange.admin.contests import Status
 from node.exchange.events import CommandRejected, InstrumentSettled
+from node.exchange.types import InstrumentStatus
 from node.market.bars import Bars, Market
 from node.market.candles import Candles
 from node.playback import opening
@@ -50,6 +51,21 @@ async def test_a_recording_waits_while_all_of_its_contracts_are_suspended(tmp_pa
     assert volume == int(WEDNESDAY[-1].split(",")[7])
 
 
+@pytest.mark.parametrize("status", [InstrumentStatus.CLOSED, InstrumentStatus.AUCTION])
+async def test_a_recording_waits_during_a_close_or_an_auction_by_hand(tmp_path, virtual_time, status):
+    exchange = Exchange(tmp_path)
+    exchange.start(exchange.pack(ticks.write(tmp_path / "ticks.csv", WEDNESDAY)), speed=1_000)
+    exchange.do(commands.SetInstrumentStatus(RUBBER, status))
+    playback = exchange.machine.playback
+    async with exchange.playing():
+        await trio.sleep(70)
+        assert not playback.ended
+        assert playback.position_ns == playback.start_ns
+        exchange.do(commands.SetInstrumentStatus(RUBBER, InstrumentStatus.ACTIVE), commands.SetPace(speed=0))
+        await exchange.until(lambda: playback.ended)
+    assert [day.volume for day in exchange.of_kind(InstrumentSettled)] == [int(WEDNESDAY[-1].split(",")[7])]
+
+
 async def test_a_restart_leaves_the_recording_of_a_halted_class_paused(tmp_path, virtual_time):
     other_month = ticks.day_rows("20210310", "20210309", 14_300, 14_290, code="ru2109", count=4)
     exchange = halted_class(tmp_path, other_month)
@@ -62,10 +78,11 @@ async def test_a_restart_leaves_the_recording_of_a_halted_class_paused(tmp_path,
         await exchange.until(lambda: playback.ended)
 
 
-async def test_the_first_bar_after_a_holiday_starts_on_the_minute(tmp_path, virtual_time, monkeypatch):
+@pytest.mark.parametrize(("code", "minute"), [("rb2409", 0), ("rb2409", 7), ("IF2406", 30)])
+async def test_the_first_bars_after_a_holiday_start_on_time(tmp_path, virtual_time, monkeypatch, code, minute):
     path = tmp_path / "bars.csv"
-    times = ("03 14:59", "03 15:00", "08 09:01", "08 09:02")
-    rows = [f"rb2409,2024-04-{time}:00,3500,3502,3499,3501,10\n" for time in times]
+    times = ("03 14:59", "03 15:00", f"08 09:{minute + 1:02}", f"08 09:{minute + 2:02}")
+    rows = [f"{code},2024-04-{time}:00,3500,3502,3499,3501,10\n" for time in times]
     path.write_text("symbol,datetime,open,high,low,close,volume\n" + "".join(rows))
     exchange = Exchange(tmp_path)
     exchange.start(exchange.pack(path))
@@ -84,5 +101,6 @@ async def test_the_first_bar_after_a_holiday_starts_on_the_minute(tmp_path, virt
     await exchange.finish()
     opening_ns = 1_712_538_000 * SECOND  # 2024-04-08 09:00
     starts = [bar.start_ns for bar in closed if bar.period == 60]
-    assert starts[2:] == [opening_ns, opening_ns + 60 * SECOND]
+    assert starts[2:] == [opening_ns + minute * 60 * SECOND, opening_ns + (minute + 1) * 60 * SECOND]
+    assert [bar.start_ns for bar in closed if bar.period == 3_600][1:] == [opening_ns]
     assert list(exchange.machine.settlements.results) == [20240403, 20240408]
