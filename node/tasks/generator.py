@@ -206,11 +206,14 @@ class MarketGenerator:
                 await self._submit(snapshots)
             finally:
                 self._resolved(market, snapshots)
-        for history in self._histories[:HISTORIES_PER_STEP]:
+        for _ in range(HISTORIES_PER_STEP):
+            if not self._histories:
+                return
+            history = self._histories[0]  # a request for a chart may have changed the order
             if not await self._submit(await _in_slices(history)):
                 return
             self._backfilled.add(history.contract.instrument_id)
-            self._histories = self._histories[1:]
+            self._histories = [other for other in self._histories if other is not history]
 
     def before_proposal(self, commands: Sequence[bytes]) -> None:
         """Quote the contracts in which these commands can cause a trade, unless their quotes are current.
@@ -248,10 +251,12 @@ class MarketGenerator:
                 await self._applied.wait()
 
     async def prepare_chart(self, instrument_id: str) -> bool:
-        """Generate the history of a contract of `[products]`, unless it has one. Return False if the node is too busy,
-        is settling, or has lost its leadership.
+        """Generate the history of a contract of `[products]`, unless it has one, or wait for a history that is queued.
+        Return False if the node is too busy, is settling, or has lost its leadership.
         """
         machine = self._machine
+        if self._is_queued(instrument_id):
+            return await self._wait_for_history(instrument_id)
         if machine.imports.has(instrument_id) or not machine.generator.history_days:
             return True
         if machine.settlements.running is not None and self._market is not None:
@@ -270,6 +275,19 @@ class MarketGenerator:
                     self._backfilled.add(instrument_id)
                 return self._replica.leads() and machine.settlements.running is None
         return False
+
+    def _is_queued(self, instrument_id: str) -> bool:
+        """Return True if `step` is about to import a contract's earlier days."""
+        is_listed = any(history.contract.instrument_id == instrument_id for history in self._histories)
+        return is_listed and self._market is not None and self._can_play()
+
+    async def _wait_for_history(self, instrument_id: str) -> bool:
+        """Move a queued history to the front. Return True once it is imported, or False after `CHART_WAIT_S`."""
+        self._histories = sorted(self._histories, key=lambda history: history.contract.instrument_id != instrument_id)
+        with trio.move_on_after(CHART_WAIT_S):
+            while self._is_queued(instrument_id):  # noqa: ASYNC110 (no event tells of a full disk)
+                await trio.sleep(STEP_S / 10)
+        return instrument_id in self._backfilled
 
     def _requested(self, instrument_id: str, first_bar_ns: int | None = None) -> backfill.Backfill | None:
         """Return the history that a request for a contract's chart must generate, if any."""

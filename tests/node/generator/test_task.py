@@ -8,6 +8,8 @@ from statistics import correlation
 from typing import Any
 
 import pytest
+import trio
+import trio.testing
 
 from consensus.errors import OutcomeUnknown
 from consensus.ports import Receipt
@@ -326,6 +328,40 @@ async def test_a_stopped_market_withdraws_the_entrants_quotes_although_users_hav
     exchange.do(SetGenerator(False))
     await exchange.play(0.5)
     assert not played.quotes(BUY)
+
+
+async def with_only_todays_bars(monkeypatch):
+    """Return a new exchange whose last two contracts still wait for their earlier days."""
+    monkeypatch.setattr(task, "HISTORIES_PER_STEP", 1)
+    exchange = Exchange(level=8)
+    exchange.do(SetGenerator(True, 7, 1))
+    await exchange.play(0.5)
+    assert list(exchange.machine.imports.contracts[FAR].periods) == [exchange.machine.trading_day]
+    return exchange
+
+
+async def test_a_chart_on_a_new_exchange_waits_for_its_earlier_days(monkeypatch, autojump_clock) -> None:
+    exchange = await with_only_todays_bars(monkeypatch)
+    imported = exchange.machine.imports.contracts
+
+    async def chart():
+        assert await exchange.task.prepare_chart(FAR)
+        assert len(imported[FAR].periods) == 2
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(chart)
+        await trio.testing.wait_all_tasks_blocked()
+        await exchange.play(0.5)
+    await exchange.play(0.5)
+    assert [len(imported[name].periods) for name in (NEAR, FAR, INDEX)] == [2, 2, 2]
+
+
+async def test_a_chart_does_not_wait_for_a_stopped_generator(monkeypatch, autojump_clock) -> None:
+    exchange = await with_only_todays_bars(monkeypatch)
+    assert not await exchange.task.prepare_chart(FAR)
+    exchange.do(SetGenerator(False))
+    await exchange.play(0.5)
+    assert await exchange.task.prepare_chart(FAR)
 
 
 async def test_a_settlement_does_not_hold_up_a_chart_that_gets_no_history(monkeypatch: pytest.MonkeyPatch) -> None:
