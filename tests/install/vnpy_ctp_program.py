@@ -32,9 +32,6 @@ log = []
 engine = MainEngine(EventEngine(interval=0.1))  # the gateway queries the account on every second beat
 for kind in (EVENT_LOG, EVENT_CTA_LOG):
     engine.event_engine.register(kind, lambda event: log.append(event.data.msg))
-# vn.py would keep a position that was closed after its last query of a day, because the next day has no record of it.
-positions = engine.get_engine("oms").positions
-engine.event_engine.register(EVENT_LOG, lambda event: event.data.msg == "合约信息查询成功" and positions.clear())
 engine.add_gateway(CtpGateway)
 cta = engine.add_app(CtaStrategyApp)
 setting = {"用户名": user, "密码": password, "经纪商代码": "9999", "产品名称": "test", "授权编码": "0" * 16}

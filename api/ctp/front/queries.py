@@ -161,7 +161,10 @@ class Queries:
             return []
         if self._earlier_sides is None:
             login = self._login
-            page = await login.client.trades(login.account_id, end_ns=self._market.began_ns, page_size=PAGE_SIZE)
+            try:
+                page = await login.client.trades(login.account_id, end_ns=self._market.began_ns, page_size=PAGE_SIZE)
+            except ClientError:  # some programs ask for their positions only once; the next query tries again
+                return []
             self._earlier_sides = sorted({(fill.instrument_id, positions.side_of(fill)) for fill in page.items})
         return self._earlier_sides
 

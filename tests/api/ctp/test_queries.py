@@ -12,7 +12,7 @@ from api.ctp.interface.abi import abi_of
 from api.settings import Bank
 from node.exchange.commands import CorrectSettlement, PlaceOrder, PublishAnnouncement, SetSchedule
 from node.exchange.types import MONEY_SCALE, Role
-from qaexchange import TrioClient
+from qaexchange import TrioClient, Unavailable
 from tests.api.ctp.desk import Desk, open_desk
 from tests.api.ctp.test_flow import fill
 from tests.api.exchange import COPPER, PASSWORD
@@ -209,6 +209,19 @@ async def test_a_running_program_learns_of_a_close_before_a_settlement(desk: Des
     assert pick(await started_today.query("InvestorPosition"), *names) == [short]
     await fill(desk)
     assert pick(await ada.query("InvestorPosition"), *names) == [("cu2701", "2", 1, 0), short]
+
+
+async def test_positions_are_listed_even_if_earlier_trades_cannot_be_read(desk: Desk, monkeypatch) -> None:
+    async def unavailable(*_, **__):
+        raise Unavailable("the leader is busy")
+
+    ada = await desk.logged_in()
+    await fill(desk)
+    await ada.take("OnRtnTrade", 1)
+    await desk.settle()
+    await ada.log_in()
+    monkeypatch.setattr(TrioClient, "trades", unavailable)
+    assert pick(await ada.query("InvestorPosition"), "InstrumentID", "Position") == [("cu2701", 1)]
 
 
 async def test_queries_leave_out_yesterdays_conditional_orders_and_notices(desk: Desk) -> None:
