@@ -48,7 +48,10 @@ class NoQuorum(ConsensusError):
     """This node cannot reach a majority of the cluster. Nothing was written to the Raft log."""
 
     def __init__(self, reachable: int, members: int, quorum: int) -> None:
-        super().__init__(f"{reachable} of {members} members reachable, {quorum} needed")
+        message = f"{reachable} of {members} members reachable, {quorum} needed"
+        if reachable >= quorum:
+            message += ", but they answered too late"
+        super().__init__(message)
         self.reachable = reachable
         self.members = members
         self.quorum = quorum

@@ -139,6 +139,11 @@ async def test_without_a_majority_every_submission_ends_with_an_error(tmp_path: 
         assert status.leader is None
 
 
+@pytest.mark.parametrize("reachable", [2, 3])
+def test_no_quorum_explains_a_reachable_majority(reachable: int) -> None:
+    assert str(NoQuorum(reachable, 3, 2)) == f"{reachable} of 3 members reachable, 2 needed, but they answered too late"
+
+
 @pytest.mark.integration
 async def test_an_isolated_leader_resolves_its_logged_submissions(tmp_path: Path) -> None:
     async with cluster(tmp_path) as nodes:
