@@ -17,6 +17,7 @@ from websockets.trio.client import connect
 
 from api.http import tls
 from api.identity import node_tokens
+from api.rest import docs
 from consensus.ports import Member
 from node.config.loader import ClusterConfig, load_config
 from node.history.repair import HistoryRepairer
@@ -246,3 +247,16 @@ async def test_no_password_is_hashed_for_a_client_that_has_left(
     hashes.gate.set()
     await wait_for_queue(node, 0)
     assert hashes.begun == 1
+
+
+async def test_a_response_larger_than_the_kernels_buffer_arrives_whole(node, trust, monkeypatch):
+    def send_through_a_small_buffer(stream, data):
+        stream.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 100_000)
+        return tls.send_at_once(stream, data)
+
+    monkeypatch.setattr("api.http.sending.SEND_PIECE_BYTES", 32_768)  # less than the first write sends
+    monkeypatch.setattr("api.http.fast_path.send_at_once", send_through_a_small_buffer)
+    async with httpx.AsyncClient(base_url=node.url, verify=trust, trust_env=False, timeout=60) as http:
+        reply = await http.get("/docs/swagger-ui-bundle.js", headers={"Accept-Encoding": "identity"})
+    assert len(reply.content) > 1_000_000
+    assert reply.content == docs._swagger_file("swagger-ui-bundle.js")

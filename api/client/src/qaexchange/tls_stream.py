@@ -14,6 +14,7 @@ from typing import Final
 import trio
 
 RECEIVE_BYTES: Final = 65_536
+_RECORD_BYTES: Final = 16_384
 WOULD_BLOCK: Final = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 
@@ -115,8 +116,9 @@ class TlsStream(trio.abc.AsyncResource):
         """
         sent = 0
         try:
-            while sent < len(data):  # each call sends one TLS record
-                sent += self.socket.send(memoryview(data)[sent:] if sent else data)
+            # OpenSSL does not say how much of a blocked write it has sent, so give it one record at a time.
+            while sent < len(data):
+                sent += self.socket.send(memoryview(data)[sent : sent + _RECORD_BYTES])
         except WOULD_BLOCK:
             pass
         return sent
