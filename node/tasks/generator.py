@@ -256,7 +256,7 @@ class MarketGenerator:
         """
         machine = self._machine
         if self._is_queued(instrument_id):
-            return await self._wait_for_history(instrument_id)
+            await self._wait_for_history(instrument_id)
         if machine.imports.has(instrument_id) or not machine.generator.history_days:
             return True
         if machine.settlements.running is not None and self._market is not None:
@@ -281,13 +281,12 @@ class MarketGenerator:
         is_listed = any(history.contract.instrument_id == instrument_id for history in self._histories)
         return is_listed and self._market is not None and self._can_play()
 
-    async def _wait_for_history(self, instrument_id: str) -> bool:
-        """Move a queued history to the front. Return True once it is imported, or False after `CHART_WAIT_S`."""
+    async def _wait_for_history(self, instrument_id: str) -> None:
+        """Move a queued history to the front, and wait for it. Stop before a client's default timeout ends."""
         self._histories = sorted(self._histories, key=lambda history: history.contract.instrument_id != instrument_id)
-        with trio.move_on_after(CHART_WAIT_S):
+        with trio.move_on_after(CHART_WAIT_S / 2):
             while self._is_queued(instrument_id):  # noqa: ASYNC110 (no event tells of a full disk)
                 await trio.sleep(STEP_S / 10)
-        return instrument_id in self._backfilled
 
     def _requested(self, instrument_id: str, first_bar_ns: int | None = None) -> backfill.Backfill | None:
         """Return the history that a request for a contract's chart must generate, if any."""

@@ -356,11 +356,8 @@ async def test_a_chart_on_a_new_exchange_waits_for_its_earlier_days(monkeypatch,
     assert [len(imported[name].periods) for name in (NEAR, FAR, INDEX)] == [2, 2, 2]
 
 
-async def test_a_chart_does_not_wait_for_a_stopped_generator(monkeypatch, autojump_clock) -> None:
+async def test_a_chart_is_not_refused_if_its_earlier_days_are_late(monkeypatch, autojump_clock) -> None:
     exchange = await with_only_todays_bars(monkeypatch)
-    assert not await exchange.task.prepare_chart(FAR)
-    exchange.do(SetGenerator(False))
-    await exchange.play(0.5)
     assert await exchange.task.prepare_chart(FAR)
 
 
