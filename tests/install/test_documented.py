@@ -37,7 +37,7 @@ LARGE = {  # hundreds of megabytes each
     ("-c constraints.txt -e '.[live]'",): f"from node.live.ctp_feed import load_api; load_api(); {EXCHANGE}",
     ("-q -c constraints.txt -e '.[docs]'",): f"import furo, myst_parser; {EXCHANGE}",
     ("-c constraints.txt uv", "-c constraints.txt -e '.[dev]'"): f"import pytest; {EXCHANGE}",
-    ("--quiet --target tutorial/ctp openctp-ctp==6.7.11.0",): "import os; assert os.listdir('../clone/tutorial/ctp')",
+    ("--quiet --target tutorial/ctp openctp-ctp==6.7.11.0",): "import os; assert os.listdir('tutorial/ctp')",
     (f"--target DIR -r {PEERS[0]} -r {PEERS[1]}",): "import os; assert os.listdir('DIR')",
 }
 
@@ -71,6 +71,7 @@ def test_a_documented_install_works(commands: tuple[str, ...], program: str, whe
     run("git", "clone", "--quiet", wheels.client.parent / "repository", clone)
     run(sys.executable, "-m", "venv", "--without-pip", tmp_path / "venv")
     for command in commands:
+        command = command.replace("--target tutorial", f"--target {home}/tutorial")  # the clone is deleted below
         words = shlex.split(command.replace("URL", clone.as_uri()).replace("DIR", str(home / "DIR")))
         pip_install(python, *(word for word in words if word != "--no-compile"), cwd=clone)
     if "-e" not in words:

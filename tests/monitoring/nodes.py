@@ -101,9 +101,9 @@ class Nodes:
     async def kill(self, *names: str) -> None:
         for name in names:
             self._scopes[name][0].cancel()
+            del self.alive[name]
         for name in names:
             await self._scopes[name][1].wait()
-            del self.alive[name]
 
     async def restart(self, name: str, change: Callable[[Node], None] = lambda node: None) -> None:
         await self.kill(name)

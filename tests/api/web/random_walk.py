@@ -36,7 +36,7 @@ READ_PAGE = """async () => {
     }
     const pending = await table(2, ['Instrument', 'Type', 'Lots', 'Trigger price', 'Status'])
     return {
-        conditionals: pending.filter((row) => row.pop() === 'pending').sort(),
+        conditionals: pending.filter((row) => /^(pending|triggered, waiting)/.test(row.at(-1))).sort(),
         orders: (await table(1, ['Order ID', 'Instrument', 'Side', 'Price', 'Lots', 'Filled'])).sort(),
         positions: (await table(0, ['Instrument', 'Side', 'Lots', 'Today’s'])).sort(),
         funds: texts('.funds dd').slice(0, 2),
@@ -96,6 +96,7 @@ class Walk:
                     LEGS[one["condition_type"]],
                     one["volume"] or "after fill",
                     f"{'≥' if one['trigger_condition'] == 'GE' else '≤'} {one['trigger_price']}",
+                    f"triggered, waiting · {one['error_detail']}" if one.get("error_detail") else "pending",
                 )
                 for one in pending
             ],
