@@ -49,6 +49,7 @@ def test_each_public_module_has_a_page_in_the_python_reference() -> None:
 
 
 @pytest.mark.timeout(900)
+@pytest.mark.slow
 def test_the_manual_builds_with_the_python_reference_and_loads_nothing_from_other_hosts(tmp_path: Path) -> None:
     result = build(ROOT, tmp_path)
     assert result.returncode == 0, result.stderr

@@ -70,7 +70,8 @@ async def do(harness: Harness, fault: Fault) -> None:
 
 
 @pytest.mark.timeout(SLOW_MACHINE_S)
-async def test_process_and_connection_faults(tmp_path: Path, pytestconfig: pytest.Config) -> None:
+@pytest.mark.slow
+async def test_process_and_connection_faults(tmp_path: Path) -> None:
     async with Harness.open(tmp_path, needs={"proxy", "failpoints"}, instruments=[]) as harness:
         await harness.ready()
         async with deposits(harness):
@@ -80,8 +81,7 @@ async def test_process_and_connection_faults(tmp_path: Path, pytestconfig: pytes
             await do(harness, Reset(await harness.leader(), half_open=True))
             await do(harness, Stop(await harness.leader()))
             await do(harness, EndAt(await harness.leader(), "after fsync, before send"))
-            if pytestconfig.getoption("--slow"):
-                await do(harness, KillAll(["n3", "n1", "n2"]))
+            await do(harness, KillAll(["n3", "n1", "n2"]))
 
 
 @pytest.mark.slow

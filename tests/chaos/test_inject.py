@@ -28,6 +28,7 @@ from tests.markdown_steps import shell
 
 @pytest.mark.integration
 @pytest.mark.timeout(600)
+@pytest.mark.slow
 def test_each_fault_takes_effect_and_heals(tmp_path: Path, qaexchange: Path) -> None:
     reader, screen = Reader(tmp_path, qaexchange), tmp_path / "up.txt"
     path = tmp_path / "cluster.toml"

@@ -58,7 +58,7 @@ def check_caught(fault: str, verdict: ProgramVerdict) -> None:
 
 @pytest.mark.parametrize(
     "fault",
-    ["no-key", "no-timeout", *(pytest.param(one, marks=pytest.mark.slow) for one in ("no-reconnect", "no-resume"))],
+    ["no-key", *(pytest.param(one, marks=pytest.mark.slow) for one in ("no-timeout", "no-reconnect", "no-resume"))],
 )
 def test_a_planted_fault_is_caught(fault: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     catch = Session.catch
@@ -84,9 +84,10 @@ def test_a_planted_fault_is_caught(fault: str, tmp_path: Path, monkeypatch: pyte
     ("fault", "found"),
     [
         ("careless", {"duplicates", "live-orders"}),
-        pytest.param("patient", set(), marks=pytest.mark.slow),
+        ("patient", set()),
     ],
 )
+@pytest.mark.slow
 def test_a_late_reply_outlasts_the_timeout_and_a_cancel_gets_lost(fault: str, found: set, tmp_path: Path) -> None:
     (tmp_path / "two.toml").write_text('[[faults]]\nfault = "delay-reply"\n[[faults]]\nfault = "drop-cancel"\n')
     limits = ("--distinct-orders", "--max-live-orders", 0, *(() if found else ("--max-recovery", 30)))

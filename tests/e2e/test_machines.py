@@ -33,6 +33,7 @@ def test_documented_setup_trades_and_survives_the_loss_of_a_machine(machines):
     machines.wait("cannot commit: 1 of 3 nodes answer, 2 needed")
 
 
+@pytest.mark.slow
 def test_a_cluster_forms_once_and_lost_disks_never_form_another(machines):
     machines.prepare()
     for host in ("node-a", "node-b"):
@@ -63,6 +64,7 @@ def test_a_cluster_forms_once_and_lost_disks_never_form_another(machines):
     assert "no leader" in machines.run(OUTSIDE, "qaexchange status", 1)
 
 
+@pytest.mark.slow
 def test_a_node_that_joined_later_may_be_the_only_survivor(machines):
     machines.run(OUTSIDE, "qaexchange init --hosts node-a > created; qaexchange node bundle n4 --host node-d")
     machines.run(OUTSIDE, r"sed -n 's/.*password: //p' created > $MACHINES/typed; qaexchange node bundle n1")
@@ -86,6 +88,7 @@ def test_a_node_that_joined_later_may_be_the_only_survivor(machines):
     machines.wait("error: n4: has another history", "qaexchange doctor")
 
 
+@pytest.mark.slow
 def test_a_restored_cluster_forms_with_a_node_that_must_be_added_again(machines):
     machines.run(OUTSIDE, "qaexchange init --hosts node-a | sed -n 's/.*password: //p' > $MACHINES/typed")
     machines.run(OUTSIDE, "scp bundles/n1.tar.gz node-a:; qaexchange node bundle n4 --host node-d")

@@ -31,6 +31,7 @@ def server() -> Iterator[tuple[str, Keys]]:
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.slow
 async def test_first_scheduled_backup_can_restore_the_cluster(
     server: tuple[str, Keys], tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -82,6 +82,7 @@ def follow_runbook(run):
 
 
 @pytest.mark.integration
+@pytest.mark.slow
 def test_the_runbook_restores_every_trader(exchange, run):
     other = exchange.trader(cash=10_000_000)
 

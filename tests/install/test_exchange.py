@@ -81,6 +81,7 @@ def test_alert_rules_and_dashboards_are_included(installed: Path, tmp_path: Path
     assert (tmp_path / "here" / "dashboards" / "cluster.json").exists()
 
 
+@pytest.mark.slow
 def test_chaos_runs_in_an_empty_directory(installed: Path, tmp_path: Path) -> None:
     reported = run(installed / "qaexchange", "chaos", "run", "S02", "--smoke", cwd=tmp_path)
     assert "1 passed" in reported

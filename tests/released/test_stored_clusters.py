@@ -14,6 +14,7 @@ pytestmark = pytest.mark.integration
 
 
 @pytest.mark.timeout(1800)
+@pytest.mark.slow
 def test_data_of_0_1_0_returns_the_same_responses_before_and_after_the_upgrade(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, qaexchange: Path
 ) -> None:

@@ -48,7 +48,7 @@ def check_orders(told: dict[str, Any]) -> None:
     assert told["refused"]["is_error"] and "70010 和 70020" in told["refused"]["last_msg"]
 
 
-@pytest.mark.parametrize("version", PYTHON_VERSIONS)
+@pytest.mark.parametrize("version", [pytest.param(PYTHON_VERSIONS[0], marks=pytest.mark.slow), *PYTHON_VERSIONS[1:]])
 async def test_tqsdk_for_python(tqsdk_python: Path, tmp_path: Path, version: str) -> None:
     async with newest_exchange(tmp_path) as cluster:
         node = await cluster.leader()

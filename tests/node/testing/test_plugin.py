@@ -37,6 +37,7 @@ def processes_in(folder: Path) -> list[str]:
     return found
 
 
+@pytest.mark.slow
 def test_the_example_passes(tmp_path):
     assert " 3 passed" in (output := run(tmp_path, (EXAMPLES / "test_bot.py").read_text())), output
 

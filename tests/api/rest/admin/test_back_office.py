@@ -198,7 +198,7 @@ class BackOffice:
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 20))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 20))])
 async def test_reports_agree_with_a_ledger(tmp_path, monkeypatch, seed):
     monkeypatch.setattr(harness.TestClock, "frozen_ns", MONDAY_NS)
     async with newest_exchange(tmp_path) as cluster:
