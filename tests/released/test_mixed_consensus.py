@@ -39,7 +39,8 @@ async def test_orders_and_snapshots_under_an_old_and_a_new_leader(tmp_path: Path
             account = await client.open_account("main", init_cash=1_000_000_000)
             order = NewOrder(account.account_id, INSTRUMENT_ID, "BUY", "OPEN", 1, 500)
             for leader in ("n2", "n1", "n3"):
-                await client.transfer_leadership(leader)
+                if (await cluster.wait_until_ready(TIMEOUT_S)).leader.node != leader:
+                    await client.transfer_leadership(leader)
                 async with client.open_socket() as socket:
                     for _ in range(30):
                         await socket.submit(order)
