@@ -7,6 +7,7 @@ same day is cut into snapshots of five levels, two a second, and played. `benchm
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
+from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -30,7 +31,7 @@ from node.exchange.events import Event, OrderAccepted
 from node.exchange.levels.rules import LEVELS
 from node.exchange.machine import Machine
 from node.lobster import recording as lobster
-from node.lobster.recording import EXECUTED, NEW, Message
+from node.lobster.recording import EXECUTED, EXECUTED_HIDDEN, NEW, Message
 from node.playback.packing import Target, commands_of
 from node.recordings import trades
 from node.recordings.model import LEVELS_MAX, Snapshot
@@ -68,8 +69,7 @@ def compare(folder: Path) -> dict[str, Outcome]:
     messages = lobster.read_messages(found.messages)
     snapshots = _snapshots(messages, found.books)
     probes = _probes(snapshots)
-    times = [message.time_ns for message in messages]
-    truth = [_really_filled(probe, snapshots[probe.place].time_ns, messages, times) for probe in probes]
+    truth = _really_filled(probes, snapshots, messages)
 
     def crossed(probe: Probe, now: Snapshot) -> bool:
         opposite = now.asks if probe.direction > 0 else now.bids
@@ -126,17 +126,46 @@ def _probes(snapshots: Sequence[Snapshot]) -> list[Probe]:
     return probes
 
 
-def _really_filled(probe: Probe, placed_ns: int, messages: Sequence[Message], times: Sequence[int]) -> bool:
-    """Return True if an order behind the probe, by price or time, was executed, or an opposite order reached it."""
-    direction, later = probe.direction, set()
-    for message in messages[bisect_left(times, placed_ns) : bisect_left(times, placed_ns + PATIENCE_NS)]:
-        worse = direction * (probe.price - message.price_ticks)
-        same_side, behind = message.direction == direction, worse > 0 or (worse == 0 and message.order_id in later)
-        if message.kind == NEW and same_side:
+def _really_filled(probes: Sequence[Probe], snapshots: Sequence[Snapshot], messages: Sequence[Message]) -> list[bool]:
+    times = [message.time_ns for message in messages]
+    taken: Counter[int] = Counter()
+    filled = []
+    for probe in probes:
+        placed = snapshots[probe.place]
+        _, ahead = (placed.bids if probe.direction > 0 else placed.asks)[0]
+        start = bisect_left(times, placed.time_ns)
+        end = bisect_left(times, placed.time_ns + PATIENCE_NS)
+        message = _filling_message(probe, ahead, messages[start:end], taken)
+        if message is not None and message.kind == NEW:
+            taken[message.order_id] += 1
+        filled.append(message is not None)
+    return filled
+
+
+def _filling_message(probe: Probe, ahead: int, messages: Sequence[Message], taken: Counter[int]) -> Message | None:
+    """Return the first opposite order that reaches the probe, or the first execution that gets past the shares ahead.
+
+    `taken` has the shares that each order traded with earlier probes on its arrival. The recording still counts them.
+    """
+    later = set()
+    executed = set()
+    for message in messages:
+        worse = probe.direction * (probe.price - message.price_ticks)
+        if message.direction != probe.direction:
+            if message.kind == NEW and worse >= 0:
+                return message
+        elif message.kind == NEW:
             later.add(message.order_id)
-        elif (message.kind == NEW and worse >= 0) or (message.kind == EXECUTED and same_side and behind):
-            return True
-    return False
+        elif worse > 0 or (worse == 0 and message.order_id in later):
+            if message.kind == EXECUTED:
+                return message
+        elif worse == 0 and message.kind != EXECUTED_HIDDEN:
+            ahead -= message.size
+            if message.kind == EXECUTED:
+                executed.add(message.order_id)
+                if ahead < sum(taken[order_id] for order_id in executed):
+                    return message
+    return None
 
 
 def _by_rule(
