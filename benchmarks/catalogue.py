@@ -26,13 +26,15 @@ def _of(module: str, quick: str = "", limit_s: float = 600, arguments: str = "")
 
 
 _HEADLINE: Final = "--rounds 4 --no-release --only sustained alone singles offered one reads idle status"
+_BALANCER: Final = "--balancer --no-release --only socket rest trio-rest listener page page-quotes"
 BENCHMARKS: Final = {
     benchmark.name: benchmark
     for benchmark in (
         _of("headline", "--rounds 1 --seconds 1 --sustained 10", 3_600, _HEADLINE),
         _of("alternatives", "--rounds 1 --seconds 1"),
         _of("failover", "--strikes 1", arguments="--strikes 7 --only SIGKILL --only SIGSTOP --only etcd"),
-        _of("outages", "--strikes 1 --only socket rest listener", 3_600),
+        _of("outages", "--strikes 1 --only socket rest listener", 3_600, "--no-release"),
+        Benchmark("balancer", "outages", tuple(_BALANCER.split()), ("--strikes", "1", "--only", "socket"), 1_800),
         _of("distance", "--rounds 1 --seconds 1 --strikes 1 --only etcd", 1_800),
         _of("hung_disk", "--strikes 1"),
         _of("machine", "--commands 20000", arguments="--workload synth --accounts 100 --commands 300000"),
@@ -49,7 +51,7 @@ BENCHMARKS: Final = {
         _of("bar_backtest", "--only peers portfolio years --rounds 1", 1_200),
         _of("hour", "--minutes 1", 4_500),
         _of("users", "--users 1000 --rounds 1 --seconds 1 --only latency etcd", 1_200, "--only latency etcd idle"),
-        _of("reconnect", "--users 100 --rounds 1 --only plain", 1_800),
+        _of("reconnect", "--users 100 --rounds 1 --only plain", 1_800, "--rounds 2"),
         _of("workers", "--rounds 1 --seconds 1", 1_200),
         _of("fixture", "--rounds 1"),
         _of("first_command"),

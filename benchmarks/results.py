@@ -94,7 +94,7 @@ class Results:
 
     def to_publish(self) -> list[str]:
         """Return the benchmarks of a full run: those that have a saved run, and those that the documents cite."""
-        shown = {row.benchmark for row in IN_README} | {"outages", "reconnect", "async_client"}
+        shown = {row.benchmark for row in IN_README} | {"outages", "balancer", "reconnect", "async_client"}
         return [name for name in BENCHMARKS if name in self.runs or name in shown]
 
     def origins(self) -> list[str]:

@@ -228,7 +228,7 @@ def test_a_full_run_measures_every_row_of_the_readmes_table(tmp_path: Path) -> N
     results = Results(tmp_path)
     results.save(made("settlement", Report("", [])))
     in_readme = {"headline", "alternatives", "failover", "hung_disk"}
-    assert set(results.to_publish()) == in_readme | {"outages", "reconnect", "async_client", "settlement"}
+    assert set(results.to_publish()) == in_readme | {"outages", "balancer", "reconnect", "async_client", "settlement"}
     assert results.missing("hung_disk") == ["hung disk, p50", "etcd, hung disk, p50"]
 
 
