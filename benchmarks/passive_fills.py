@@ -135,37 +135,34 @@ def _really_filled(probes: Sequence[Probe], snapshots: Sequence[Snapshot], messa
         _, ahead = (placed.bids if probe.direction > 0 else placed.asks)[0]
         start = bisect_left(times, placed.time_ns)
         end = bisect_left(times, placed.time_ns + PATIENCE_NS)
-        message = _filling_message(probe, ahead, messages[start:end], taken)
-        if message is not None and message.kind == NEW:
-            taken[message.order_id] += 1
-        filled.append(message is not None)
+        filled.append(_fills(probe, ahead, messages[start:end], taken))
     return filled
 
 
-def _filling_message(probe: Probe, ahead: int, messages: Sequence[Message], taken: Counter[int]) -> Message | None:
-    """Return the first opposite order that reaches the probe, or the first execution that gets past the shares ahead.
+def _fills(probe: Probe, ahead: int, messages: Sequence[Message], taken: Counter[int]) -> bool:
+    """Return True if an opposite order reaches the probe, or an execution gets past the shares that are `ahead`.
 
-    `taken` has the shares that each order traded with earlier probes on its arrival. The recording still counts them.
+    `taken` counts the shares that each order traded with probes on its arrival. The recording still has them in the
+    book, so their execution reaches the next probe instead.
     """
     later = set()
-    executed = set()
     for message in messages:
         worse = probe.direction * (probe.price - message.price_ticks)
         if message.direction != probe.direction:
-            if message.kind == NEW and worse >= 0:
-                return message
+            if message.kind == NEW and worse >= 0 and taken[message.order_id] < message.size:
+                taken[message.order_id] += 1
+                return True
         elif message.kind == NEW:
             later.add(message.order_id)
         elif worse > 0 or (worse == 0 and message.order_id in later):
             if message.kind == EXECUTED:
-                return message
+                return True
         elif worse == 0 and message.kind != EXECUTED_HIDDEN:
             ahead -= message.size
-            if message.kind == EXECUTED:
-                executed.add(message.order_id)
-                if ahead < sum(taken[order_id] for order_id in executed):
-                    return message
-    return None
+            if message.kind == EXECUTED and 0 <= ahead < taken[message.order_id]:
+                taken[message.order_id] -= 1
+                return True
+    return False
 
 
 def _by_rule(
