@@ -132,6 +132,7 @@ OTHERS: Final = (
     Row("CPU per REST request of the costliest common client", "api_server", "CPU per request: the costliest .*"),
     Row("CPU per REST request on a new connection", "api_server", "CPU per request: a new connection .*"),
     Row("A book change reaches 1,000 subscribers, median", "api_server", "a book change to .* p50"),
+    Row("The leader's CPU with 10,000 idle sockets that ping like our client", "outages", ".* idle sockets"),
     Row("FIX orders, three durable nodes", "fix", "pipelined: FIX"),
     Row("FIX, one order at a time, median", "fix", "one at a time, p50: FIX"),
     Row("A recorded contract at full speed, three nodes", "market", "one contract at full speed.*"),

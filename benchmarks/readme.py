@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from benchmarks import catalogue, newer, repeats
+from benchmarks import catalogue, repeats
 from benchmarks.catalogue import Row
 from benchmarks.markdown import table
 from benchmarks.report import Figure, number
@@ -22,8 +22,6 @@ class Language(NamedTuple):
     ratio: str
     labels: Sequence[str]  # one for each row of `catalogue.IN_README`
     not_measured: str
-    older: str  # names the release that was measured
-    newer: str  # labels a newer measurement of the row above
 
 
 ENGLISH: Final = Language(
@@ -42,8 +40,6 @@ ENGLISH: Final = Language(
         "Outage: its disk hangs",
     ),
     not_measured="not measured",
-    older="These figures are from release {measured}, except for the rows that name {release}.",
-    newer="The same [in {release}](benchmarks/README.md#failovers)",
 )
 CHINESE: Final = Language(
     introduction=(
@@ -61,24 +57,17 @@ CHINESE: Final = Language(
         "中断：主节点磁盘卡住",
     ),
     not_measured="未测量",
-    older="除注明 {release} 的行以外，本节数据均测自 {measured} 版。",
-    newer="同上，[{release} 版](benchmarks/README.md#failovers)",
 )
 
 
-def sections(find: Find, runs: Mapping[str, Run], older: Collection[str]) -> dict[str, str]:
-    """Return the section for each README by file name.
-
-    `older` names the benchmarks whose saved runs precede the changes in `benchmarks.newer`.
-    """
+def sections(find: Find, runs: Mapping[str, Run]) -> dict[str, str]:
+    """Return the section for each README by file name."""
     texts = {}
     for file_name, language in (("README.md", ENGLISH), ("README.zh.md", CHINESE)):
         paragraphs = [
             language.introduction.format(machine=runs["headline"].machine) + about_repeats(runs, language),
-            table(("", "qaexchange", "etcd", language.ratio), _beside_etcd(find, runs, language, older)),
+            table(("", "qaexchange", "etcd", language.ratio), _beside_etcd(find, runs, language)),
         ]
-        if older:
-            paragraphs.append(language.older.format(measured=newer.MEASURED_RELEASE, release=newer.RELEASE))
         texts[file_name] = "\n\n".join(paragraphs) + "\n\n"
     return texts
 
@@ -91,9 +80,7 @@ def about_repeats(runs: Mapping[str, Run], language: Language) -> str:
     return language.repeated.format(count="\N{EN DASH}".join(map(str, counts)))
 
 
-def _beside_etcd(
-    find: Find, runs: Mapping[str, Run], language: Language, older: Collection[str]
-) -> Iterator[Sequence[str]]:
+def _beside_etcd(find: Find, runs: Mapping[str, Run], language: Language) -> Iterator[Sequence[str]]:
     """Yield every row, also without a measurement, so that the table cannot show only our wins."""
     for label, row in zip(language.labels, catalogue.IN_README, strict=True):
         ours = find(row.benchmark, row.figure)
@@ -102,8 +89,6 @@ def _beside_etcd(
             yield label, language.not_measured, "", ""
         else:
             yield label, _amount(row, ours), _amount(row, theirs), repeats.ratio(runs[row.benchmark], row)
-        if row.benchmark in older and row in newer.OUTAGES:
-            yield language.newer.format(release=newer.RELEASE), *newer.OUTAGES[row]
 
 
 def _amount(row: Row, figure: Figure | None) -> str:

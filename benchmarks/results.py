@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from benchmarks import chart, misses, newer, readme, repeats
+from benchmarks import chart, misses, outage_table, readme, repeats
 from benchmarks.catalogue import (
     BENCHMARKS,
     BESIDE_CLAIMS,
@@ -71,14 +71,11 @@ class Results:
                 path.write_text(readme.SECTION.sub(text, path.read_text("utf-8")), "utf-8")
 
     def summaries(self) -> dict[str, str]:
-        """Return the headline figures for each of the project's READMEs, if they were measured."""
-        if "headline" not in self.runs:
-            return {}
-        return readme.sections(self.figure, self.runs, self._older())
-
-    def _older(self) -> set[str]:
-        """Return the benchmarks whose saved runs precede the changes in `benchmarks.newer`."""
-        return {name for name, run in self.runs.items() if run.commit == newer.COMMIT}
+        """Return the generated section of each other document, if its figures were measured."""
+        texts = readme.sections(self.figure, self.runs) if "headline" in self.runs else {}
+        if "outages" in self.runs and "balancer" in self.runs:
+            texts[outage_table.PAGE] = outage_table.section(self.runs["outages"], self.runs["balancer"])
+        return texts
 
     def figure(self, benchmark: str, name: str) -> Figure | None:
         """Return the first figure of a benchmark's saved run whose name matches the regular expression."""
@@ -107,7 +104,6 @@ class Results:
             *section("Large misses", misses.rows(self.runs, within_noise=False), misses.HEAD, _LARGE_MISSES),
             *self._failed_orders(),
             *section("Beside etcd", self._beside_etcd(BESIDE_ETCD), _WITH_ETCD, _ETCD),
-            *section("Outages by client", self._all("outages"), _ALL, _OUTAGES),
             *section("Across cities", self._distance(), _ALL, _DISTANCE),
             *self._headline(),
             *section("Overload", self._rows(OVERLOAD), _ALONE, _OVERLOAD),
@@ -117,12 +113,13 @@ class Results:
             *self._hour(),
             *section("Worker processes", self._workers(), ("", *_WORKER_KINDS), _WORKERS),
             *section("Backtests on bars", self._bars(), _ALONE, _BARS),
+            *section("Backtests on ticks", self._all("backtest"), _WITH_NOTES, _TICKS),
+            *section("CTP", self._all("ctp"), _ALL, _CTP),
             *section("Other figures", [*self._others(), *self._all("async_client")], _ALL),
             *section("Beside qaexchange-rs", self._beside_claims(), ("", "measured here", "its claim"), _CLAIMS),
             *section("Misses within the noise", misses.rows(self.runs, within_noise=True), misses.HEAD, _SMALL_MISSES),
         ]
-        introduction = f"{_OLDER} {_INTRODUCTION}" if self._older() else _INTRODUCTION
-        return "\n\n".join(["# Benchmark results", introduction, *parts, *self._conditions()]) + "\n"
+        return "\n\n".join(["# Benchmark results", _INTRODUCTION, *parts, *self._conditions()]) + "\n"
 
     def _in_short(self) -> str:
         machines = sorted({run.machine for run in self.runs.values()})
@@ -132,12 +129,8 @@ class Results:
     def _failed_orders(self) -> Iterator[str]:
         """Say at which load orders failed, if any did."""
         failures = self.figure("users", "failed orders and lost sockets")
-        if failures is None or not failures.misses_goal:
-            return
-        if failures.note:
+        if failures is not None and failures.misses_goal:
             yield f"Orders failed at these loads: {failures.note}."
-        elif "users" in self._older():
-            yield newer.FAILED_ORDERS
 
     def _conditions(self) -> Iterator[str]:
         links: defaultdict[str, list[str]] = defaultdict(list)
@@ -224,7 +217,7 @@ class Results:
     def _all(self, benchmark: str, prefix: str = "") -> Iterator[Sequence[str]]:
         for figure in self._figures(benchmark):
             if not (_RELEASE.search(figure.name) or figure.name.startswith("this disk")):
-                compared = "" if _RELEASE.match(figure.peer) else figure.beside or figure.note
+                compared = "" if _RELEASE.match(figure.peer or figure.note) else figure.beside or figure.note
                 yield capital(prefix + figure.name), measured(figure), compared
 
     def _beside_etcd(self, rows: Iterable[Row]) -> Iterator[Sequence[str]]:
@@ -237,8 +230,6 @@ class Results:
                 yield row.label, measured(ours), measured(theirs), repeats.ratio(self.runs[row.benchmark], row)
             elif not row.beside:
                 yield row.label, measured(ours), "", ""
-            if row.benchmark in self._older() and row in newer.OUTAGES:
-                yield f"The same [in {newer.RELEASE}](README.md#failovers)", *newer.OUTAGES[row]
 
     def _beside_claims(self) -> Iterator[Sequence[str]]:
         for row in BESIDE_CLAIMS:
@@ -248,7 +239,7 @@ class Results:
     def _others(self) -> Iterator[Sequence[str]]:
         for row in OTHERS:
             if ours := self.figure(row.benchmark, row.figure):
-                yield row.label, measured(ours), ours.beside
+                yield row.label, measured(ours), "" if _RELEASE.match(ours.peer) else ours.beside
 
 
 def _claim(figure: Figure, claim: str) -> str:
@@ -262,9 +253,6 @@ def _claim(figure: Figure, claim: str) -> str:
 _INTRODUCTION: Final = (
     "The nodes and their clients share [a machine](#how-they-were-measured), and both rates and ratios "
     "[depend on it](README.md#reading-the-results)."
-)
-_OLDER: Final = (
-    f"**These figures are from release {newer.MEASURED_RELEASE},** except for the rows that name {newer.RELEASE}."
 )
 _IN_SHORT: Final = (
     "Three durable nodes and their clients run on {machine}. etcd is measured in the same run, "
@@ -285,6 +273,7 @@ _HEADLINE: Final = (
 _DETAIL: Final = re.compile("time: p99|CPU per request|SQL counts|200 users")  # these stay in the saved run
 _RUNS: Final = "Each link has a run's command and date, all its figures, and their goals (`gate`)."
 _ALL: Final = ("", "measured", "compared with")
+_WITH_NOTES: Final = ("", "measured", "note")
 _ALONE: Final = ("", "measured")
 _MINUTES: Final = (1, 2, 5, 10, 20, 30, 40, 50, 60)
 _HOUR: Final = "Three nodes get batches of 100. Memory includes a node's child processes."
@@ -292,7 +281,10 @@ _OVERLOAD: Final = (
     "Fifty sockets send orders that do not trade. Before and after the overload, they wait for responses. During it, "
     "they do not, and the leader is killed halfway through."
 )
-_RECONNECT: Final = "Each user logs in with a token. Times count from the kill of the leader."
+_RECONNECT: Final = (
+    "Each user logs in with a token. Times count from the kill of the leader. The goals are a half and four fifths of "
+    "the times of an earlier release in the same run."
+)
 _USERS: Final = (
     "Each user has a socket without TLS, sends single orders at random times, and subscribes to the one order book. "
     "etcd gets puts of one key that all its connections watch, also at random times, so their number varies by a few "
@@ -309,24 +301,32 @@ _LONGEST_BLOCK: Final = (
     "{longest}. The election timeout is {timeout} ms."
 )
 _RELEASE: Final = re.compile(r"\d+\.\d+\.\d+")  # comparisons with releases stay in the saved runs
-_OUTAGES: Final = """\
-The median time from a pause of the leader to a client's next acknowledged order or quote, on three nodes with about a
-hundred clients. Each release runs with its own clients and [their default settings](../docs/failover.md)."""
 _DISTANCE: Final = "Proxies add these round trips between the nodes. Both systems have the shipped timeouts."
 _WORKERS: Final = "CPU time of the matching thread, as a ratio to that without a worker. Less is better."
 _WORKER_KINDS: Final = ("with an API worker", "with a history worker")
-_BESIDE_A_PEER: Final = re.compile(r"beside (vn\.py|NautilusTrader)")
+_BESIDE_A_PEER: Final = re.compile(r"(beside|as a ratio to) (vn\.py|NautilusTrader)")
 _BARS: Final = (
     "Ratios of CPU time without a compiled build, so less is better. vn.py's templates take longer here, because we "
     "check margin and record the equity on every bar, and clear every order; vn.py also gets its bars ready-made. "
-    "The minute bars are four months of rebar, the daily ones six years of an index future, and the ten years random."
+    "The minute bars are four months of rebar, the daily ones six years of an index future, and the ten years random. "
+    "The rows from start to result compare the elapsed time of `DoubleMaStrategy` in new processes, with imports, "
+    "loading and statistics. A first run also reads a CSV file into our cache, or into vn.py's SQLite database. "
+    "The numbers of fills differ a little, because [the rules differ](../docs/backtest.md#vnpy-strategies)."
+)
+_TICKS: Final = (
+    "Snapshots of rubber per CPU second, compiled, and their ratios. More is better, except for memory. "
+    "The moving average is the example strategy, which takes only bars."
+)
+_CTP: Final = (
+    "A program sends one order at a time through the front. Then 100 programs subscribe to ten contracts each."
 )
 _ETCD: Final = (
     "Three durable nodes each, loaded through raw sockets. qaexchange checks risk, matches and clears each order; etcd "
     "stores the same bytes with a gRPC put. Both have the same election timeouts. In an outage, etcd's writers try "
     "another node after 50 ms. A power cut closes no connections, so it is like a pause. etcd recovers sooner from a "
     "pause and from [a hung disk](../docs/operating.md#when-a-disk-hangs). "
-    "[The chaos results](../chaos/RESULTS.md) have our outages after other faults."
+    "The manual has the [outage of each client](../docs/failover.md#outages-by-client), and "
+    "[the chaos results](../chaos/RESULTS.md) have our outages after other faults."
 )
 _CLAIMS: Final = (
     "The Rust system that this project follows publishes these targets for a 16-core Ryzen 9 5950X. We could not build "

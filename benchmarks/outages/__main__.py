@@ -122,10 +122,11 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="qaexchange-outages-") as folder:
         ours = builds.checkout(compiled=not arguments.interpreted)
         release = builds.release(arguments.release, Path(folder), ours.compiled)
-        builds.prepare([ours, release])
+        builds.prepare([ours] if arguments.no_release and IDLE not in wanted else [ours, release])
         if wanted & {"page", "page-quotes"}:
             build_pages(ours)
-            build_pages(release)
+            if not arguments.no_release:
+                build_pages(release)
         rows = surroundings(Path(folder))
         for group in GROUPS:
             names = [name for name in group if name in wanted]

@@ -15,7 +15,7 @@ import pytest
 from msgspec import structs
 
 from benchmarks import __main__ as runner
-from benchmarks import newer, repeats
+from benchmarks import repeats
 from benchmarks.catalogue import BENCHMARKS, BESIDE_ETCD
 from benchmarks.headline import summary
 from benchmarks.headline.load import Sample
@@ -164,20 +164,19 @@ def test_the_page_opens_with_the_main_figures_and_says_at_which_load_orders_fail
     assert load in section(page, "Large misses")
 
 
-@pytest.mark.parametrize("commit", [newer.COMMIT, "abc1234"])
-def test_newer_outages_stand_only_beside_the_runs_that_they_outdate(tmp_path: Path, commit: str) -> None:
+def test_the_manual_gets_each_clients_outage_with_and_without_a_balancer(tmp_path: Path) -> None:
     results = Results(tmp_path)
-    hung = [Figure("hung disk, p50", 1.8, "s"), Figure("etcd, hung disk, p50", 0.36, "s")]
-    for saved in (headline(), made("hung_disk", Report("", hung))):
-        results.save(structs.replace(saved, commit=commit))
-    for text in (results.page(), *results.summaries().values()):
-        assert ("| 0.99 s | 0.35 s | 2.8 |" in text) == (commit == newer.COMMIT)
-        assert (newer.MEASURED_RELEASE in text) == (commit == newer.COMMIT)
-
-
-def test_newer_outages_are_those_of_the_manual() -> None:
-    failovers = section((HERE / "README.md").read_text("utf-8"), "Failovers")
-    assert [cells for cells in newer.OUTAGES.values() if " | ".join(cells) not in failovers] == []
+    direct = [
+        Figure("this disk: fdatasync of 4 kB p50", 0.3, "ms"),
+        Figure("FIX", 6, "s", note="5.00 to 7.00 s in 7 pauses"),
+        Figure("REST", 0.5, "s", note="0.40 to 0.60 s in 7 pauses"),
+    ]
+    results.save(made("outages", Report("", direct)))
+    results.save(made("balancer", Report("", [Figure("REST", 0.85, "s", note="0.50 to 7.70 s in 7 pauses")])))
+    assert results.summaries()["docs/failover.md"].strip().splitlines()[2:] == [
+        "| FIX | 6.00 (5.00 to 7.00) |  |",
+        "| REST | 0.50 (0.40 to 0.60) | 0.85 (0.50 to 7.70) |",
+    ]
 
 
 def test_the_page_says_which_run_is_of_which_machine(tmp_path: Path) -> None:
@@ -234,6 +233,12 @@ def test_a_full_run_measures_every_row_of_the_readmes_table(tmp_path: Path) -> N
 
 def test_the_page_is_generated_from_the_saved_runs() -> None:
     assert (HERE / PAGE).read_text("utf-8") == Results().page(), "run `python -m benchmarks --page`"
+
+
+def test_the_published_figures_name_no_earlier_release() -> None:
+    results = Results()
+    for text in (results.page(), *results.summaries().values()):
+        assert re.findall(r"\b0\.\d+\.\d+\b", text) == []
 
 
 def test_the_published_results_are_of_one_commit_on_one_machine() -> None:
