@@ -67,6 +67,7 @@ def main() -> int:
     )
     parser.add_argument("--only", nargs="+", choices=tuple(BENCHMARKS), metavar="NAME", help=", ".join(BENCHMARKS))
     parser.add_argument("--part", type=int, choices=range(1, repeats.PARTS + 1), help="run a third of a full run")
+    parser.add_argument("--resume", action="store_true", help="skip the runs that are saved for this commit")
     parser.add_argument("--quick", action="store_true", help="run short versions, whose results are not published")
     parser.add_argument("--page", action="store_true", help="run nothing; rewrite the page from the saved runs")
     options = parser.parse_args()
@@ -81,6 +82,8 @@ def main() -> int:
         if subprocess.run([sys.executable, "-m", "node", "compile"], check=False).returncode:
             return 1
     parts = repeats.parts(Results().to_publish())
+    if options.resume:
+        parts = repeats.remaining(parts, Results().runs.values())
     if options.part:
         parts = [parts[options.part - 1]]
     names = options.only or [name for part in parts for name in part]

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import trio
 
+from api.settings import PASSWORD_COST_MIN
 from benchmarks.alternatives import QUIET, Trading, open_accounts, orders
 from benchmarks.api_server import NO_LIMITS
 from benchmarks.contender import Wire
@@ -70,7 +71,9 @@ async def ours(folder: Path, build: Build | None = None) -> AsyncIterator[Distan
         for table in tables:
             table["raft_listen"] = table["raft"]
             table["raft"] = f"{LOOPBACK}:{proxies[table['name']].port}"
-        cluster = LocalCluster.temporary(folder, tables, instruments=[instrument.table()], api=NO_LIMITS)
+        base = None if build is None else build.root / "cluster.toml"  # a release rejects our newer keys
+        api = NO_LIMITS | {"password_cost": PASSWORD_COST_MIN}
+        cluster = LocalCluster.temporary(folder, tables, base=base, instruments=[instrument.table()], api=api)
         if build is not None:
             cluster.launches = {name: Launch(environ=build.environ) for name in proxies}
 

@@ -7,6 +7,7 @@ reproduce. These benchmarks therefore keep every run of one commit on one machin
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime, timedelta
 from statistics import median
@@ -27,6 +28,16 @@ def parts(names: list[str]) -> list[list[str]]:
     """Split a full run into parts, each of which starts with the repeated benchmarks."""
     others = [name for name in names if name not in REPEATED]
     return [[*REPEATED, *others[first::PARTS]] for first in range(PARTS)]
+
+
+def remaining(planned: list[list[str]], saved: Iterable[Run]) -> list[list[str]]:
+    """Return the parts without the runs that are already saved for this commit and machine."""
+    left = [list(part) for part in planned]
+    for run in filter(Run.is_current, saved):
+        parts_with_it = [part for part in left if run.name in part]
+        for part in parts_with_it[: len(run.all_runs)]:
+            part.remove(run.name)
+    return left
 
 
 def add(saved: Run | None, run: Run) -> Run:

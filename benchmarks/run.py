@@ -50,6 +50,10 @@ class Run(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def origin(self) -> str:
         return f"commit {self.commit} on {self.machine}, with Python {self.python}"
 
+    def is_current(self) -> bool:
+        """Return True if a new run would have the same origin."""
+        return (self.commit, self.machine, self.python) == (_commit(), machine(), platform.python_version())
+
 
 def run(benchmark: Benchmark, *, quick: bool) -> Run:
     """Run a benchmark, passing its standard error through. Raises BenchmarkFailed."""

@@ -88,11 +88,13 @@ async def idle_cores(cluster: LocalCluster, seconds: float) -> float:
 
 
 async def status_seconds(cluster: LocalCluster, build: Build) -> float:
+    # With a saved login, `status` would also load the client.
+    environ = build.environ | {"XDG_STATE_HOME": str(cluster.config.path.parent)}
     times = []
     for _ in range(STATUS_RUNS):
         began = time.perf_counter()
         command = build.command("status", "--config", str(cluster.config.path))
-        await trio.run_process(command, env=build.environ, capture_stdout=True)
+        await trio.run_process(command, env=environ, capture_stdout=True)
         times.append(time.perf_counter() - began)
     return statistics.median(times)
 

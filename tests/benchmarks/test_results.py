@@ -116,6 +116,16 @@ def test_a_full_run_repeats_the_ratios_to_etcd_half_an_hour_apart() -> None:
     assert repeats.wait_s(headline(), saved.began) == 0
 
 
+def test_a_resumed_run_measures_only_what_this_commit_lacks() -> None:
+    settlement = run(replace(BENCHMARKS["settlement"], quick=("--accounts", "10")), quick=True)
+    once = structs.replace(settlement, name="failover")
+    of_another_machine = structs.replace(settlement, name="fix", machine="8 × other")
+    of_another_commit = structs.replace(settlement, name="ctp", commit="older")
+    saved = [settlement, repeats.add(once, once), of_another_machine, of_another_commit]
+    planned = [["failover", "settlement", "year"], ["failover", "fix"], ["failover", "ctp"]]
+    assert repeats.remaining(planned, saved) == [["year"], ["fix"], ["failover", "ctp"]]
+
+
 def section(page: str, title: str) -> str:
     return page.partition(f"\n## {title}\n")[2].partition("\n## ")[0]
 
