@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import ctypes
 import os
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from benchmarks.report import Figure, percentile
 
 PROBES = 200
+_PR_SET_CHILD_SUBREAPER = 36
 
 
 def cpu_seconds(pid: int, *, main_thread: bool = False) -> float:
@@ -57,6 +60,17 @@ def busy_seconds() -> float:
     """Return the machine's total busy CPU time over all cores."""
     user, nice, system, _idle, _iowait, *rest = map(int, Path("/proc/stat").read_text().split("\n", 1)[0].split()[1:9])
     return (user + nice + system + sum(rest)) / os.sysconf("SC_CLK_TCK")
+
+
+@contextmanager
+def adopting_orphans() -> Iterator[None]:
+    """Count descendants that outlive their parents, such as a browser, as our own load and not as that of others."""
+    ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    yield
+    time.sleep(2)  # the last ones exit
+    with suppress(ChildProcessError):
+        while os.waitpid(-1, os.WNOHANG)[0]:
+            pass
 
 
 def fdatasync_ms(folder: Path, probes: int = PROBES) -> list[float]:

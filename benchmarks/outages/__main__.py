@@ -25,7 +25,7 @@ from typing import Final
 import trio
 
 from benchmarks import quickfix
-from benchmarks.environment import surroundings
+from benchmarks.environment import adopting_orphans, surroundings
 from benchmarks.headline import builds
 from benchmarks.headline.builds import Build
 from benchmarks.outages import idle, strikes
@@ -119,7 +119,7 @@ def main() -> None:
     for name in sorted(set(arguments.only) - wanted):
         print(f"skipping {name}: see --help for what it needs", file=sys.stderr)
     plan = strikes.Plan(arguments.strikes, arguments.idle_clients, arguments.balancer)
-    with tempfile.TemporaryDirectory(prefix="qaexchange-outages-") as folder:
+    with adopting_orphans(), tempfile.TemporaryDirectory(prefix="qaexchange-outages-") as folder:
         ours = builds.checkout(compiled=not arguments.interpreted)
         release = builds.release(arguments.release, Path(folder), ours.compiled)
         builds.prepare([ours] if arguments.no_release and IDLE not in wanted else [ours, release])
