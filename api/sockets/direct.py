@@ -291,6 +291,7 @@ class DirectConnection(BaseConnection[EncodingT]):
 
     def close_soon(self, close: Callable[[], None]) -> None:
         self.closing = self.refusing = True
+        self.before_send = None  # market data is skipped from now on, so any later update would leave a gap
         self._deferred_close = close
         defer(self._close_now)
 

@@ -9,6 +9,7 @@ from zlib import crc32
 
 import pytest
 import trio
+import trio.testing
 
 from api.render import book
 from api.sockets import connection
@@ -230,3 +231,20 @@ async def test_only_a_few_book_depths_are_allowed(node: Node) -> None:
         refused = await reader.reply()
         assert not refused["success"]
         assert "depth" in refused["error"]["message"]
+
+
+async def test_a_former_leader_sends_no_delta_after_one_that_it_skipped(node, monkeypatch):
+    alice, account = await node.add_trader("alice")
+    deferred = []
+    monkeypatch.setattr("api.sockets.direct.defer", deferred.append)
+    async with Trader.connect(node, alice) as reader:
+        await reader.ask(type="subscribe", channels=["orderbook"], instruments=[COPPER])
+        await reader.next("orderbook")
+        node.hub.leadership_lost()
+        (close,) = deferred
+        await node.apply(PlaceOrder(account, COPPER, 1, 0, 1, 0, 6_990))
+        await trio.testing.wait_all_tasks_blocked()
+        node.hub.on_published(lambda _: close())  # the socket's turn comes while the next delta waits
+        await node.apply(PlaceOrder(account, COPPER, 1, 0, 1, 0, 6_991))
+        await reader.next("leader_change")
+        assert reader.taken("orderbook_delta") == []
