@@ -8,18 +8,27 @@ from __future__ import annotations
 import msgspec
 
 from node.exchange import commands
+from node.exchange.admin.contests import Status
 from node.exchange.codec import encode_command
+from node.exchange.identity.credentials import BEFORE_KEY, LOGINS_MAX
 from node.exchange.levels.rules import NEWEST
-from node.exchange.types import ORDER_MATCHES_MAX, InstrumentStatus
+from node.exchange.types import ORDER_MATCHES_MAX, InstrumentStatus, Phase, Role
+from tests.node.exchange.admin import test_trade_bust
+from tests.node.exchange.admin.test_contest_halts import School
 from tests.node.exchange.admin.test_contest_market import PlayedCup
+from tests.node.exchange.admin.test_settlement_correction import correct, settled
 from tests.node.exchange.contracts import test_added_contracts, test_source_limits
+from tests.node.exchange.contracts.test_main_contracts import MAR, roll_from_february_to_april
 from tests.node.exchange.driver import ALL, BUY, CLOSETODAY, IOC, OPEN, SELL, Driver, copper, index_future
 from tests.node.exchange.funds.test_locked_positions import OTHER_PRODUCT, Trapped
+from tests.node.exchange.funds.test_margin_calls import margin_call
 from tests.node.exchange.funds.test_waiting_hedges import FAR, NEAR, Spread
+from tests.node.exchange.identity import test_lost_rights
 from tests.node.exchange.levels.test_broken_invariants import band_outside_the_limits, holiday_during_an_auction
 from tests.node.exchange.markets import test_played_auctions
 from tests.node.exchange.markets.test_pauses import Market
-from tests.node.exchange.markets.test_price_bound import LIMIT, Thin
+from tests.node.exchange.markets.test_price_bound import LIMIT, Thin, stop_behind_a_large_order
+from tests.node.exchange.markets.test_queue_places import lots_ahead, queued
 from tests.node.exchange.stream.mixed import run_seed
 from tests.node.exchange.stream.runner import Entries
 
@@ -34,7 +43,8 @@ def logs() -> dict[str, Entries]:
     scripts = (
         narrowed_limits, relisting, derived_price, large_book, narrowed_band, auction_holiday, added_contract,
         large_listing, generated_settlement, feed_listing, listing_in_a_contest, thin_auction, source_limits,
-        waiting_hedge, price_bound, locked_position,
+        waiting_hedge, price_bound, locked_position, queued_stop, kept_edge, passed_order, queue_place, paid_call,
+        busted_day, delisted_volume, lost_role, deleted_entrant, shared_halt, overdue_roll, key_logins,
     )  # fmt: skip
     return found | {f"own-{script.__name__.replace('_', '-')}": script() for script in scripts}
 
@@ -180,6 +190,107 @@ def price_bound() -> Entries:
 def locked_position() -> Entries:
     """Liquidate an account whose largest position is locked at a price limit."""
     return _entries(Trapped(OTHER_PRODUCT))
+
+
+def queued_stop() -> Entries:
+    """Trigger a stop while a large order waits at a live market's bound."""
+    market = Thin(BUY)
+    stop_behind_a_large_order(market)
+    market.take(market.bob, 30)
+    market.play([(1, 3)])
+    return _entries(market)
+
+
+def kept_edge() -> Entries:
+    """Trade inside a wide spread after the source's offers have gone."""
+    market = Thin(BUY)
+    market.play([(100, 1)], [(-100, 1)])
+    market.take(market.ada, 2, 50)
+    market.play([], [(-101, 1)])
+    market.offer(market.bob, 1, 50)
+    return _entries(market)
+
+
+def passed_order() -> Entries:
+    """Let a small quote pass a large resting order by ten ticks."""
+    market = Thin(BUY)
+    market.take(market.ada, 20, -5)
+    market.play([(-15, 1)])
+    return _entries(market)
+
+
+def queue_place() -> Entries:
+    """Trade through the queue of an order that has waited through a break."""
+    market = queued(BUY)
+    market.play([])
+    market.play([], [(-1, 50)])
+    lots_ahead(market)
+    return _entries(market)
+
+
+def paid_call() -> Entries:
+    """Pay a margin call while the market is closed."""
+    market = settled(6_800)
+    market.do(commands.SetInstrumentStatus(market.name, InstrumentStatus.CLOSED))
+    market.let_pass(2)
+    market.do(commands.Deposit(market.thin, margin_call(market)))
+    market.let_pass(2)
+    return _entries(market)
+
+
+def busted_day() -> Entries:
+    """Correct a settlement price after the next day's only trade is busted."""
+    market = settled(7_000)
+    market.trade(market.a, market.d, 1, 0)
+    for _, trade_id in list(market.day_trades.trades):
+        market.bust(trade_id)
+    correct(market, 7_010)
+    return _entries(market)
+
+
+def delisted_volume() -> Entries:
+    """Make the open day a holiday while a delisted month still has its old volume."""
+    market = test_trade_bust.Market()
+    market.trade(market.a, market.b, 1, 0)
+    market.trade(market.b, market.a, 1, 0, CLOSETODAY, CLOSETODAY)
+    market.do(commands.DelistInstrument(market.name))
+    market.settle()
+    hours = [(9 * 3_600, 15 * 3_600, Phase.CONTINUOUS)]
+    return _entries(market, [commands.SetCalendar("day", "SHFE", hours, [], [market.machine.trading_day])])
+
+
+def lost_role() -> Entries:
+    """Take the trading role from a user who has an opening order."""
+    exchange, account = test_lost_rights.with_orders(NEWEST.level)
+    return _entries(exchange, [commands.SetRoles(account.user.user_id, int(Role.READ_ONLY))])
+
+
+def deleted_entrant() -> Entries:
+    """Delete an entrant after the round."""
+    exchange, _, delete = test_lost_rights.open_contest(NEWEST.level)
+    return _entries(exchange, [commands.SetContestStatus(1, 1, Status.FINISHED), delete])
+
+
+def shared_halt() -> Entries:
+    """Resume one of two classes that have halted the same contracts."""
+    school = School()
+    school.halt(1)
+    school.halt(2)
+    return _entries(school, [commands.SetContestStatus(1, 1, Status.OPEN)])
+
+
+def overdue_roll() -> Entries:
+    """Replace the main contract that an overdue settlement chose."""
+    return _entries(roll_from_february_to_april(days_off=7), [commands.RollMainContracts([MAR])])
+
+
+def key_logins() -> Entries:
+    """Log in with a password, and then fill the session list with an API key's logins."""
+    exchange = Driver()
+    user_id = exchange.do(commands.RegisterUser("ada", "hash"))[0].user_id
+    for number, origin in enumerate(["home", *[f"home{BEFORE_KEY}key"] * LOGINS_MAX]):
+        exchange.do(commands.RecordAttempt(user_id, place="home", success=True, login_id=str(number), origin=origin))
+    return _entries(exchange)
 
 
 def _entries(exchange: Driver, *batches: list[commands.Command]) -> Entries:
