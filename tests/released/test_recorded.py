@@ -28,7 +28,7 @@ CHANGED_RULES = [
     if name not in ("level", "release", "corrects") and getattr(PREVIOUS, name) != getattr(LAST, name)
 ]
 # These rules change no event, and the state hash covers only events.
-ONLY_IN_SNAPSHOTS = ("tracks_evictions", "remembers_feeds", "marks_key_logins")
+ONLY_IN_SNAPSHOTS = ("tracks_evictions", "remembers_feeds", "marks_key_logins", "replaces_overdue_rolls")
 # Audit rows hold the text of a rejection, which a later release may reword. These are the texts of each release.
 REWORDED = {
     "0.10.0": {"contest_frozen": "contest {name!r} has finished and its results are final; start another round first"}
