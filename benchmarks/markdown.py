@@ -8,7 +8,7 @@ from benchmarks.report import Figure, number
 
 
 def capital(text: str) -> str:
-    return text if text.startswith(("qaexchange", "etcd")) else text[:1].upper() + text[1:]
+    return text if text.startswith(("qaexchange", "etcd", "vn.py")) else text[:1].upper() + text[1:]
 
 
 def amount(figure: Figure) -> str:

@@ -24,6 +24,7 @@ _SUBJECTS: Final = {
     "live": "live prices",
     "whole_market": "the whole market",
     "market": "played markets",
+    "ctp": "CTP",
     "fix": "FIX",
     "bar_backtest": "backtests",
     "history": "queries",
