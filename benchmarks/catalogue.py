@@ -51,7 +51,7 @@ BENCHMARKS: Final = {
         _of("bar_backtest", "--only peers portfolio years --rounds 1", 1_200),
         _of("hour", "--minutes 1", 4_500),
         _of("users", "--users 1000 --rounds 1 --seconds 1 --only latency etcd", 1_200, "--only latency etcd idle"),
-        _of("reconnect", "--users 100 --rounds 1 --only plain", 1_800, "--rounds 2"),
+        _of("reconnect", "--users 100 --rounds 1 --only plain", 1_800, "--rounds 2 --tls-users 1000"),
         _of("workers", "--rounds 1 --seconds 1", 1_200),
         _of("fixture", "--rounds 1"),
         _of("first_command"),

@@ -5,8 +5,8 @@
 The checkout and a release take turns, each with a new cluster of three nodes. Times count from the kill. In `plain` and
 `tls`, all users connect as soon as there is a new leader, log in with a token, subscribe to a book, and never time out.
 In `together`, they first only connect, and then all speak at once, as the users of one busy program do.
-In `python`, they use this checkout's `TradingSocket`, which finds the leader itself, and query an account.
-They share one process, which limits their speed. `tls` and `python` have a fifth as many users.
+In `python`, a fifth as many use this checkout's `TradingSocket`, which finds the leader itself, and query an account.
+They share one process, which limits their speed.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ PARTS: Final = {
     "together": "who speak at once",
     "python": "of the Python client",
 }
-COSTLY_SHARE: Final = 5
+PYTHON_SHARE: Final = 5
 CONNECT_S: Final = 0.0003  # for each user, until all speak in `together`
 ONE_ADDRESS: Final = {"address_connections_max": 0, "address_requests_per_second": 0}
 
@@ -164,13 +164,17 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS))
     parser.add_argument("--users", type=int, default=5_000, help="default: 5000")
+    parser.add_argument("--tls-users", type=int, help="users of `tls`; default: as --users")
     parser.add_argument("--rounds", type=int, default=3, help="default: 3")
     parser.add_argument("--release", default="0.14.0", help="a release or git revision")
     parser.add_argument("--interpreted", action="store_true", help="compile nothing")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
-    if options.users < COSTLY_SHARE or options.rounds < 1:
-        parser.error(f"--users must be at least {COSTLY_SHARE}, and --rounds at least 1")
+    if options.users < PYTHON_SHARE or options.rounds < 1:
+        parser.error(f"--users must be at least {PYTHON_SHARE}, and --rounds at least 1")
+    if options.tls_users is not None and options.tls_users < 1:
+        parser.error(f"--tls-users is {options.tls_users}; it must be at least 1")
+    users_by_part = {"python": options.users // PYTHON_SHARE, "tls": options.tls_users or options.users}
     many_files()
     figures = []
     with tempfile.TemporaryDirectory(prefix="qaexchange-bench-") as folder:
@@ -178,7 +182,7 @@ def main() -> None:
         release = builds.release(options.release, Path(folder), ours.compiled)
         builds.prepare([ours, release])
         for part in options.only:
-            users = options.users // COSTLY_SHARE if part in ("tls", "python") else options.users
+            users = users_by_part.get(part, options.users)
             figures += trio.run(compare, ours, release, part, users, options.rounds)
     show("Reconnecting after a failover", figures, options.json, compiled=ours.compiled)
 
