@@ -282,8 +282,8 @@ _OVERLOAD: Final = (
     "they do not, and the leader is killed halfway through."
 )
 _RECONNECT: Final = (
-    "Each user logs in with a token. Times count from the kill of the leader. The goals are a half and four fifths of "
-    "the times of an earlier release in the same run."
+    "Each user logs in with a token. Times count from the kill of the leader. An earlier release takes turns with "
+    "this one. The goal is 50% of its time for the median user, and 80% for the last."
 )
 _USERS: Final = (
     "Each user has a socket without TLS, sends single orders at random times, and subscribes to the one order book. "
