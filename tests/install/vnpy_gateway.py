@@ -489,8 +489,13 @@ async def test_a_recording_gives_warm_up_bars_and_every_snapshot(
             seen.clear()
             await admin.step_playback(120)
             recorded = [row.split(",") for row in rows[1:241]]
-            await until(lambda: seen and seen[-1].volume == int(recorded[-1][7]) and len(feed) > 240)
-            played = [one for one in [await anext(feed) for _ in range(len(feed))] if one.played]
+            await until(lambda: seen and seen[-1].volume == int(recorded[-1][7]))
+            played = []
+            with trio.fail_after(30):
+                while len(played) < len(recorded) or len(feed):
+                    tick = await anext(feed)
+                    if tick.played:
+                        played.append(tick)
         await trio.to_thread.run_sync(desk.engine.gateways["quant"].close)
     opening = datetime(2021, 3, 9, 21, tzinfo=CHINA)
     assert [one.volume for one in played] == [int(row[7]) for row in recorded]
