@@ -291,13 +291,13 @@ class DirectConnection(BaseConnection[EncodingT]):
 
     def close_soon(self, close: Callable[[], None]) -> None:
         self.closing = self.refusing = True
-        self.before_send = None  # market data is skipped from now on, so any later update would leave a gap
         self._deferred_close = close
         defer(self._close_now)
 
     def _close_now(self) -> None:
         close, self._deferred_close = self._deferred_close, None
         if close is not None:
+            self.before_send = None  # market data was skipped meanwhile, so a later update would leave a gap
             self.closing = self._protocol.state is not OPEN  # lets the last message through
             close()
 

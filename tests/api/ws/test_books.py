@@ -233,15 +233,30 @@ async def test_only_a_few_book_depths_are_allowed(node: Node) -> None:
         assert "depth" in refused["error"]["message"]
 
 
-async def test_a_former_leader_sends_no_delta_after_one_that_it_skipped(node, monkeypatch):
+@pytest.mark.parametrize("still_opening", [False, True])
+async def test_a_former_leader_sends_no_delta_after_one_that_it_skipped(node, monkeypatch, still_opening):
+    catch_up = subscriptions.Subscriptions._catch_up
+
+    async def catch_up_while_closing(self):
+        await until(lambda: deferred)
+        await catch_up(self)
+        opened.set()
+
+    opened = trio.Event()
     alice, account = await node.add_trader("alice")
     deferred = []
     monkeypatch.setattr("api.sockets.direct.defer", deferred.append)
     async with Trader.connect(node, alice) as reader:
         await reader.ask(type="subscribe", channels=["orderbook"], instruments=[COPPER])
         await reader.next("orderbook")
+        if still_opening:
+            monkeypatch.setattr(subscriptions, "INITIAL_STATES_MAX", 1)
+            monkeypatch.setattr(subscriptions.Subscriptions, "_catch_up", catch_up_while_closing)
+            await reader.ask(type="subscribe", channels=["tick", "last_price"], instruments=[COPPER])
         node.hub.leadership_lost()
         (close,) = deferred
+        if still_opening:
+            await opened.wait()
         await node.apply(PlaceOrder(account, COPPER, 1, 0, 1, 0, 6_990))
         await trio.testing.wait_all_tasks_blocked()
         node.hub.on_published(lambda _: close())  # the socket's turn comes while the next delta waits
