@@ -71,6 +71,8 @@ def main() -> int:
     parser.add_argument("--quick", action="store_true", help="run short versions, whose results are not published")
     parser.add_argument("--page", action="store_true", help="run nothing; rewrite the page from the saved runs")
     options = parser.parse_args()
+    if options.resume and (options.only or options.quick):
+        parser.error("--resume continues a full run, so it cannot be used with --only or --quick")
     if options.page:
         Results().write_page()
         return 0
