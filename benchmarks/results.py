@@ -283,7 +283,8 @@ _OVERLOAD: Final = (
 )
 _RECONNECT: Final = (
     "Each user logs in with a token. Times count from the kill of the leader. An earlier release takes turns with "
-    "this one. The goal is 50% of its time for the median user, and 80% for the last."
+    "this one. The goal is 50% of its time for the median user, and 80% for the last. `--tls-users` sets the "
+    "number of users with TLS."
 )
 _USERS: Final = (
     "Each user has a socket without TLS, sends single orders at random times, and subscribes to the one order book. "
