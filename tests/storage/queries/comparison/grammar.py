@@ -172,12 +172,15 @@ RULES = {
 }  # fmt: skip
 
 PLACEHOLDER = re.compile(r"\{([a-z_]+)(1?)\}")
+# Beside a time in UTC, a literal with an offset counts in UTC. Its form for DuckDB is otherwise in Shanghai time.
+OFFSET_BESIDE_UTC = re.compile(r"(make_timestamp\(timestamp // 1000\)»\)* [<=>]+ «[^¦]*(?:Z|\+02)'¦)('[^']*')")
 TWO_FORMS = re.compile("«([^«¦»]*)¦([^«¦»]*)»")
 
 
 def random_query(seed):
     """Return a query for the exchange, and the same one for DuckDB."""
     text = " ".join(expand("query", random.Random(seed), depth=0).split())
+    text = OFFSET_BESIDE_UTC.sub(r"\1(TIMESTAMP \2 - INTERVAL 8 HOUR)", text)
     return both_forms(text)
 
 
