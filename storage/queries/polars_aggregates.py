@@ -34,7 +34,7 @@ class Call(NamedTuple):
     order: str = ""
     frame: str = ""
     preceding: str = ""  # the n of ROWS BETWEEN n PRECEDING AND CURRENT ROW
-    over_groups: bool = False  # after a GROUP BY, polars cannot nest one window in another
+    over_groups: bool = False  # after a GROUP BY, polars cannot nest every window in another
 
     def of(self, function: str, argument: str) -> str:
         """Write a call of `function` with these clauses."""
@@ -157,13 +157,18 @@ def _squared_deviations(call: Call, number: str) -> str:
     """Write the sum of the squared distances from the mean of a window's frame.
 
     As a difference of two sums it loses digits, unless the values are near zero. So they are taken around their median.
-    That needs a nested window, so over groups a short frame is added up row by row instead.
+    Polars cannot do that over groups. There, a running frame is taken around its first value, and a short frame is
+    added up row by row.
     """
     if call.over_groups and call.preceding and int(call.preceding) <= SHORT_FRAME_ROWS and not call.where:
         mean = call.of("AVG", number)
         rows = [call._replace(frame="").of("LAG", f"{number}, {back}") for back in range(int(call.preceding) + 1)]
         return " + ".join(f"COALESCE(POWER({row} - {mean}, 2), 0)" for row in rows)
-    centered = number if call.over_groups else f"({number} - MEDIAN({number}) OVER ({call.partition}))"
+    centered = number
+    if not call.over_groups:
+        centered = f"({number} - MEDIAN({number}) OVER ({call.partition}))"
+    elif not call.preceding and not call.where:
+        centered = f"({number} - COALESCE(FIRST_VALUE({number}) OVER ({call.partition} {call.order}), 0))"
     squares = call.of("SUM", f"POWER({centered}, 2)")
     return f"{squares} - POWER({call.of('SUM', centered)}, 2) / {call.of('COUNT', number)}"
 

@@ -72,6 +72,7 @@ def test_the_recipes_of_the_manual(databases, number):
         "SELECT volume / 3 / 7, COUNT(*) FROM trades GROUP BY volume / 3",
         "SELECT CAST(MAX(price) * 1e6 AS DECIMAL(38, 4)), CAST(1e15 AS DECIMAL(38, 2)) FROM trades",
         "SELECT STDDEV(MAX(price) + 1e4 / 3) OVER (ORDER BY log_index ROWS 1 PRECEDING) FROM trades GROUP BY log_index",
+        "SELECT VARIANCE(SUM(volume)«+ 1e9¦») OVER (ORDER BY trading_day) FROM trades GROUP BY trading_day",
         "SELECT ROUND(AVG(DISTINCT volume)) FROM trades WHERE volume IN (2, 3)",
         "SELECT «ask_prices[-1]¦NULL», LTRIM(' a ') AS a, RTRIM('xax', 'x') AS b FROM books",
     ],
