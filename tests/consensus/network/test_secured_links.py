@@ -51,7 +51,7 @@ def parsed(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return seen
 
 
-@pytest.fixture(autouse=True)
+@pytest.fixture
 def short_patience(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(links, "HELLO_S", 0.5)
 
@@ -239,6 +239,7 @@ async def test_a_dialler_sends_nothing_to_an_unverified_server(
     [hello() + VOTE, b"GET / HTTP/1.1\r\nHost: a\r\n\r\n", bytes(4_000), b"\x16\x03\x01\xff\xff" + bytes(100)],
     ids=["a plain member", "a browser", "zeros", "a broken handshake"],
 )
+@pytest.mark.usefixtures("short_patience")
 async def test_a_caller_that_speaks_no_tls_is_refused(
     tmp_path: Path, authority: Authority, parsed: list[str], said: bytes
 ) -> None:
@@ -264,6 +265,7 @@ async def test_a_caller_that_speaks_an_older_tls_is_refused(
 
 @pytest.mark.integration
 @pytest.mark.parametrize("bytes_sent", [0, 1, 60])
+@pytest.mark.usefixtures("short_patience")
 async def test_a_stalled_handshake_times_out_without_spinning(
     tmp_path: Path, authority: Authority, parsed: list[str], bytes_sent: int
 ) -> None:
@@ -341,6 +343,7 @@ async def test_tampered_bytes_close_the_connection(tmp_path: Path, authority: Au
         assert parsed == []
 
 
+@pytest.mark.usefixtures("short_patience")
 async def test_many_unauthenticated_callers_log_one_line_and_block_no_member(
     tmp_path: Path, authority: Authority, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
