@@ -343,7 +343,6 @@ async def test_tampered_bytes_close_the_connection(tmp_path: Path, authority: Au
         assert parsed == []
 
 
-@pytest.mark.usefixtures("short_patience")
 async def test_many_unauthenticated_callers_log_one_line_and_block_no_member(
     tmp_path: Path, authority: Authority, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
