@@ -165,10 +165,12 @@ def _squared_deviations(call: Call, number: str) -> str:
         rows = [call._replace(frame="").of("LAG", f"{number}, {back}") for back in range(int(call.preceding) + 1)]
         return " + ".join(f"COALESCE(POWER({row} - {mean}, 2), 0)" for row in rows)
     centered = number
+    is_running = not call.frame or "UNBOUNDED PRECEDING" in call.frame.upper()
     if not call.over_groups:
         centered = f"({number} - MEDIAN({number}) OVER ({call.partition}))"
-    elif not call.preceding and not call.where:
-        centered = f"({number} - COALESCE(FIRST_VALUE({number}) OVER ({call.partition} {call.order}), 0))"
+    elif is_running and not call.where:
+        nulls_last = call.order.replace("ORDER BY", f"ORDER BY {number} IS NULL,", 1)
+        centered = f"({number} - FIRST_VALUE({number}) OVER ({call.partition} {nulls_last}))"
     squares = call.of("SUM", f"POWER({centered}, 2)")
     return f"{squares} - POWER({call.of('SUM', centered)}, 2) / {call.of('COUNT', number)}"
 

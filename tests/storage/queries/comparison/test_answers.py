@@ -73,6 +73,14 @@ def test_the_recipes_of_the_manual(databases, number):
         "SELECT CAST(MAX(price) * 1e6 AS DECIMAL(38, 4)), CAST(1e15 AS DECIMAL(38, 2)) FROM trades",
         "SELECT STDDEV(MAX(price) + 1e4 / 3) OVER (ORDER BY log_index ROWS 1 PRECEDING) FROM trades GROUP BY log_index",
         "SELECT VARIANCE(SUM(volume)«+ 1e9¦») OVER (ORDER BY trading_day) FROM trades GROUP BY trading_day",
+        (
+            "SELECT VARIANCE(MAX(CASE WHEN log_index = 1 THEN 1000000000 ELSE volume END)) OVER (ORDER BY log_index"
+            " ROWS BETWEEN CURRENT ROW AND UNBOUNDED FOLLOWING) FROM trades GROUP BY log_index"
+        ),
+        (
+            "SELECT VARIANCE(SUM(volume) FILTER (WHERE log_index > 20)«+ 1e9¦») OVER (ORDER BY log_index)"
+            " FROM trades GROUP BY log_index"
+        ),
         "SELECT ROUND(AVG(DISTINCT volume)) FROM trades WHERE volume IN (2, 3)",
         "SELECT «ask_prices[-1]¦NULL», LTRIM(' a ') AS a, RTRIM('xax', 'x') AS b FROM books",
     ],
