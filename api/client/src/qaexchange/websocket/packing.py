@@ -66,8 +66,7 @@ class PackedRequests(Sequence[bytes]):
         self.rows = rows
         self._number = number
         self._form = form
-        self.whole_frame = frame = form.encode(_PackedOrders(number, rows))
-        wire.check_finite(frame, requests)
+        self.whole_frame = frame = wire.encode_finite(_PackedOrders(number, rows), requests, form)
         # Upper bounds on the size of the rows, and of a frame with the same requests as ordinary messages.
         self.rows_bytes = len(frame) - HEAD_BYTES_MIN
         self.unpacked_bytes = self.rows_bytes + HEAD_BYTES_MAX + len(requests) * FIELD_NAMES_BYTES

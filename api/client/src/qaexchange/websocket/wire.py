@@ -38,7 +38,7 @@ from qaexchange.bodies.receipts import Receipt
 from qaexchange.bodies.trades import EntryTrades
 from qaexchange.bodies.trades import PublicTrade as PublicTrade
 from qaexchange.bodies.trades import Trade as Trade
-from qaexchange.codec import JSON, Form, encode, fields
+from qaexchange.codec import JSON, Form, fields
 from qaexchange.errors import ErrorBody
 from qaexchange.requests import Cancel, CancelAll, Modify, NewOrder, OrderRequest
 
@@ -65,11 +65,21 @@ def order_message(request: OrderRequest, number: int, new_id: Callable[[], str],
         if kind is _SUBMIT and not request.client_order_id:  # type: ignore[union-attr]
             body["client_order_id"] = new_id()
         return form.encode(body)
-    encoded = encode(request)
-    check_finite(encoded, (request,))
+    encoded = encode_finite(request, (request,), JSON)
     if kind is _SUBMIT and not request.client_order_id:  # type: ignore[union-attr]
         return b'{"type":"%b","id":%d,"client_order_id":"%b",%b' % (kind, number, new_id().encode(), encoded[1:])
     return b'{"type":"%b","id":%d,%b' % (kind, number, encoded[1:])
+
+
+def encode_finite(body: object, requests: Iterable[OrderRequest], form: Form) -> bytes:
+    """Encode `body`, which holds `requests`. Raises BadRequest for a number that would make it invalid JSON."""
+    try:
+        encoded = form.encode(body)
+    except ValueError:  # msgspec 0.23 rejects such a number itself, but does not name the field
+        checked_items(list(requests), "requests")
+        raise
+    check_finite(encoded, requests)
+    return encoded
 
 
 def check_finite(encoded: bytes, requests: Iterable[OrderRequest]) -> None:
