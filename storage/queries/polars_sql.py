@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, ClassVar, Final
 
-from sqlglot import exp
+from sqlglot import ErrorLevel, exp
 from sqlglot.dialects.postgres import Postgres
 from sqlglot.generator import Generator
 from sqlglot.generators.postgres import PostgresGenerator
@@ -74,6 +74,7 @@ def to_polars_sql(tree: exp.Expr) -> str:
     tree = tree.copy()
     pin_sort_keys(tree)
     try:
-        return tree.sql(dialect=PolarsDialect, copy=False, comments=False)
+        # sqlglot would log a warning for syntax that polars has and PostgreSQL lacks, such as `* EXCEPT`.
+        return tree.sql(dialect=PolarsDialect, copy=False, comments=False, unsupported_level=ErrorLevel.IGNORE)
     except RecursionError:
         raise BadSql(TOO_DEEP) from None

@@ -13,8 +13,8 @@ from sqlglot.errors import ParseError
 NO_ASOF_JOIN: Final = (
     "ASOF JOIN is not supported; export both tables, and use merge_asof in pandas or join_asof in Polars"
 )
-_REPLACEMENTS: Final = {  # by the start of an error in which polars prints its syntax tree
-    "expression Tuple": (
+_REPLACEMENTS: Final = {  # by a pattern for the start of an error in which polars may print its syntax tree
+    r"expression (Tuple|`\(.*,.*\)`)": (
         "a tuple such as (a, b) is not supported; list or compare the columns one by one, "
         "and count pairs with a subquery that has SELECT DISTINCT a, b"
     ),
@@ -57,7 +57,7 @@ def syntax_error(error: Exception) -> str:
 def polars_error(error: str) -> str:
     """Return an error of polars with what to write instead, if that is known."""
     for symptom, replacement in _REPLACEMENTS.items():
-        if error.startswith(symptom):
+        if re.match(symptom, error):
             return replacement
     for symptom, remedy in _REMEDIES.items():
         if symptom in error:

@@ -137,7 +137,7 @@ def test_constants_take_the_stored_form_by_which_files_are_skipped(written, stor
         ("turnover / 0", "NULLIF"),
         ("price[1]", "ask_prices[1]"),
         ("NOW()", "MAX(timestamp)"),
-        ("EXISTS (SELECT 1 FROM fills WHERE fills.price > trades.price + 4)", "join the two tables"),
+        ("EXISTS (SELECT 1 FROM fills GROUP BY seq HAVING MAX(fills.price) > trades.price + 4)", "join the two tables"),
         ("CAST(trading_day AS DATE) + 99999999", "years 1 to 9999"),
         ("timestamp + INTERVAL '9000 years'", "years 1 to 9999"),
         ("volume" + " ^ seq" * 40, "WITH subquery"),
@@ -179,3 +179,21 @@ def test_dates_times_and_intervals_can_be_returned_in_every_form(databases, form
     frame = databases.ours("SELECT DATE(timestamp) a, timestamp::TIME b, timestamp - DATE '2027-01-01' c FROM trades")
     _, row_count = worker._BODIES[form](frame, 10**6)
     assert row_count == frame.height
+
+
+@pytest.mark.parametrize(
+    "condition",
+    ["f.price > t.price + 4", "«f.trading_day = t.timestamp¦as_date(f.trading_day) = shanghai(t.timestamp)»"],
+)
+def test_forms_of_exists_that_need_polars_2_2(databases, condition):
+    ours, theirs = both_forms(f"SELECT log_index FROM trades t WHERE EXISTS (SELECT 1 FROM fills f WHERE {condition})")
+    if pl.__version__.startswith("2.1."):
+        with pytest.raises(BadQuery, match="join the two tables"):
+            databases.ours(ours)
+    else:
+        assert difference(databases.ours(ours).rows(), databases.theirs(theirs), ordered=False) is None
+
+
+def test_the_translation_logs_no_warning(caplog):
+    sql.validate_sql("SELECT * EXCEPT (price) FROM trades", BY_NAME)
+    assert caplog.messages == []

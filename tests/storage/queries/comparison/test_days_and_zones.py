@@ -142,7 +142,7 @@ def test_only_a_surprising_answer_gets_a_note(expression, remedy):
         ("ASOF JOIN books USING (timestamp)", "merge_asof"),
         ("ASOF JOIN books b MATCH_CONDITION (f.timestamp >= b.timestamp)", "merge_asof"),
         ("WHERE (log_index, seq) > (3, 1)", "one by one"),
-        ("WHERE EXISTS (SELECT 1 FROM books b WHERE b.trading_day = f.timestamp)", "join the two tables"),
+        ("WHERE EXISTS (SELECT 1 FROM books b GROUP BY b.seq HAVING COUNT(*) > f.volume)", "join the two tables"),
         ("WHERE", "is missing"),
         ("WHERE FLOOR() > 1", "FLOOR"),
         ("JOIN", "table name"),
