@@ -18,6 +18,4 @@ class Declared(NamedTuple):
     shows: Shows = Shows.AFTER_UPGRADE
 
 
-DECLARED: list[Declared] = [
-    Declared("settlement/qifi/data/positions/*/margin*", "QIFI shows the margin that is charged", Shows.AT_ONCE),
-]
+DECLARED: list[Declared] = []
