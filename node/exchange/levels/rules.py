@@ -526,8 +526,13 @@ THIRTEEN: Final = TWELVE._replace(
     forgets_entrants=True,
     renews_identity=True,
 )
+FOURTEEN: Final = THIRTEEN._replace(
+    level=14,
+    release="0.17.0",
+    corrects=(),
+)
 
-LEVELS: Final = (ONE, TWO, THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE, TEN, ELEVEN, TWELVE, THIRTEEN)
+LEVELS: Final = (ONE, TWO, THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE, TEN, ELEVEN, TWELVE, THIRTEEN, FOURTEEN)
 FIRST: Final = LEVELS[0]
 NEWEST: Final = LEVELS[-1]
 
