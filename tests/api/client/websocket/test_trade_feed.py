@@ -75,4 +75,4 @@ def test_a_reconnect_names_the_feeds_that_will_not_fetch_their_missed_trades(cap
     subscriptions.disconnected()
     subscriptions.connected(connection, is_same_exchange=True)
     (warning,) = caplog.messages
-    assert warning.startswith("trades of cu may be missing")
+    assert warning.endswith("during the reconnect: trades cu")

@@ -7,6 +7,7 @@ and books in `Subscriptions`.
 
 from __future__ import annotations
 
+import logging
 import math
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
@@ -34,6 +35,8 @@ from qaexchange.websocket.socket_settings import PONG_TIMEOUT_S, SocketSettings
 from qaexchange.websocket.stream import Gap, PrivateEvents
 from qaexchange.websocket.subscriptions import Client, Connection, Subscriptions
 from qaexchange.websocket.subscriptions import subscription as subscription
+
+log = logging.getLogger("qaexchange.client.socket")
 
 CLOSE_UNAUTHENTICATED: Final = 4401
 CLOSE_REVOKED: Final = 4403
@@ -248,6 +251,7 @@ class ReconnectingSocket:
         try:
             return self.decoder.decode(frame)
         except msgspec.DecodeError as error:
+            log.warning("reconnecting, because the node sent an invalid message: %s", error)
             raise LinkLost(f"the node sent an invalid message: {error}") from None
 
     async def _authenticate(self, link: Link, url: str) -> tuple[wire.AuthResponse, list[wire.Incoming]]:
@@ -392,6 +396,7 @@ class ReconnectingSocket:
                     events.append(message)
             self.events.take_consecutive(events)
         except packing.MALFORMED as error:
+            log.warning("reconnecting, because the node sent invalid packed events: %s", error)
             raise LinkLost(f"the node sent invalid packed events: {error}") from None
         except Gap as gap:
             raise LinkLost(str(gap), move_on=False) from None

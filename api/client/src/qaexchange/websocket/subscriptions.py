@@ -68,6 +68,8 @@ class Subscriptions:
         self._connection: Connection | None = None
         self._asked: dict[int, _Request] = {}  # by message id
         self._too_shallow: set[str] = set()  # books of which the node sends too few levels for now
+        # A gap is counted when it ends, so that a program which then reads the state misses nothing.
+        self._uncounted_gaps: set[FeedKey] = set()
         self._early_notices: deque[wire.NoticeEvent] = deque(maxlen=NOTICES_REMEMBERED)
         self._bar_queries = trio.CapacityLimiter(BAR_QUERIES_MAX)
         self._trade_queries = trio.CapacityLimiter(BAR_QUERIES_MAX)
@@ -77,24 +79,23 @@ class Subscriptions:
     def connected(self, connection: Connection, *, is_same_exchange: bool) -> None:
         if self.shm_reader is not None:
             self.shm_reader.reconnected(is_same_exchange=is_same_exchange)
-        self._warn_of_missed_trades()
+        self._find_gaps()
         for feed in self.feeds.values():
-            if isinstance(feed, TradeFeed):
-                feed.reconnected(is_same_exchange=is_same_exchange)
-            elif isinstance(feed, BarFeed) and not is_same_exchange:
+            feed.reconnected(is_same_exchange=is_same_exchange)
+            if isinstance(feed, BarFeed) and not is_same_exchange:
                 feed.identity_changed()
         self._connection = connection
         self.renew([*map(book_key, self.books), *self.feeds])
 
-    def _warn_of_missed_trades(self) -> None:
-        """Name the feeds that only the socket serves. Fetching their trades would flood a new leader with requests."""
-        instrument_ids = []
+    def _find_gaps(self) -> None:
+        """Note the feeds whose missed messages nobody resends. Fetching them would flood a new leader with requests."""
+        names = []
         for key, feed in self.feeds.items():
-            if isinstance(feed, TradeFeed) and not feed.will_catch_up and not self._is_from_file(key):
-                instrument_ids.append(key[1])
-        if instrument_ids:
-            names = ", ".join(instrument_ids)
-            log.warning("trades of %s may be missing after the reconnect; `market_trades` lists them", names)
+            if not feed.will_catch_up and not self._is_from_file(key):
+                self._uncounted_gaps.add(key)
+                names.append(" ".join(key).strip())
+        if names:
+            log.warning("these feeds may have missed messages during the reconnect: %s", ", ".join(names))
 
     def disconnected(self) -> None:
         self._connection = None
@@ -139,6 +140,7 @@ class Subscriptions:
         if key[0] == "orderbook":
             self.books.pop(key[1])._close(error)
         else:
+            self._end_gap(key)
             self.feeds.pop(key).close(error or StopAsyncIteration())
 
     # Requests to the node
@@ -186,6 +188,7 @@ class Subscriptions:
         key = request.key
         nursery = self._connection.nursery
         if reply.error is None:
+            self._end_gap(key)
             self._check(request)
             if not request.muted:
                 nursery.start_soon(self._catch_up, key)
@@ -197,6 +200,11 @@ class Subscriptions:
         else:
             log.warning("the subscription to %s has ended: %s", " ".join(key).strip(), reply.error.message)
             self.remove(key)
+
+    def _end_gap(self, key: FeedKey) -> None:
+        if key in self._uncounted_gaps:
+            self._uncounted_gaps.remove(key)
+            self.feeds[key]._count_gap()
 
     def _check(self, done: _Request) -> None:
         """Subscribe again unless the request that the node has just executed gives the socket what it needs."""

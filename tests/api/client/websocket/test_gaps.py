@@ -1,0 +1,84 @@
+"""A feed of events either fills a gap or counts it in `dropped`."""
+
+from unittest.mock import Mock
+
+import pytest
+
+from qaexchange.websocket import wire
+from qaexchange.websocket.subscriptions import Connection, Subscriptions
+from tests.api.exchange import COPPER
+
+
+class Line:
+    """Connects `Subscriptions` to a node that answers only when told to."""
+
+    def __init__(self):
+        self.subscriptions = Subscriptions(Mock(), None)
+        self.sent = []
+        self.reconnect()
+
+    def send(self, kind, **fields):
+        self.sent.append(fields)
+        return len(self.sent)
+
+    def reconnect(self):
+        self.subscriptions.disconnected()
+        self.subscriptions.connected(Connection(self.send, Mock(), mutes=True), is_same_exchange=True)
+
+    def answer(self):
+        self.subscriptions.answered(wire.SubscribeResponse(id=len(self.sent), success=True))
+
+    def subscribe(self, channel):
+        key = channel, "", ""
+        self.subscriptions.add_feed(key, None)
+        return self.subscriptions.feeds[key]._add_reader(shared=False)
+
+    def resend_notices(self, total):
+        for number in range(total)[-20:]:
+            texts = dict.fromkeys(("account_id", "kind", "level", "message", "message_zh"), "")
+            notice = wire.NoticeEvent(notice_id=str(number), time_ns=number, log_index=number, replayed=True, **texts)
+            self.subscriptions.from_socket(notice)
+
+
+@pytest.mark.parametrize("channel", ["trades", "announcements", "conditional", "orders", "risk", "logins"])
+def test_a_reconnect_is_counted_once_the_feed_works_again(channel, caplog):
+    line = Line()
+    feeds = line.subscribe(channel), line.subscribe(channel)
+    line.reconnect()
+    line.reconnect()
+    assert [feed.dropped for feed in feeds] == [0, 0]
+    line.answer()
+    assert [feed.dropped for feed in feeds] == [1, 1]
+    assert channel in caplog.text
+
+
+@pytest.mark.parametrize("channel", ["tick", "last_price"])
+def test_a_feed_of_states_has_no_gap(channel, caplog):
+    line = Line()
+    feed = line.subscribe(channel)
+    line.reconnect()
+    line.answer()
+    assert (feed.dropped, caplog.text) == (0, "")
+
+
+@pytest.mark.parametrize("before", [0, 1, 20])
+@pytest.mark.parametrize("missed", [0, 1, 19, 21, 50])
+def test_notices_have_a_gap_if_the_node_resends_too_few(before, missed):
+    line = Line()
+    feed = line.subscribe("notices")
+    line.resend_notices(before)
+    line.reconnect()
+    line.resend_notices(before + missed)
+    line.answer()
+    assert feed.dropped == (len(feed) < before + missed)
+
+
+def test_a_request_that_was_lost_with_its_connection_is_not_waited_for():
+    line = Line()
+    line.subscriptions.add_book(COPPER, 20)
+    line.reconnect()  # this subscription is never answered
+    line.reconnect()
+    line.answer()
+    line.sent.clear()
+    line.subscriptions.add_book(COPPER, 5)  # another task's request makes the node send too few levels
+    assert [fields["depth"] for fields in line.sent] == [20]
