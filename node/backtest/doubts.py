@@ -14,7 +14,7 @@ from node.recordings.model import DAILY
 from node.recordings.reader import TWO_MONTHS
 from node.recordings.rows import NO_MONTH
 from node.terms.listings import date_of
-from qaexchange.strategy.records import time_of
+from qaexchange.strategy.records import is_expiry, time_of
 
 VOLUME_SHARE_MAX: Final = 0.01  # above these shares, the real market would have answered the strategy's orders
 MINUTE_SHARE_MAX: Final = 0.1
@@ -75,7 +75,7 @@ def doubts(engine: BacktestHost, figures: Statistics) -> Iterator[tuple[str, str
         yield f"The exchange began to liquidate the account at {time}.", f"交易所于 {time} 开始强行平仓。"
     if not engine.fills:
         yield "The strategy made no trade.", "策略没有成交。"
-    if expired := _names([fill.instrument_id for fill in engine.fills if fill.trade_id[0] == "E"]):
+    if expired := _names([fill.instrument_id for fill in engine.fills if is_expiry(fill.trade_id)]):
         yield (
             f"Held until expiry or the end of its bars, and closed at the settlement price without a fee: {expired}."
             + (" Each roll of a series closes its old month that way." if engine.market.series else ""),

@@ -22,7 +22,7 @@ from node.backtest.markets import Market
 from node.errors import OperatorError
 from node.exchange.types import MONEY_SCALE
 from qaexchange.strategy.host import NEVER, Roll
-from qaexchange.strategy.records import Fill
+from qaexchange.strategy.records import Fill, is_expiry
 
 TABLES: Final = (
     "fills",
@@ -97,7 +97,7 @@ class Result:
         losses = -sum(profit for profit in profits if profit < 0)
         own = Counter[str]()
         for fill in self._fills:
-            own[fill.instrument_id] += fill.volume if fill.trade_id[0] != "E" else 0  # an expiry is no trade
+            own[fill.instrument_id] += 0 if is_expiry(fill.trade_id) else fill.volume
         ticks = sum(own[name] * one.price_tick * one.volume_multiple for name, one in self._contracts.items())
         whole = [trip.profit for trip in self._product_trips()] if self._pairs else profits
         total, meanwhile = engine.market_volumes()

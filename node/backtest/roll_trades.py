@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from qaexchange.strategy.records import Contract, Fill
+from qaexchange.strategy.records import Contract, Fill, is_expiry
 
 
 class Pair(NamedTuple):
@@ -51,7 +51,7 @@ def pairs(fills: Sequence[Fill], rolled: Mapping[Fill, tuple[str, int]]) -> list
     found = []
     for fill in fills if rolled else ():
         old, lots = rolled.get(fill, ("", 0))
-        if fill.trade_id[0] == "E":
+        if is_expiry(fill.trade_id):
             closed[fill.instrument_id].append((fill, fill.volume))
         elif old == fill.instrument_id:
             closed[old].append((fill, lots))
@@ -75,8 +75,7 @@ def rows(found: Sequence[Pair], contracts: Mapping[str, Contract]) -> Iterator[R
     visits = Counter[str]()  # a series may return to a month, and leave it again
     for pair in found:
         old, new = pair.closing.instrument_id, pair.opening.instrument_id
-        is_expiry = pair.closing.trade_id.startswith("E")
-        visit = pair.closing.time_ns if is_expiry else visits[old]
+        visit = pair.closing.time_ns if is_expiry(pair.closing.trade_id) else visits[old]
         rolls[old, new, pair.opening.direction, visit].append(pair)
         visits[new] += 1
     for (old, new, direction, _), parts in rolls.items():

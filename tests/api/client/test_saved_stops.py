@@ -201,6 +201,15 @@ def test_a_stop_guards_lots_that_stay_in_a_former_main_contract():
     assert market.lots == 0
 
 
+def test_a_restart_across_a_roll_shifts_the_stop_by_the_gap(monkeypatch):
+    closes = {NAME: 100, "SHFE.ru2109": 130}
+    monkeypatch.setattr(live.Live, "bars_before", lambda _, name, *__: [Body(start_ns=0, close=closes[name])])
+    market = Market()
+    market.run(placing(on_start=lambda self: self.submit_stop("ru", "SELL", "CLOSE", 2, 90)), trade="ru")
+    market.main = "SHFE.ru2109"
+    assert restored(market, trade="ru") == [(2, 120)]
+
+
 def test_a_failed_save_warns_once_and_the_stop_still_works(tmp_path, monkeypatch, capsys):
     (tmp_path / "file").touch()
     monkeypatch.setattr(stop_file, "folder", lambda: tmp_path / "file" / "stops")

@@ -24,6 +24,11 @@ def time_of(time_ns: int) -> datetime:
     return datetime.fromtimestamp(time_ns // 1_000 / 1e6, SHANGHAI)
 
 
+def is_expiry(trade_id: str) -> bool:
+    """Return True if the exchange made this trade to close a position in an expired contract."""
+    return trade_id[0] == "E"
+
+
 class Tick(msgspec.Struct, frozen=True, gc=False):
     """A contract's best prices and its statistics for the trading day. A price is None if there is none."""
 

@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING
 from qaexchange import models
 from qaexchange.strategy.host import Watch
 from qaexchange.strategy.products import product_key
-from qaexchange.strategy.records import Order
+from qaexchange.strategy.records import Order, is_expiry
 from qaexchange.strategy.stop_file import Saved, SavedStop, StopFile
+from qaexchange.strategy.stops import Stops
 from qaexchange.strategy.trader import Trader
 
 if TYPE_CHECKING:
@@ -26,12 +27,13 @@ Side = tuple[str, str]  # a contract, and the direction that closes one side of 
 class StopOwner:
     """Gives the keeper access to a `Strategy`'s stops. A subclass does that for a vn.py template."""
 
-    def __init__(self, trader: Trader) -> None:
+    def __init__(self, trader: Trader, stops: Stops) -> None:
         self._trader = trader
+        self._stops = stops
 
     def closing_stops(self, watch: Watch) -> dict[object, SavedStop]:
         """Describe a contract's closing stops. The key of a restored one is its `Order`."""
-        firing = set(self._trader._stops.sent.values())
+        firing = set(self._stops.sent.values())
         found: dict[object, SavedStop] = {}
         for trigger in watch.triggers.values():
             stop = trigger.stop
@@ -46,10 +48,10 @@ class StopOwner:
         return held
 
     def add(self, stop: Order, saved: SavedStop) -> None:
-        self._trader._stops.add(self._trader.watches[stop.instrument_id], stop)
+        self._stops.add(self._trader.watches[stop.instrument_id], stop)
 
     def remove(self, stop: Order, reason: str) -> None:
-        self._trader._stops.end(stop, "Cancelled", reason)
+        self._stops.end(stop, "Cancelled", reason)
 
 
 class StopKeeper:
@@ -59,7 +61,7 @@ class StopKeeper:
         self._host = host
         self._trader = trader
         self._file = file
-        self._owner = StopOwner(trader)
+        self._owner = StopOwner(trader, trader.stops)
         self._has_restored = False  # an earlier save would erase the stops of the last run
         self._restored: list[Order] = []
         self._lots = Counter[Side]()  # the account's, up to the last trade that the run has read
@@ -195,8 +197,9 @@ class StopKeeper:
             side, change = _change_of(trade)
             self._lots[side] += change
             lots_after[trade.trade_id, trade.order_id] = self._lots[side]
-            is_expiry = trade.trade_id.startswith("E")  # a roll may open those lots again
-            if self._restored and side[0] in self._trader.watches and not is_expiry and not self._held(side):
+            if is_expiry(trade.trade_id):  # a roll may open those lots again
+                continue
+            if self._restored and side[0] in self._trader.watches and not self._held(side):
                 self._trim_side(side)
         return lots_after
 

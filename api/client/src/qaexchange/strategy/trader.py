@@ -34,6 +34,7 @@ from qaexchange.strategy.records import (
     Order,
     StrategyError,
     Tick,
+    is_expiry,
     time_of,
 )
 from qaexchange.strategy.rolling import Rolling, overlap
@@ -89,7 +90,7 @@ class Trader:
         self._codes: dict[str, Product] = {}  # the names that stand for a product
         self._mains: dict[Watch, Product] = {}  # the contracts that are watched only for a product
         self._alive: dict[Order, bool] = {}  # also the pending ones; True once a cancel was sent
-        self._stops = Stops(self)
+        self.stops = Stops(self)
         self.rolling = Rolling(self)
         self._moves = self.rolling.moves
         self.delivering: Iterable[Bar] = ()  # the bars of the current callback
@@ -346,16 +347,16 @@ class Trader:
         for fill in fills:
             watch, lots = self.watches[fill.instrument_id], fill.volume if fill.direction == "BUY" else -fill.volume
             watch.position += lots
-            if self._moves and watch in self._moves and fill.trade_id[0] != "E":
+            if self._moves and watch in self._moves and not is_expiry(fill.trade_id):
                 self.rolling.filled(watch, fill, lots)
-            if fill.trade_id[0] == "E":  # the contract has expired
+            if is_expiry(fill.trade_id):
                 watch.expired, watch.carry = watch.expired - lots, 0
             elif watch.carry and watch.order is not None and watch.order.order_id == fill.order_id:
                 watch.carry = watch.carry - lots if 0 < lots / watch.carry < 1 else 0  # a target may go elsewhere
         if self._moves:
             changes = [*changes, *self.rolling.release(changes)]
         changed = list(filter(None, map(self._update, changes)))
-        stops = [(one.status, self._stops.update(one)) for one in changes] if self._stops.sent else ()
+        stops = [(one.status, self.stops.update(one)) for one in changes] if self.stops.sent else ()
         for fill in fills:
             self.strategy.on_fill(fill)
         for order in changed:
@@ -373,7 +374,7 @@ class Trader:
             if stop is not None:
                 self.strategy.on_order(stop)
                 if status == "Filled":
-                    self._stops.fire(stop)
+                    self.stops.fire(stop)
 
     def reject(self, order: Order, reason: str) -> None:
         self.report((), [Change(order, "Rejected", order.volume, 0, order.price, reason)])
@@ -435,9 +436,9 @@ class Trader:
 
     def orders(self, name: str | None) -> list[Order]:
         if name is None:
-            return [*self._alive, *self._stops.waiting]
+            return [*self._alive, *self.stops.waiting]
         name = self.watch(name).contract.instrument_id
-        return [order for order in (*self._alive, *self._stops.waiting) if order.instrument_id == name]
+        return [order for order in (*self._alive, *self.stops.waiting) if order.instrument_id == name]
 
     def history(self, name: str, count: int, period: str | None, adjust: str | None = None) -> list[Bar]:
         period, watch = period or self.strategy.period, self.watch(name)
@@ -503,7 +504,7 @@ class Trader:
         volume, price, watch = _within("volume", volume, STOP_LOTS_MAX), float(_exact(price)), self._current(name)
         stop = Order(watch.contract.instrument_id, direction, offset, volume, price, status="Waiting")
         self._count_request()
-        self._stops.add(watch, stop)
+        self.stops.add(watch, stop)
         return stop
 
     def modify(self, order: Order, price: float | None, volume: int | None) -> None:
@@ -516,14 +517,14 @@ class Trader:
                 )
             order.price = order.price if price is None else float(_exact(price))
             order.volume = int(volume or order.volume)
-            self._stops.add(self.watches[order.instrument_id], order)
+            self.stops.add(self.watches[order.instrument_id], order)
         elif order.alive:
             lots = None if volume is None else _whole("volume", volume)
             self._send(Request(order, None, None if price is None else _exact(price), lots))
 
     def cancel(self, order: Order) -> None:
         if order.status == "Waiting":
-            self._stops.end(order, "Cancelled", "by_client")
+            self.stops.end(order, "Cancelled", "by_client")
         elif order.alive:
             self._send(Request(order))
             self._alive[order] = True

@@ -23,7 +23,7 @@ class TemplateStops(StopOwner):
     """Among a contract's triggers, a restored stop is an `Order`, and any other is vn.py's `StopOrder`."""
 
     def __init__(self, adapter: Adapter) -> None:
-        super().__init__(adapter._trader)
+        super().__init__(adapter._trader, adapter._trader.stops)
         self._adapter = adapter
         self._locking: set[Order] = set()
 
