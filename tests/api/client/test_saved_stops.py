@@ -210,6 +210,14 @@ def test_a_restart_across_a_roll_shifts_the_stop_by_the_gap(monkeypatch):
     assert restored(market, trade="ru") == [(2, 120)]
 
 
+@pytest.mark.parametrize(("volume", "ask", "left"), [(0, 105, 2), (0, None, 2), (0, 90, 0), (1, 105, 0)])
+def test_a_settlement_price_alone_triggers_no_live_stop(market, volume, ask, left):
+    quotes = {"volume": volume, "bid_price": 85, "ask_price": ask}
+    market.tick = lambda name: Body(**vars(Market.tick(market, name)) | quotes)
+    market.run(placing(), 80)
+    assert market.lots == left
+
+
 def test_a_failed_save_warns_once_and_the_stop_still_works(tmp_path, monkeypatch, capsys):
     (tmp_path / "file").touch()
     monkeypatch.setattr(stop_file, "folder", lambda: tmp_path / "file" / "stops")

@@ -49,6 +49,7 @@ from qaexchange.strategy.records import (
 )
 from qaexchange.strategy.stop_file import StopFile
 from qaexchange.strategy.stop_keeper import StopKeeper
+from qaexchange.strategy.stops import has_reached
 from qaexchange.strategy.trader import Trader, checked_period, print_line
 
 T = TypeVar("T")
@@ -368,7 +369,7 @@ class Live:
         self._trader.ticks(fresh)
         for watch in fresh:
             if watch.triggers and not watch.key and watch.tick.volume:  # its lots stay in a former main contract
-                self._trader.fire_stops(watch, watch.tick.last_price)
+                self._trader.fire_stops(watch)
         if self.has_held_bars:
             self._trader.expect_bars()
         self._deliver_postponed()
@@ -467,10 +468,10 @@ class Live:
             if not watch.triggers:
                 continue
             tick = self._tick(name)
-            price = float(tick.last_price)
-            if any((price - stop.price) * stop.sign >= 0 for stop in watch.triggers.values()) and self._is_open(tick):
-                watch.tick = _as(Tick, tick)
-                trader.fire_stops(watch, price)
+            current = _as(Tick, tick)
+            if any(has_reached(current, stop) for stop in watch.triggers.values()) and self._is_open(tick):
+                watch.tick = current
+                trader.fire_stops(watch)
         self._execute()
 
     def _guard_in_callback(self) -> None:

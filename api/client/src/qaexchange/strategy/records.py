@@ -30,7 +30,10 @@ def is_expiry(trade_id: str) -> bool:
 
 
 class Tick(msgspec.Struct, frozen=True, gc=False):
-    """A contract's best prices and its statistics for the trading day. A price is None if there is none."""
+    """A contract's best prices and its statistics for the trading day. A price is None if there is none.
+
+    While `volume` is 0, `last_price` is the previous settlement price.
+    """
 
     instrument_id: str
     time_ns: int

@@ -5,12 +5,26 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from qaexchange.strategy.host import Change, Trigger, Watch
-from qaexchange.strategy.records import MINUTE_NS, Order
+from qaexchange.strategy.records import MINUTE_NS, Order, Tick
 
 if TYPE_CHECKING:
     from qaexchange.strategy.trader import Trader
 
 STOPS_MAX: Final = 10_000
+
+
+def has_reached(tick: Tick, trigger: Trigger) -> bool:
+    """Return True if the market is at or beyond a stop's price.
+
+    Until the day's first trade, the last price is the previous settlement price, which may be far from the market. A
+    recording without volume has no other last price, so it counts if both the bid and the ask have reached the stop.
+    """
+    if (tick.last_price - trigger.price) * trigger.sign < 0:
+        return False
+    if tick.volume:
+        return True
+    trailing_quote = tick.bid_price if trigger.sign > 0 else tick.ask_price
+    return trailing_quote is not None and (trailing_quote - trigger.price) * trigger.sign >= 0
 
 
 class Stops:

@@ -38,7 +38,7 @@ from qaexchange.strategy.records import (
     time_of,
 )
 from qaexchange.strategy.rolling import Rolling, overlap
-from qaexchange.strategy.stops import Stops
+from qaexchange.strategy.stops import Stops, has_reached
 
 NAMES_SHOWN: Final = 10
 STOP_LOTS_MAX: Final = 10**6
@@ -204,16 +204,17 @@ class Trader:
         if tick.time_ns >= watch.bar_due_ns:
             self._deliver_bars(watch, tick)
         if watch.triggers:
-            self.fire_stops(watch, watch.tick.last_price)  # a newer tick may have come during a slow query
+            self.fire_stops(watch)
         self.strategy.on_tick(tick)
         if watch.carry or (watch.target is not None and watch.target != watch.position):
             self.pursue(watch)
 
-    def fire_stops(self, watch: Watch, price: float) -> None:
+    def fire_stops(self, watch: Watch) -> None:
+        tick = watch.tick  # it may have come during a slow query, after the one that is being delivered
         if self.before_stops:
             self.before_stops()
         for key, trigger in list(watch.triggers.items()):
-            reached = key in watch.triggers and (price - trigger.price) * trigger.sign >= 0
+            reached = key in watch.triggers and has_reached(tick, trigger)
             if reached and self.host.quote(watch, trigger.sign > 0) is not None:
                 trigger.fire(trigger.stop)
 
