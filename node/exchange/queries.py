@@ -256,7 +256,7 @@ def account_values(account: Account) -> AccountValues:
         account.frozen_fee,
         0,  # frozen premium
         available,
-        account.withdrawable_of(available, profit),
+        account.withdraw_quota_of(balance, profit),
     )
 
 

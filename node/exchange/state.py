@@ -109,6 +109,10 @@ class State:
             raise Refused(rejects.USER_NOT_FOUND, Message("user_not_found", user_id=user_id))
         return user
 
+    def set_risk(self, parameters: RiskParameters) -> None:
+        self.risk = parameters
+        self.sums.critical_percent = parameters.critical_percent
+
     def account(self, account_id: str) -> Account:
         """Return an account by id. Raises Refused if there is no such account."""
         account = self.accounts.get(account_id)

@@ -793,7 +793,7 @@ class Scenario:
         numbers: dict[str, Fraction | str] = {
             field: Fraction(value, MONEY_SCALE) for field, value in account_figures(account)._asdict().items()
         }
-        numbers["withdrawable"] = numbers["withdraw_quota"]
+        numbers["withdrawable"] = Fraction(account.withdrawable(), MONEY_SCALE)
         numbers["risk_level"] = RiskLevel(account.risk_level).name
         self._check(figures, numbers)
 

@@ -16,12 +16,17 @@ from node.exchange.types import ORDER_MATCHES_MAX, InstrumentStatus, Phase, Role
 from tests.node.exchange.admin import test_trade_bust
 from tests.node.exchange.admin.test_contest_halts import School
 from tests.node.exchange.admin.test_contest_market import PlayedCup
-from tests.node.exchange.admin.test_settlement_correction import correct, settled
+from tests.node.exchange.admin.test_settlement_correction import (
+    correct,
+    settled,
+    settled_against_the_market,
+    settled_within_narrowed_limits,
+)
 from tests.node.exchange.contracts import test_added_contracts, test_source_limits
 from tests.node.exchange.contracts.test_main_contracts import MAR, roll_from_february_to_april
 from tests.node.exchange.driver import ALL, BUY, CLOSETODAY, IOC, OPEN, SELL, Driver, copper, index_future
 from tests.node.exchange.funds.test_locked_positions import OTHER_PRODUCT, Trapped
-from tests.node.exchange.funds.test_margin_calls import margin_call
+from tests.node.exchange.funds.test_margin_calls import called_again, margin_call
 from tests.node.exchange.funds.test_waiting_hedges import FAR, NEAR, Spread
 from tests.node.exchange.identity import test_lost_rights
 from tests.node.exchange.levels.test_broken_invariants import band_outside_the_limits, holiday_during_an_auction
@@ -44,6 +49,7 @@ def logs() -> dict[str, Entries]:
         narrowed_limits, relisting, derived_price, large_book, narrowed_band, auction_holiday, added_contract,
         large_listing, generated_settlement, feed_listing, listing_in_a_contest, thin_auction, source_limits,
         waiting_hedge, price_bound, locked_position, queued_stop, kept_edge, passed_order, queue_place, paid_call,
+        second_call, traded_price, corrected_result,
         busted_day, delisted_volume, lost_role, deleted_entrant, shared_halt, overdue_roll, key_logins,
     )  # fmt: skip
     return found | {f"own-{script.__name__.replace('_', '-')}": script() for script in scripts}
@@ -236,6 +242,28 @@ def paid_call() -> Entries:
     market.do(commands.Deposit(market.thin, margin_call(market)))
     market.let_pass(2)
     return _entries(market)
+
+
+def second_call() -> Entries:
+    """Pay a margin call after a day on which the liquidation sold nothing."""
+    market = called_again(NEWEST.level)
+    market.do(commands.Deposit(market.thin, margin_call(market)))
+    market.let_pass(2)
+    return _entries(market)
+
+
+def traded_price() -> Entries:
+    """Correct a settlement price to a trade's price beyond the narrowed limits."""
+    market = settled_within_narrowed_limits(600, NEWEST.level)
+    correct(market, 7_600)
+    return _entries(market)
+
+
+def corrected_result() -> Entries:
+    """Repeat a settlement after a correction has changed its total profit."""
+    market = settled_against_the_market(NEWEST.level)
+    correct(market, 7_000)
+    return _entries(market, [commands.SettleDay(market.day)])
 
 
 def busted_day() -> Entries:

@@ -229,6 +229,7 @@ def _execute(state: State, command: CorrectSettlement, planned: Plan, events: li
         if own[0].liquidation == CALLED_OFF and account.liquidating:
             liquidation.call_off(state, state.liquidations.running[account_id], events)
     _update_listed(state, planned)
+    _update_result(state, planned)
 
 
 def _resettle(state: State, account: Account, own: list[StatementCorrected]) -> None:
@@ -266,8 +267,18 @@ def _update_listed(state: State, planned: Plan) -> None:
         liquidations.listed_next = sum(one not in changed for one in listed[: liquidations.listed_next])
     settlements.listed = [one for one in listed if one not in changed]
     settlements.listed += [one for one, outcome in changed.items() if outcome == LISTED]
-    day = planned.instruments[0].trading_day
-    settlements.results[day] = msgspec.structs.replace(settlements.results[day], liquidations=len(settlements.listed))
+
+
+def _update_result(state: State, planned: Plan) -> None:
+    """Update the settled day's totals. Its profit changes if users hold lots against the market account."""
+    settlements, day = state.settlements, planned.instruments[0].trading_day
+    result = settlements.results[day]
+    profit = result.profit_units
+    if state.rules.corrects_results:
+        profit += sum(event.profit_units for own in planned.accounts.values() for event in own)
+    settlements.results[day] = msgspec.structs.replace(
+        result, profit_units=saturate(profit), liquidations=len(settlements.listed)
+    )
 
 
 HANDLERS: Final[Handlers] = {CorrectSettlement: correct_settlement}

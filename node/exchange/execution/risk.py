@@ -45,7 +45,7 @@ from node.exchange.execution import private_orders
 from node.exchange.execution.matching import meets_own_order
 from node.exchange.execution.orders import Order
 from node.exchange.funds import clearing
-from node.exchange.funds.ledger import Account
+from node.exchange.funds.ledger import DEFAULT_CRITICAL_PERCENT, Account
 from node.exchange.funds.positions import SUM, Position, PositionSide, ProductMargin
 from node.exchange.identity.users import User
 from node.exchange.levels.rules import Rules
@@ -89,7 +89,7 @@ class RiskParameters(msgspec.Struct, frozen=True, gc=False):
 
     elevated_percent: int = 60
     high_percent: int = 80
-    critical_percent: int = 95  # opening orders are rejected at or above this ratio
+    critical_percent: int = DEFAULT_CRITICAL_PERCENT  # opening orders are rejected at or above this ratio
     liquidation_percent: int = 100
     release_percent: int = 80  # forced liquidation ends below this ratio
     liquidation_step_ticks: int = 2  # each retry moves the price this far towards the price limit

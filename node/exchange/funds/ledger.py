@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from node.exchange.codes import OPEN
 from node.exchange.contracts.instruments import Instrument
@@ -13,11 +13,14 @@ from node.exchange.identity.users import User
 from node.exchange.limits.idempotency import IdempotencyKeys
 from node.exchange.limits.work_budget import WorkBudget
 from node.exchange.trading_day.agenda import Agenda
-from node.exchange.types import FreezeKind, RiskLevel
+from node.exchange.types import MONEY_SCALE, FreezeKind, RiskLevel
 
 if TYPE_CHECKING:
     from node.exchange.admin.contests import Entrant
     from node.exchange.stops.conditionals import Conditional
+
+FEN: Final = MONEY_SCALE // 100
+DEFAULT_CRITICAL_PERCENT: Final = 95
 
 
 class InsuranceFund:
@@ -81,11 +84,13 @@ class AccountSums:
     """
 
     __slots__ = (
-        "changes", "close_profit", "commission", "deposit", "frozen", "margin", "open", "pre_balance", "withdraw",
+        "changes", "close_profit", "commission", "critical_percent", "deposit", "frozen", "margin", "open",
+        "pre_balance", "withdraw",
     )  # fmt: skip
 
     def __init__(self) -> None:
         self.changes = LedgerChanges()
+        self.critical_percent = DEFAULT_CRITICAL_PERCENT  # `State.set_risk` copies it here, where accounts can read it
         self.open = 0
         self.pre_balance = 0
         self.deposit = 0
@@ -424,6 +429,17 @@ class Account:
         """
         kept = max(0, self.close_profit) + max(0, profit) + (0 if self.fund.covered else self.withheld)
         return max(0, available - kept - self.order_fees())
+
+    def withdraw_quota_of(self, balance: int, profit: int) -> int:
+        """Return the part of the withdrawable amount that leaves the risk ratio below the critical level, also once the
+        day's order fees are charged. Clients are shown this amount, and no trading rule reads it.
+        """
+        withdrawable = self.withdrawable_of(self.available_of(balance), profit)
+        if not self.margin:
+            return withdrawable
+        least_balance = self.margin * 100 // self.sums.critical_percent + 1
+        excess = max(0, balance - self.order_fees() - least_balance)
+        return min(withdrawable, excess - excess % FEN)
 
     def spare(self) -> int:
         """Return the amount that this account can pay towards its owner's debts in other accounts: the withdrawable

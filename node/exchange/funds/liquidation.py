@@ -1,8 +1,8 @@
 """Forced liquidation: cancels an account's orders, then closes its positions (RULES.md, liquidation).
 
 The risk monitor starts one at the LIQUIDATION level, and so does a settlement's list of underfunded accounts. These end
-once the risk ratio is below the release level, or below the liquidation level if they have placed no order yet. An
-administrator can also start one, which closes everything.
+once the risk ratio is below the release level, or below the liquidation level if they have placed no order since the
+last settlement. An administrator can also start one, which closes everything.
 
 Each step re-evaluates the account. It cancels the account's own orders (opening ones first), asks `liquidation_plan`
 what to close, and adjusts its orders to match. They are GFD limit orders at the best opposite price, moved
@@ -83,6 +83,7 @@ class Liquidation:
         "by",
         "ended_ns",
         "everything",
+        "is_carried_over",
         "liquidation_id",
         "loss",
         "lots",
@@ -118,6 +119,7 @@ class Liquidation:
         self.steps = 0
         self.retries = 0
         self.retry_ns = 0  # earliest time of the next retry; 0: no order placed yet
+        self.is_carried_over = False  # it began before the last settlement, and has placed no order since
 
 
 class Working:
@@ -343,7 +345,7 @@ def _over(state: State, liquidation: Liquidation) -> bool:
     if liquidation.everything:
         return False
     balance = account.marked_balance()
-    if state.rules.accepts_paid_calls and not liquidation.order_ids:
+    if state.rules.accepts_paid_calls and (liquidation.is_carried_over or not liquidation.order_ids):
         return account.margin * 100 < balance * state.risk.liquidation_percent
     return liquidation_plan.released(state.risk, account.margin, balance)
 
@@ -562,6 +564,7 @@ def _enter(state: State, liquidation: Liquidation, closing: Closing, lots: int, 
     except Refused:
         return 0  # an order that cannot be cancelled yet holds the lots; the next step retries
     liquidation.order_ids.append(order.order_id)
+    liquidation.is_carried_over = False
     liquidations.orders[order.order_id] = Working(liquidation, lots)
     liquidations.watched[instrument.instrument_id] = liquidations.watched.get(instrument.instrument_id, 0) + 1
     liquidation.working[order.order_id] = order

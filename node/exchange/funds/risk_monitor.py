@@ -25,6 +25,7 @@ from node.exchange.events import Event, RiskAlerted, RiskParametersSet
 from node.exchange.execution.risk import RiskParameters
 from node.exchange.funds import debts, liquidation
 from node.exchange.funds.ledger import Account
+from node.exchange.levels.rules import FOURTEEN
 from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
 from node.exchange.trading_day.agenda import Agenda
@@ -149,7 +150,12 @@ def level_of(parameters: RiskParameters, margin: int, balance: int) -> int:
 
 def set_risk_parameters(state: State, command: SetRiskParameters, raw: bytes, events: list[Event]) -> None:
     """Replace the exchange's risk parameters. The risk monitor then rechecks every account that has positions."""
-    state.risk = checked_parameters(state, command)
+    parameters = checked_parameters(state, command)
+    if parameters.critical_percent != state.risk.critical_percent and state.rules.level >= FOURTEEN.level:
+        for account in state.accounts.values():
+            if account.margin:
+                account.mark_changed()  # its withdrawal quota depends on the critical level
+    state.set_risk(parameters)
     state.monitor.everything = True
     events.append(RiskParametersSet())
 

@@ -205,6 +205,9 @@ class Rules(NamedTuple):
     replaces_overdue_rolls: bool = False  # RollMainContracts may replace the choice of an overdue settlement
     forgets_entrants: bool = False  # audit rows omit entrants' names, and deleting a user removes them from contests
     renews_identity: bool = False  # RenewIdentity
+    reassesses_liquidations: bool = False  # after a settlement, a liquidation counts as having placed no order
+    corrects_to_traded_prices: bool = False  # a settlement correction may reach any price that traded that day
+    corrects_results: bool = False  # the total profit in a settlement's result follows a correction
 
 
 ONE: Final = Rules(1, "0.1.0", (), close_takes=_closes_history, least_to_close=_as_to_open, words=AS_STORED)
@@ -529,7 +532,14 @@ THIRTEEN: Final = TWELVE._replace(
 FOURTEEN: Final = THIRTEEN._replace(
     level=14,
     release="0.17.0",
-    corrects=(),
+    corrects=(
+        "a margin call that is paid after a locked day keeps the position (the earlier day's liquidation went on)",
+        "a settlement price can be corrected to any price of that day's trades (narrowed limits prevented that)",
+        "a settlement's total profit follows a corrected price (it kept the wrong one)",
+    ),
+    reassesses_liquidations=True,
+    corrects_to_traded_prices=True,
+    corrects_results=True,
 )
 
 LEVELS: Final = (ONE, TWO, THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE, TEN, ELEVEN, TWELVE, THIRTEEN, FOURTEEN)

@@ -155,7 +155,8 @@ ACCOUNT: Final = Layout(
 )
 FUND: Final = Layout(InsuranceFund, stored="units covered", linked="debtors", derived="debts unpaid withheld")
 SUMS: Final = Layout(
-    AccountSums, derived="open pre_balance deposit withdraw close_profit commission margin frozen changes"
+    AccountSums,
+    derived="open pre_balance deposit withdraw close_profit commission margin frozen changes critical_percent",
 )
 CHANGES: Final = Layout(LedgerChanges, derived="accounts positions was_covered")
 WORK: Final = Layout(WorkBudget, derived="looks over stalled total")
@@ -207,7 +208,7 @@ ANNOUNCED: Final = Layout(Announced, stored="level alerted_ns")
 LIQUIDATION: Final = Layout(
     Liquidation,
     stored="liquidation_id reason by everything state started_ns ended_ns margin_before margin_after balance_before "
-    "balance_after lots loss steps retries retry_ns",
+    "balance_after lots loss steps retries retry_ns is_carried_over",
     linked="account order_ids working",
 )
 WORKING: Final = Layout(Working, stored="left", linked="liquidation")

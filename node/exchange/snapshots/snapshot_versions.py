@@ -94,6 +94,7 @@ COLUMNS_SINCE: Final[Mapping[tuple[str, str], Since]] = {  # by section and colu
     ("contests", "unopened"): Since(8, []),
     **{("entrants", name): Since(8, "") for name in ("group", "disqualified")},
     **{("entrants", name): Since(8, 0) for name in ("adjustments", "adjusted_units")},
+    **{(section, "is_carried_over"): Since(14, False) for section in ("liquidating", "liquidated")},
     ("state", "expiry_count"): Since(7, 0),
     ("settlement", "closes"): Since(7, b""),
     **{(section, "kept_ns"): Since(6, 0) for section in ("user_requests", "account_requests", "client_orders")},

@@ -407,8 +407,12 @@ def _end_day(state: State, instrument: Instrument, trading_day: int, locked: int
         instrument.last_ticks = instrument.pre_settlement_ticks = ticks
     if ticks and state.rules.has_corrections:
         instrument.settled_day, instrument.settled_ns = trading_day, state.time_ns
-        instrument.settled_lower_units = instrument.lower_limit_ticks * instrument.terms.tick_units
-        instrument.settled_upper_units = instrument.upper_limit_ticks * instrument.terms.tick_units
+        lower, upper = instrument.lower_limit_ticks, instrument.upper_limit_ticks
+        if instrument.day_low_ticks and state.rules.corrects_to_traded_prices:  # the limits may have been narrowed
+            lower = min(lower, instrument.day_low_ticks)
+            upper = max(upper, instrument.day_high_ticks)
+        instrument.settled_lower_units = lower * instrument.terms.tick_units
+        instrument.settled_upper_units = upper * instrument.terms.tick_units
     if instrument.schedule is not None and not expires(instrument, sessions.expiry_cutoff(state)):
         scheduled_terms.advance(state, instrument, locked, sessions.next_trading_day(state), events)
     instrument.lower_limit_ticks, instrument.upper_limit_ticks = day_limits(instrument)
@@ -475,6 +479,8 @@ def _settle(
     running.marked = None
     if account.risk_level or account.liquidating:
         risk_monitor.touch(state, account)  # without positions, no price change would make the monitor reassess it
+    if account.liquidating and state.rules.reassesses_liquidations:
+        state.liquidations.running[account.account_id].is_carried_over = True
     debts.settle(state, account, marked, events)
     publish_statement(account, running.trading_day, marked, events, running.closes)
     scheduled_terms.notify(state, account, next_day, events)

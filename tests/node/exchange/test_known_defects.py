@@ -522,11 +522,11 @@ def test_only_free_settled_funds_can_be_withdrawn() -> None:
     exchange.do(commands.Deposit(seller, 10_000_000 * YUAN))
     deal(exchange, buyer, seller, 2, 7_000)
     exchange.place(buyer, BUY, 1, 7_000 - 600, time_condition=IOC)
-    free = funds(exchange, buyer).withdraw_quota
+    free = exchange.machine.accounts[buyer].withdrawable()
     assert free == (100_000 - 70_000 - 35) * YUAN
     others = exchange.account(), exchange.account()
     deal(exchange, others[0], others[1], 1, 7_100)  # 10 000 of profit that is not settled
-    assert funds(exchange, buyer).withdraw_quota == free
+    assert exchange.machine.accounts[buyer].withdrawable() == free
     refused(exchange, commands.Withdraw(buyer, free + 1), rejects.WITHDRAWAL_FAILED)
     assert isinstance(exchange.do(commands.Withdraw(buyer, free))[0], FundsMoved)
     figures = funds(exchange, buyer)

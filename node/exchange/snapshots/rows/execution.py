@@ -36,7 +36,7 @@ def risk_rows(machine: Machine) -> Rows:
 
 
 def load_risk(machine: Machine, row: list[Any]) -> None:
-    machine.risk = RiskParameters(*row)
+    machine.set_risk(RiskParameters(*row))
 
 
 def order_rows(machine: Machine) -> Rows:

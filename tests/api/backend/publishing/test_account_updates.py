@@ -17,7 +17,7 @@ from node.exchange.machine import Machine
 from node.exchange.queries import account_figures, lots
 from node.market.candles import Candles
 from node.market.quotes import Quotes
-from tests.node.exchange.driver import BUY, MONDAY_NS, OPEN, SELL, YUAN, copper
+from tests.node.exchange.driver import BUY, MONDAY_NS, OPEN, SELL, YUAN, copper, risk_parameters
 from tests.node.exchange.stream.mixed import MixedStream, small_budgets
 
 COPPER = "SHFE.cu2701"
@@ -112,6 +112,13 @@ def test_entries_below_level_13_keep_their_event_numbers():
     holders.set_margin(30)
     assert len(holders.outdated()) == 2
     assert holders.hub.private.numbers() == numbers
+
+
+@pytest.mark.parametrize(("level", "outdated"), [(13, 2), (14, 0)])
+def test_a_new_critical_level_pushes_the_withdrawal_quotas(level, outdated):
+    holders = Holders(2, level)
+    holders.apply(risk_parameters(critical_percent=90))
+    assert len(holders.outdated()) == outdated
 
 
 def test_terms_that_change_no_account_push_nothing():

@@ -194,6 +194,42 @@ def test_narrowed_limits_do_not_block_the_settlement(level, by_hand):
     assert market.machine.instruments[market.name].pre_settlement_ticks == (7_070 if level == 8 else 7_000)
 
 
+def settled_within_narrowed_limits(ticks, level):
+    """Settle a day whose limits were narrowed to 1% after a trade `ticks` away from 7,000."""
+    market = Market(level=level)
+    market.day = market.machine.trading_day
+    market.trade(market.a, market.b, 1, ticks)
+    market.do(modification(market, limit_up_rate=10**7, limit_down_rate=10**7))
+    market.settle()
+    return market
+
+
+@pytest.mark.parametrize("sign", [1, -1])
+@pytest.mark.parametrize("level", [13, 14])
+def test_a_correction_reaches_the_traded_prices_beyond_narrowed_limits(level, sign):
+    market = settled_within_narrowed_limits(sign * 600, level)
+    assert code(correct(market, 7_000 + sign * 601)) == rejects.BAD_SETTLEMENT_PRICE.code
+    correct(market, 7_000 + sign * 600)
+    assert market.machine.instruments[market.name].pre_settlement_ticks == 7_000 + sign * (600 if level == 14 else 70)
+
+
+def settled_against_the_market(level):
+    """Settle at 6,400 a day on which a user bought 2 lots from the market account at 7,001."""
+    market = Market(level=level)
+    market.day = market.machine.trading_day
+    market.do(commands.PlaySnapshot(market.name, 1, [(6_999, 5)], [(7_001, 5)], []))
+    market.place(market.a, BUY, 2, 7_001)
+    market.settle({market.name: 6_400})
+    return market
+
+
+@pytest.mark.parametrize(("level", "profit"), [(13, -60_100), (14, -100)])
+def test_the_total_profit_follows(level, profit):
+    market = settled_against_the_market(level)
+    correct(market, 7_000)
+    assert market.machine.settlements.results[market.day].profit_units == profit * YUAN
+
+
 def test_a_corrected_statement_follows_the_reservation_of_a_locking_order():
     rates = {"margin_long_amount": 0, "margin_short_amount": 0, "margin_long_rate": 10**8, "margin_short_rate": 10**8}
     driver = Driver(copper(**rates))

@@ -11,7 +11,7 @@ import pytest
 from api.render import statement_text
 from node.exchange import commands, queries
 from node.exchange.machine import Machine
-from node.exchange.types import InstrumentStatus
+from node.exchange.types import InstrumentStatus, RiskLevel
 from tests.node.exchange.admin.test_settlement_correction import correct, settled
 from tests.node.exchange.driver import BUY, YUAN, risk_parameters
 
@@ -49,6 +49,47 @@ def test_a_liquidation_that_has_placed_an_order_goes_on_to_the_release_level():
     market.do(commands.Deposit(market.thin, margin_call(market)))
     market.let_pass(2)
     assert market.machine.accounts[market.thin].liquidating
+
+
+def called_again(level):
+    """Settle a day on which a liquidation's order found no buyer, and keep the market closed."""
+    market = settled(6_800, level=level)
+    market.let_pass(2)
+    assert market.machine.liquidations.running[market.thin].order_ids
+    market.do(commands.SetInstrumentStatus(market.name, InstrumentStatus.CLOSED))
+    market.settle({market.name: 6_700})
+    return market
+
+
+@pytest.mark.parametrize(
+    ("level", "missing", "is_late", "keeps"),
+    [(14, 0, False, True), (14, FEN, False, False), (14, 0, True, False), (13, 0, False, False)],
+)
+def test_the_orders_of_earlier_days_do_not_count(level, missing, is_late, keeps):
+    market = called_again(level)
+    market.machine = Machine.restore(market.machine.snapshot())
+    payment = commands.Deposit(market.thin, margin_call(market) - missing)
+    opening = commands.SetInstrumentStatus(market.name, InstrumentStatus.ACTIVE)
+    for command in (opening, payment) if is_late else (payment, opening):
+        market.do(command)
+        market.let_pass(2)
+    market.place(market.a, BUY, 2, 6_700)
+    market.let_pass(5)
+    assert (market.machine.accounts[market.thin].positions[market.name].long.volume == 2) == keeps
+
+
+@pytest.mark.parametrize("critical_percent", [85, 95, 100])
+@pytest.mark.parametrize("ticks", [6_913, 7_000, 7_277])
+def test_the_quota_is_the_most_that_stays_below_the_critical_level(critical_percent, ticks):
+    market = settled(ticks, cash=200_000)
+    market.do(risk_parameters(critical_percent=critical_percent))
+    market.machine = Machine.restore(market.machine.snapshot())
+    account = market.machine.accounts[market.thin]
+    for amount, is_critical in ((queries.account_figures(account).withdraw_quota, False), (FEN, True)):
+        market.do(commands.Withdraw(market.thin, amount))
+        market.let_pass(2)
+        assert (account.risk_level >= RiskLevel.CRITICAL) == is_critical
+        assert queries.account_figures(account).withdraw_quota == 0
 
 
 @pytest.mark.parametrize("is_correction", [False, True])

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from fractions import Fraction
+from math import ceil
 
 import msgspec
 
@@ -235,6 +236,7 @@ class Books:
     """
 
     def __init__(self, chosen_price: Callable[[int], int], scopes: Callable[[], dict[str, int]] = dict) -> None:
+        self.critical_ratio = Fraction(95, 100)
         self.scopes = scopes
         self.accounts: dict[str, AccountBook] = {}
         self.instruments: dict[str, InstrumentBook] = {}
@@ -298,6 +300,8 @@ class Books:
             self.conditionals_closing_any.add(answer.conditional_id)
         elif isinstance(command, commands.PlaceConditional):
             self.conditionals_with_offset.add(answer.conditional_id)
+        elif isinstance(command, commands.SetRiskParameters):
+            self.critical_ratio = Fraction(command.critical_percent, 100)
         elif isinstance(command, commands.SetSchedule):
             self.find(command.instrument_id).order_fees = command.order_fees
             for account in self.accounts.values():
@@ -663,6 +667,10 @@ class Books:
         frozen_margin, frozen_fee = self.reserved(account)
         available = balance - margin - frozen_margin - frozen_fee
         order_fees = sum(self.order_fee(account, name) for name in account.messages)
+        quota = available - max(0, account.close_profit) - max(0, position_profit) - order_fees
+        if margin:
+            critical_fen = ceil((balance - order_fees - margin / self.critical_ratio) / 100)
+            quota = min(quota, (critical_fen - 1) * 100)
         return AccountFigures(
             pre_balance=account.pre_balance,
             deposit=account.deposit,
@@ -679,7 +687,7 @@ class Books:
             frozen_commission=frozen_fee,
             frozen_premium=0,
             available=available,
-            withdraw_quota=max(0, available - max(0, account.close_profit) - max(0, position_profit) - order_fees),
+            withdraw_quota=max(0, quota),
         )
 
     def side_figures(self, account_id: str, instrument_id: str, direction: int) -> SideFigures:
