@@ -106,3 +106,23 @@ def test_a_new_net_stop_replaces_the_restored_one():
     market = Market()
     run(market, Market.kill, first=guard)
     assert run(market, 90, 85, first=lambda template: template.short(70, 2, stop=True, net=True))[-1] == 2
+
+
+@pytest.mark.parametrize("options", [{}, {"stop": True}, {"stop": True, "net": True}])
+def test_a_stop_that_comes_with_an_entry_leaves_the_restored_one(options):
+    def add_lots(template):
+        template.buy(200, 2, **options)
+        template.sell(70, 2, stop=True)
+
+    market = Market()
+    run(market, first=guard)
+    assert run(market, 90, 85, first=add_lots)[-1] == 0
+
+
+def test_a_stop_for_half_of_the_lots_does_not_double():
+    def guard_one(template):
+        template.sell(90, 1, stop=True)
+
+    market = Market()
+    run(market, first=guard_one)
+    assert run(market, 90, 85, first=guard_one)[-1] == market.lots == 1

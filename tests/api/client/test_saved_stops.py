@@ -142,6 +142,67 @@ def test_restored_stops_cover_only_what_new_ones_leave(old, new, expected):
     assert restored(market) == expected
 
 
+ENTRIES = {
+    "order": lambda self: self.submit(NAME, "BUY", "OPEN", 2, 5),
+    "stop": lambda self: self.submit_stop(NAME, "BUY", "OPEN", 2, 200),
+    "target": lambda self: self.target(NAME, 4),
+}
+
+
+@pytest.mark.parametrize("price", [80, 90])
+@pytest.mark.parametrize("entry", ENTRIES)
+def test_a_stop_that_comes_with_an_entry_leaves_the_restored_one(market, entry, price, capsys):
+    def on_start(self):
+        self.submit_stop(NAME, "SELL", "CLOSE", 2, price)
+        ENTRIES[entry](self)
+
+    market.run(placing(on_start=on_start), 100, 101)
+    assert restored(market) == [(2, price), (2, 90)]
+    assert capsys.readouterr().out.count("keeping both") == 1
+
+
+@pytest.mark.parametrize("entry", ["order", "target"])
+def test_an_identical_stop_for_lots_that_this_run_has_opened_stays(market, entry):
+    def on_fill(self, _):
+        self.submit_stop(NAME, "SELL", "CLOSE", 2, 90)
+
+    market.run(placing(on_start=ENTRIES[entry], on_fill=on_fill), 100, lambda _: market.fill("O0", 2))
+    assert restored(market) == [(2, 90), (2, 90)]
+
+
+def test_another_runs_entry_does_not_count_as_held(market):
+    market.run(placing(on_start=ENTRIES["order"]), Market.kill, parameters={"risk": 2})
+    market.run(placing((2, 80)))
+    assert restored(market) == [(2, 5), (2, 80)]
+
+
+def test_the_stop_of_a_killed_runs_entry_lasts_as_long_as_that_entry(market):
+    market.run(placing(on_start=ENTRIES["order"]), lambda _: market.sell(2), Market.kill)
+    assert restored(market) == [(2, 5), (2, 90)]  # its clean exit cancels the entry
+    assert restored(market) == []
+
+
+@pytest.mark.parametrize(("old", "new"), [(1, 1), (2, 1), (2, 2), (1, 2)])
+def test_each_identical_stop_replaces_one_restored_stop_beside_manual_lots(old, new):
+    market = Market()
+    market.run(placing(*[(1, 90)] * old))
+    market.buy(5)
+    market.run(placing(*[(1, 90)] * new), 100, 90)
+    assert market.lots == 7 - max(old, new)
+
+
+def test_a_stop_that_is_renewed_at_each_tick_replaces_only_one():
+    def on_tick(self, _):
+        if self.stop:
+            self.cancel(self.stop)
+        self.stop = self.submit_stop(NAME, "SELL", "CLOSE", 1, 90)
+
+    market = Market()
+    market.run(placing((1, 90), (1, 90)))
+    market.run(placing(on_tick=on_tick, stop=None), 100, 101, 102)
+    assert restored(market) == [(1, 90), (1, 90)]
+
+
 @pytest.mark.parametrize("is_running", [False, True])
 @pytest.mark.parametrize("reopens", [False, True])
 def test_a_stop_ends_with_its_position(market, is_running, reopens, capsys):

@@ -221,6 +221,10 @@ class Live:
     def has_orders(self) -> bool:
         return bool(self._own or self._requests)
 
+    def owns(self, order: Order) -> bool:
+        """Return True for a live order of this strategy, even if it is yet to be sent."""
+        return order in self._own or order.status == "Pending"
+
     def run(self, step: float) -> None:
         trader = self._trader
         with self._file.claimed(), trader.running(), self._stopped_by_signals(), suppress(_Interrupted):

@@ -1,7 +1,6 @@
 """A run that takes over a position takes over its closing stops, even after `kill -9`.
 
-Many strategies place their stops again by themselves, and none holds a reference to a restored one. So a restored stop
-covers only the lots that new stops leave uncovered, and ends when the position is flat.
+`stop_trimmer` decides how long a restored stop stays.
 """
 
 from __future__ import annotations
@@ -11,47 +10,15 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from qaexchange import models
-from qaexchange.strategy.host import Watch
 from qaexchange.strategy.products import product_key
 from qaexchange.strategy.records import Order, is_expiry
 from qaexchange.strategy.stop_file import Saved, SavedStop, StopFile
-from qaexchange.strategy.stops import Stops
+from qaexchange.strategy.stop_owner import Side, StopOwner, describe, side_of, sign_of
+from qaexchange.strategy.stop_trimmer import StopTrimmer
 from qaexchange.strategy.trader import Trader
 
 if TYPE_CHECKING:
     from qaexchange.strategy.live import Live
-
-Side = tuple[str, str]  # a contract, and the direction that closes one side of its position
-
-
-class StopOwner:
-    """Gives the keeper access to a `Strategy`'s stops. A subclass does that for a vn.py template."""
-
-    def __init__(self, trader: Trader, stops: Stops) -> None:
-        self._trader = trader
-        self._stops = stops
-
-    def closing_stops(self, watch: Watch) -> dict[object, SavedStop]:
-        """Describe a contract's closing stops. The key of a restored one is its `Order`."""
-        firing = set(self._stops.sent.values())
-        found: dict[object, SavedStop] = {}
-        for trigger in watch.triggers.values():
-            stop = trigger.stop
-            lots = stop.volume - stop.filled_volume
-            if stop.offset != "OPEN" and lots > 0:
-                found[stop] = SavedStop(stop.instrument_id, stop.direction, stop.offset, lots, trigger.price)
-                found[stop].is_firing = stop in firing
-        return found
-
-    def own_lots(self, side: Side, held: int) -> int:
-        """Return the strategy's share of the lots that the account holds."""
-        return held
-
-    def add(self, stop: Order, saved: SavedStop) -> None:
-        self._stops.add(self._trader.watches[stop.instrument_id], stop)
-
-    def remove(self, stop: Order, reason: str) -> None:
-        self._stops.end(stop, "Cancelled", reason)
 
 
 class StopKeeper:
@@ -63,7 +30,7 @@ class StopKeeper:
         self._file = file
         self._owner = StopOwner(trader, trader.stops)
         self._has_restored = False  # an earlier save would erase the stops of the last run
-        self._restored: list[Order] = []
+        self._trimmer = StopTrimmer(host, trader, self._owner, self._held)
         self._lots = Counter[Side]()  # the account's, up to the last trade that the run has read
 
     # Saving
@@ -86,7 +53,9 @@ class StopKeeper:
 
     def restore(self, owner: StopOwner | None = None) -> None:
         """Place the saved stops whose lots are still held, and print what became of each."""
-        self._owner = owner or self._owner
+        if owner is not None:
+            self._owner = owner
+            self._trimmer = StopTrimmer(self._host, self._trader, owner, self._held)
         saved = self._file.read()
         if not saved.is_empty:
             trades = self._host.reader.trades_after(saved.bookmark, complete=False)
@@ -104,15 +73,17 @@ class StopKeeper:
                 self._follow(saved.product)
             stop = Order(saved.instrument_id, saved.direction, saved.offset, saved.volume, saved.price)
             stop.status = "Waiting"
-            side = _side_of(stop)
+            side = side_of(stop)
             traded = min(stop.volume, fired[side]) if saved.is_firing else 0
             fired[side] -= traded
             if traded == stop.volume:
-                self._log_drop(stop, "it has traded")
+                self._trimmer.log_drop(stop, "it has traded")
             elif stop.instrument_id not in self._trader.watches and self._lots[side]:
-                self._log_drop(stop, "this run does not follow that month, so check your position")
-            elif stop.instrument_id not in self._trader.watches or side in emptied:
-                self._log_drop(stop, "its position was closed")
+                self._trimmer.log_drop(stop, "this run does not follow that month, so check your position")
+            elif stop.instrument_id not in self._trader.watches or (
+                side in emptied and not self._trimmer.pending_lots(side)
+            ):
+                self._trimmer.log_drop(stop, "its position was closed")
             else:
                 stop.volume -= traded
                 self._place(stop, saved)
@@ -136,12 +107,12 @@ class StopKeeper:
 
     def _fired_lots(self, stops: Sequence[SavedStop], trades: Sequence[models.Trade]) -> Counter[Side]:
         """Count the lots that triggered stops have closed between the last save and the end of their run."""
-        firing = {_side_of(stop) for stop in stops if stop.is_firing}
-        closes = [trade for trade in trades if trade.offset != "OPEN" and _side_of(trade) in firing]
+        firing = {side_of(stop) for stop in stops if stop.is_firing}
+        closes = [trade for trade in trades if trade.offset != "OPEN" and side_of(trade) in firing]
         fired = Counter[Side]()
         for trade, mark in self._host.reader.own_trades(closes):
             if not mark.for_target:
-                fired[_side_of(trade)] += trade.volume
+                fired[side_of(trade)] += trade.volume
         return fired
 
     def _place(self, stop: Order, saved: SavedStop) -> None:
@@ -154,12 +125,12 @@ class StopKeeper:
                 before, after = product.prices_at(len(product.rolls) - 1)
                 stop.price = round(saved.price + after - before, 4)
                 stop.instrument_id = product.main.contract.instrument_id
-        if not self._own_lots(_side_of(stop)):
-            self._log_drop(stop, "the position is flat")
+        if not self._trimmer.needed_lots(side_of(stop)):
+            self._trimmer.log_drop(stop, "the position is flat")
             return
         self._owner.add(stop, saved)
-        self._restored.append(stop)
-        trader.log(f"restored the stop {_text(stop)}")
+        self._trimmer.restored.append(stop)
+        trader.log(f"restored the stop {describe(stop)}")
 
     def _warn_of_missed(self, trades: Sequence[models.Trade]) -> None:
         """Name the lots that were opened after the last save, because many strategies place their stops at a fill."""
@@ -175,7 +146,7 @@ class StopKeeper:
 
     def _warn_of_siblings(self) -> None:
         for path, saved in self._file.siblings():
-            if any(stop.instrument_id in self._trader.watches and self._lots[_side_of(stop)] for stop in saved.stops):
+            if any(stop.instrument_id in self._trader.watches and self._lots[side_of(stop)] for stop in saved.stops):
                 reason = "their run had other parameters or instruments, or was another copy"
                 self._trader.log(f"not restoring the stops in {path}: {reason}")
 
@@ -199,74 +170,20 @@ class StopKeeper:
             lots_after[trade.trade_id, trade.order_id] = self._lots[side]
             if is_expiry(trade.trade_id):  # a roll may open those lots again
                 continue
-            if self._restored and side[0] in self._trader.watches and not self._held(side):
-                self._trim_side(side)
+            if self._trimmer.restored and side[0] in self._trader.watches and not self._held(side):
+                self._trimmer.drop_if_flat(side)
         return lots_after
 
     def _held(self, side: Side) -> int:
         """Return the account's lots, with those that a roll has yet to bring."""
-        name, direction = side
+        name, _ = side
         watch = self._trader.watches[name]
-        sign = 1 if direction == "SELL" else -1
-        return self._lots[side] + max(0, sign * (watch.carry + watch.expired))
-
-    def _own_lots(self, side: Side) -> int:
-        return self._owner.own_lots(side, self._held(side))
+        return self._lots[side] + max(0, sign_of(side) * (watch.carry + watch.expired))
 
     def trim(self) -> None:
-        """Shrink or end the restored stops that are no longer needed."""
-        if not self._restored:
-            return
-        for stop in self._restored:
-            if stop.reason == "by_client":
-                self._log_drop(stop, "the strategy has cancelled it")
-        self._restored = [stop for stop in self._restored if stop.alive]
-        for side in dict.fromkeys(map(_side_of, self._restored)):
-            self._trim_side(side)
-
-    def _trim_side(self, side: Side) -> None:
-        stops = self._owner.closing_stops(self._trader.watches[side[0]])
-        stops = {key: stop for key, stop in stops.items() if _side_of(stop) == side}
-        restored = {stop: stops[stop] for stop in self._restored if stop in stops}
-        new_prices = {stop.price for key, stop in stops.items() if key not in restored}
-        lots = self._own_lots(side)
-        if not lots:
-            for stop, saved in restored.items():
-                if not saved.is_firing:  # that one is about to end as filled
-                    self._owner.remove(stop, "no_position")
-                    self._log_drop(stop, "the position is flat")
-            return
-        excess = sum(stop.volume for stop in stops.values()) - lots
-        if excess <= 0 or not new_prices or any(stop.is_firing for stop in stops.values()):
-            return
-
-        def distance(stop: Order) -> float:
-            return min(abs(restored[stop].price - price) for price in new_prices)
-
-        for stop in sorted(restored, key=distance):  # a new stop most likely replaces the nearest one
-            if excess >= restored[stop].volume:
-                self._owner.remove(stop, "replaced")
-                self._log_drop(stop, "new stops cover its lots")
-            elif excess > 0:
-                stop.volume -= excess
-                self._trader.log(f"reduced the saved stop to {_text(stop)}: new stops cover the other lots")
-            excess -= restored[stop].volume
-
-    def _log_drop(self, stop: Order, reason: str) -> None:
-        self._trader.log(f"dropped the saved stop {_text(stop)}: {reason}")
-
-
-def _side_of(closing: Order | SavedStop | models.Trade) -> Side:
-    return closing.instrument_id, closing.direction
+        self._trimmer.trim()
 
 
 def _change_of(trade: models.Trade) -> tuple[Side, int]:
     """Return the side that a trade changes, and the lots that it adds there."""
-    if trade.offset != "OPEN":
-        return _side_of(trade), -trade.volume
-    closing = "SELL" if trade.direction == "BUY" else "BUY"
-    return (trade.instrument_id, closing), trade.volume
-
-
-def _text(stop: Order) -> str:
-    return f"{stop.direction} {stop.volume - stop.filled_volume} {stop.instrument_id} at {stop.price:.12g}"
+    return side_of(trade), trade.volume if trade.offset == "OPEN" else -trade.volume

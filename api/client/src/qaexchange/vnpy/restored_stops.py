@@ -13,7 +13,7 @@ from vnpy.trader.constant import Direction, Offset
 from qaexchange.strategy import Order
 from qaexchange.strategy.host import Trigger, Watch
 from qaexchange.strategy.stop_file import SavedStop
-from qaexchange.strategy.stop_keeper import Side, StopOwner
+from qaexchange.strategy.stop_owner import Side, StopOwner, sign_of
 from qaexchange.vnpy.legs import Adapter, Leg
 from qaexchange.vnpy.orders import SentOrder
 from qaexchange.vnpy.translation import DIRECTIONS
@@ -35,11 +35,7 @@ class TemplateStops(StopOwner):
             return found
         for key, trigger in watch.triggers.items():
             stop = trigger.stop
-            lots = int(round(stop.volume))  # noqa: RUF046 (it may be one of NumPy's numbers)
-            if stop.offset in (Offset.OPEN, Offset.NONE):
-                if not (stop.net or stop.lock):
-                    continue
-                lots = min(lots, -trigger.sign * round(leg.pos))  # those options ignore the offset
+            lots, _ = _split(trigger, leg)
             if lots > 0:
                 locks = stop in self._locking if isinstance(stop, Order) else bool(stop.lock)
                 found[key] = SavedStop(name, "BUY" if trigger.sign > 0 else "SELL", "CLOSE", lots, float(trigger.price))
@@ -49,10 +45,22 @@ class TemplateStops(StopOwner):
             found[sent] = SavedStop(name, DIRECTIONS[sent.direction], "CLOSE", lots, price, is_firing=True)
         return found
 
+    def opening_lots(self, side: Side) -> int:
+        name, closing_direction = side
+        leg = self._adapter.legs[name]
+        lots = 0
+        for trigger in leg.watch.triggers.values():
+            if trigger.sign == sign_of(side):
+                _, opening = _split(trigger, leg)
+                lots += opening
+        for sent in leg.orders.unfinished:
+            if sent.remainder and DIRECTIONS[sent.direction] != closing_direction:
+                lots += sent.remainder.opening
+        return lots
+
     def own_lots(self, side: Side, held: int) -> int:
-        name, direction = side
-        sign = 1 if direction == "SELL" else -1
-        return max(0, min(held, sign * round(self._adapter.legs[name].pos)))
+        name, _ = side
+        return max(0, min(held, sign_of(side) * round(self._adapter.legs[name].pos)))
 
     def add(self, stop: Order, saved: SavedStop) -> None:
         assert stop.price is not None
@@ -83,6 +91,18 @@ def end_restored(watch: Watch, stop: Order, reason: str) -> None:
     del watch.triggers[stop]
     stop.status = "Cancelled"
     stop.reason = reason
+
+
+def _split(trigger: Trigger, leg: Leg) -> tuple[int, int]:
+    """Return the lots that a waiting stop would close, and those that it would open."""
+    stop = trigger.stop
+    lots = int(round(stop.volume))  # noqa: RUF046 (it may be one of NumPy's numbers)
+    if stop.offset not in (Offset.OPEN, Offset.NONE):
+        return lots, 0
+    if not (stop.net or stop.lock):  # those options ignore the offset
+        return 0, lots
+    closing = max(0, min(lots, -trigger.sign * round(leg.pos)))
+    return closing, lots - closing
 
 
 def _triggered(leg: Leg) -> Iterator[tuple[SentOrder, int]]:

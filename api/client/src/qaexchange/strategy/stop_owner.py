@@ -1,0 +1,66 @@
+"""One view of the stops and lots of a `Strategy` and of a vn.py template, for the code that saves and restores them."""
+
+from __future__ import annotations
+
+from qaexchange import models
+from qaexchange.strategy.host import Watch
+from qaexchange.strategy.records import Order
+from qaexchange.strategy.stop_file import SavedStop
+from qaexchange.strategy.stops import Stops
+from qaexchange.strategy.trader import Trader
+
+Side = tuple[str, str]  # a contract, and the direction that closes one side of its position
+
+
+def side_of(record: Order | SavedStop | models.Trade) -> Side:
+    """Return the side that an order, stop or trade opens or closes."""
+    if record.offset != "OPEN":
+        return record.instrument_id, record.direction
+    return record.instrument_id, "SELL" if record.direction == "BUY" else "BUY"
+
+
+def sign_of(side: Side) -> int:
+    """Return 1 for a long side, and -1 for a short one."""
+    return 1 if side[1] == "SELL" else -1
+
+
+def describe(stop: Order | SavedStop) -> str:
+    lots = stop.volume
+    if isinstance(stop, Order):
+        lots -= stop.filled_volume
+    return f"{stop.direction} {lots} {stop.instrument_id} at {stop.price:.12g}"
+
+
+class StopOwner:
+    """Gives the keeper access to a `Strategy`'s stops. A subclass does that for a vn.py template."""
+
+    def __init__(self, trader: Trader, stops: Stops) -> None:
+        self._trader = trader
+        self._stops = stops
+
+    def closing_stops(self, watch: Watch) -> dict[object, SavedStop]:
+        """Describe a contract's closing stops. The key of a restored one is its `Order`."""
+        firing = set(self._stops.sent.values())
+        found: dict[object, SavedStop] = {}
+        for trigger in watch.triggers.values():
+            stop = trigger.stop
+            lots = stop.volume - stop.filled_volume
+            if stop.offset != "OPEN" and lots > 0:
+                found[stop] = SavedStop(stop.instrument_id, stop.direction, stop.offset, lots, trigger.price)
+                found[stop].is_firing = stop in firing
+        return found
+
+    def opening_lots(self, side: Side) -> int:
+        """Return the lots that stops have yet to open."""
+        entries = [stop for stop in self._stops.waiting if stop.offset == "OPEN" and side_of(stop) == side]
+        return sum(stop.volume - stop.filled_volume for stop in entries)
+
+    def own_lots(self, side: Side, held: int) -> int:
+        """Return the strategy's share of the lots that the account holds."""
+        return held
+
+    def add(self, stop: Order, saved: SavedStop) -> None:
+        self._stops.add(self._trader.watches[stop.instrument_id], stop)
+
+    def remove(self, stop: Order, reason: str) -> None:
+        self._stops.end(stop, "Cancelled", reason)

@@ -1,0 +1,175 @@
+"""Ends the restored stops that a run no longer needs.
+
+Many strategies place their stops again by themselves, and hold no reference to a restored one. Two rules keep those
+stops from doubling:
+
+1. A new stop replaces one restored stop with the same side, lots and price. If this run has opened or is opening lots
+   on that side, the new stop may be for those, so this rule does not apply.
+2. Restored stops cover only the lots that new stops leave uncovered, and end when there are no lots. Pending entries
+   count as held, because a strategy may send an entry together with its stop.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING
+
+from qaexchange.strategy.records import Order
+from qaexchange.strategy.stop_file import SavedStop
+from qaexchange.strategy.stop_owner import Side, StopOwner, describe, side_of, sign_of
+from qaexchange.strategy.trader import Trader
+
+if TYPE_CHECKING:
+    from qaexchange.strategy.live import Live
+
+
+class StopTrimmer:
+    """The restored stops of one run. `held` returns the account's lots on a side."""
+
+    def __init__(self, host: Live, trader: Trader, owner: StopOwner, held: Callable[[Side], int]) -> None:
+        self._host = host
+        self._trader = trader
+        self._owner = owner
+        self._held = held
+        self.restored: list[Order] = []
+        self._entries: list[Order] = []  # this run's opening orders at the last call of `trim`
+        self._added_to: set[Order] = set()  # the restored stops on whose side this run has opened lots
+        self._known: set[object] = set()  # the keys of the new stops at the last call of `trim`
+        self._replaced = Counter[str]()  # by rule 1; a stop that is cancelled and placed again replaces no second one
+        self._announced: set[tuple[Order, bool]] = set()  # a restored stop, and whether the new one was identical
+
+    # Pending entries
+
+    def needed_lots(self, side: Side) -> int:
+        """Return the lots that the strategy holds or is opening."""
+        return self._owner.own_lots(side, self._held(side)) + self.pending_lots(side)
+
+    def pending_lots(self, side: Side) -> int:
+        ordered = sum(order.volume - order.filled_volume for order in self._opening_orders(side))
+        return ordered + self._owner.opening_lots(side) + self._lots_to_target(side)
+
+    def _opening_orders(self, side: Side) -> list[Order]:
+        """Return the strategy's live entries, except the order of a target or a roll."""
+        name, _ = side
+        pursuing = self._trader.watches[name].order
+        orders = [order for order in self._trader.orders(name) if self._host.owns(order) and order is not pursuing]
+        return [order for order in orders if order.offset == "OPEN" and side_of(order) == side]
+
+    def _lots_to_target(self, side: Side) -> int:
+        name, _ = side
+        target = self._trader.watches[name].target or 0
+        return max(0, sign_of(side) * target - self._held(side))
+
+    def _new_entries(self, side: Side) -> list[Order]:
+        """Return the live entries that this run has sent. A roll adds no lots, so its order is none."""
+        name, _ = side
+        entries = [order for order in self._opening_orders(side) if order not in self._host.inherited]
+        pursuing = self._trader.watches[name].order
+        if pursuing and pursuing.offset == "OPEN" and self._lots_to_target(side):
+            entries.append(pursuing)
+        return entries
+
+    def _is_opening(self, side: Side) -> bool:
+        return bool(self._new_entries(side) or self._owner.opening_lots(side) or self._lots_to_target(side))
+
+    # Trimming
+
+    def trim(self) -> None:
+        """Apply both rules. The run calls this before each request, so it sees every entry before that fills."""
+        if not self.restored:
+            return
+        for stop in self.restored:
+            if stop.reason == "by_client":
+                self.log_drop(stop, "the strategy has cancelled it")
+        self.restored = [stop for stop in self.restored if stop.alive]
+        opened = {side_of(order) for order in self._entries if order.filled_volume}
+        self._added_to.update(stop for stop in self.restored if side_of(stop) in opened)
+        self._entries = []
+        known: set[object] = set()
+        for side in dict.fromkeys(map(side_of, self.restored)):
+            self._entries += self._new_entries(side)
+            self.drop_if_flat(side)
+            _, new = self._stops(side)
+            known.update(new)
+            fresh = [stop for key, stop in new.items() if key not in self._known and not stop.is_firing]
+            if fresh and not self._is_opening(side):
+                fresh = self._replace_identical(side, fresh)
+            if new:
+                self._drop_excess(side)
+            if fresh:
+                self._announce(side, fresh)
+        self._known = known
+
+    def _stops(self, side: Side) -> tuple[dict[Order, SavedStop], dict[object, SavedStop]]:
+        """Return a side's restored stops and its new ones."""
+        name, _ = side
+        stops = self._owner.closing_stops(self._trader.watches[name])
+        stops = {key: stop for key, stop in stops.items() if side_of(stop) == side}
+        restored = {stop: stops[stop] for stop in self.restored if stop in stops}
+        new = {key: stop for key, stop in stops.items() if key not in restored}
+        return restored, new
+
+    def drop_if_flat(self, side: Side) -> None:
+        restored, _ = self._stops(side)
+        if not restored or self.needed_lots(side):
+            return
+        for stop, saved in restored.items():
+            if not saved.is_firing:  # that one is about to end as filled
+                self._owner.remove(stop, "no_position")
+                self.log_drop(stop, "the position is flat")
+
+    def _replace_identical(self, side: Side, fresh: Iterable[SavedStop]) -> list[SavedStop]:
+        """Apply rule 1 to the stops that were just placed, and return those that have replaced nothing."""
+        restored, new = self._stops(side)
+        spare = Counter(map(describe, new.values())) - self._replaced
+        candidates: dict[str, list[Order]] = {}
+        for stop, saved in restored.items():
+            if not saved.is_firing and stop not in self._added_to:
+                candidates.setdefault(describe(saved), []).append(stop)
+        unmatched = []
+        for placed in fresh:
+            terms = describe(placed)
+            if not (spare[terms] and candidates.get(terms)):
+                unmatched.append(placed)
+                continue
+            spare[terms] -= 1
+            self._replaced[terms] += 1
+            stop = candidates[terms].pop()
+            self._owner.remove(stop, "replaced")
+            self.log_drop(stop, "the strategy has placed the same stop again")
+        return unmatched
+
+    def _drop_excess(self, side: Side) -> None:
+        restored, new = self._stops(side)
+        stops = [*restored.values(), *new.values()]
+        excess = sum(stop.volume for stop in stops) - self.needed_lots(side)
+        if excess <= 0 or any(stop.is_firing for stop in stops):
+            return
+        new_prices = {stop.price for stop in new.values()}
+
+        def distance(stop: Order) -> float:
+            return min(abs(restored[stop].price - price) for price in new_prices)
+
+        for stop in sorted(restored, key=distance):  # a new stop most likely replaces the nearest one
+            if excess >= restored[stop].volume:
+                self._owner.remove(stop, "replaced")
+                self.log_drop(stop, "new stops cover its lots")
+            elif excess > 0:
+                stop.volume -= excess
+                self._trader.log(f"reduced the saved stop to {describe(stop)}: new stops cover the other lots")
+            excess -= restored[stop].volume
+
+    def _announce(self, side: Side, fresh: list[SavedStop]) -> None:
+        """Say once that a restored stop stays beside a new one, and once more if a new one is identical."""
+        restored, _ = self._stops(side)
+        fresh_terms = set(map(describe, fresh))
+        for stop in restored:
+            is_identical = describe(stop) in fresh_terms
+            if (stop, is_identical) not in self._announced:
+                self._announced.add((stop, is_identical))
+                other = describe(stop if is_identical else fresh[0])
+                self._trader.log(f"keeping both the saved stop {describe(stop)} and the new stop {other}")
+
+    def log_drop(self, stop: Order, reason: str) -> None:
+        self._trader.log(f"dropped the saved stop {describe(stop)}: {reason}")
