@@ -12,7 +12,7 @@ def own_variables(tmp_path, monkeypatch):
     monkeypatch.setattr("vnpy.trader.utility.TEMP_DIR", tmp_path)
 
 
-def run(market, *steps, first=id, **members):
+def run(market, *steps, first=id, name="", **members):
     """Run a template that calls `first` at its first tick, and return its `pos` at each tick."""
     positions = []
 
@@ -22,7 +22,7 @@ def run(market, *steps, first=id, **members):
         positions.append(self.pos)
 
     kind = type("Dip", (CtaTemplate,), {"on_init": lambda _: None, "on_tick": on_tick} | members)
-    market.run(kind, 100, *steps)
+    market.run(kind, 100, *steps, name=name)
     return positions
 
 
@@ -126,3 +126,44 @@ def test_a_stop_for_half_of_the_lots_does_not_double():
     market = Market()
     run(market, first=guard_one)
     assert run(market, 90, 85, first=guard_one)[-1] == market.lots == 1
+
+
+def test_a_name_keeps_pos_and_stops_through_an_edit():
+    market = Market()
+    run(market, Market.kill, first=guard, parameters=["risk"], risk=1)
+    market.buy(5)
+    assert run(market, Market.kill, name="dip", parameters=["risk"], risk=1) == [2]
+    assert run(market, 90, 85, name="dip", parameters=["risk"], risk=2) == [2, 2, 0]
+    assert market.lots == 5
+
+
+def test_a_names_first_start_counts_the_missed_fills_of_the_unnamed_run_after_a_failed_attempt():
+    market = Market()
+    run(market, Market.kill, first=bid)
+    market.fill("O0", 2)
+    market.buy(9)
+    with pytest.raises(ZeroDivisionError):
+        run(market, name="dip", on_init=lambda _: 1 / 0)
+    assert run(market, name="dip") == [4]
+    assert run(market, name="dip") == [4]
+
+
+def test_an_unnamed_edit_warns_of_lots_without_a_stop(capsys):
+    market = Market()
+    run(market, parameters=["risk"], risk=1)
+    market.buy(5)
+    run(market, parameters=["risk"], risk=2)
+    printed = capsys.readouterr().out
+    assert "has left 2 long in SHFE.ru2105 (stops: none)" in printed
+    assert "takes the account's position of 7" in printed
+
+
+def test_a_kill_keeps_the_variables_of_the_start_and_of_the_last_callback():
+    seen = []
+    members = {"variables": ["highest"], "highest": 0}
+    market = Market()
+    run(market, on_start=lambda _: market.kill(), **members)
+    market.buy(5)
+    assert run(market, Market.kill, first=lambda template: setattr(template, "highest", 120), **members) == [2]
+    run(market, first=lambda template: seen.append(template.highest), **members)
+    assert seen == [120]

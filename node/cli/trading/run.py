@@ -50,6 +50,14 @@ def run(
         Literal["1m", "5m", "15m", "30m", "60m", "1d"] | None,
         typer.Option("--period", help="Length of the bars. A vn.py template then gets them instead of ticks."),
     ] = None,
+    name: Annotated[
+        str,
+        typer.Option(
+            "--name",
+            metavar="NAME",
+            help="Keep the run's lots and stops under this name, even if its parameters change.",
+        ),
+    ] = "",
 ) -> None:
     """Run a strategy on the exchange, through failovers, until Ctrl-C. That cancels its orders and keeps positions."""
     parameters = assignments("--set", values)
@@ -64,4 +72,5 @@ def run(
             roll=roll,
             adjust=adjust,
             period=period,
+            name=name,
         )

@@ -312,6 +312,7 @@ def test_the_trailing_stop_of_the_guide_never_moves_back_at_a_restart():
 
 def test_a_strategy_keeps_its_mark_in_later_releases():
     assert Marks("Breakout", {"risk": 60, "period": "1d"}, ["SHFE.rb"]).strategy == "0b543f819319"
+    assert Marks("Breakout", {"risk": 60}, ["SHFE.rb"], "fast").strategy == "07ae16f7f25e"
 
 
 def test_a_damaged_file_warns(market, capsys):
@@ -343,7 +344,7 @@ def test_a_second_copy_has_its_own_orders_and_stops(market, monkeypatch, capsys)
     market.run(placing(on_start=bid), run_copies)
     printed = capsys.readouterr().out
     assert printed.count("this run is copy 2") == 3
-    assert "not restoring" not in printed
+    assert "idle run" not in printed
     assert restored(market) == [(2, 90)]
     assert "was another copy" in capsys.readouterr().out
 

@@ -45,8 +45,8 @@ class AccountReader:
 
     def own_order_ids(self) -> list[str]:
         """Return the ids of the live orders that any run of this strategy has placed."""
-        orders = self.live_orders()
-        return sorted({order.order_id for order in orders if self._marks.is_same_strategy(order.client_order_id)})
+        marks = {order.order_id: parse(order.client_order_id) for order in self.live_orders()}
+        return sorted(order_id for order_id, mark in marks.items() if self._marks.is_own(order_id, mark))
 
     def new_trades(self, *, complete: bool) -> list[models.Trade]:
         """Return the trades since the last call, oldest first; with `complete`, also those only in the history."""
@@ -91,12 +91,11 @@ class AccountReader:
         for trade in trades:
             if trade.order_id:
                 mark = mark_of(trade.order_id)
-                if mark is not None and mark.strategy == self._marks.strategy:
+                if mark is not None and self._marks.is_own(trade.order_id, mark):
                     yield trade, mark
 
     def is_own_order(self, order_id: str) -> bool:
-        mark = self.mark_of(order_id)
-        return mark is not None and mark.strategy == self._marks.strategy
+        return self._marks.is_own(order_id, self.mark_of(order_id))
 
     def mark_of(self, order_id: str) -> Mark | None:
         try:

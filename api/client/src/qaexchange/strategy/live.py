@@ -54,6 +54,7 @@ from qaexchange.strategy.trader import Trader, checked_period, print_line
 
 T = TypeVar("T")
 
+NAME_LENGTH_MAX: Final = 64
 RETRY_S: Final = 1.0
 HISTORY_TIMEOUT_S: Final = 120.0  # a busy node answers queries of the history last
 ROLL_CHECK_S: Final = 10.0  # an expired main contract sends no tick that would prompt a check
@@ -76,6 +77,7 @@ def run(
     roll: bool = False,
     adjust: str | None = None,
     period: str | None = None,
+    name: str = "",
 ) -> None:
     """Run a strategy with a logged-in client until Ctrl-C, and then cancel its live orders. Positions stay, and
     the strategy's next run restores their closing stops.
@@ -85,8 +87,11 @@ def run(
     end. With `roll`, products follow their main contracts even if the strategy uses only contract ids.
     `adjust` is "difference" or "ratio", and removes the gaps at rolls from the prices that a vn.py template sees.
     `period`, such as "1d", is the length of the bars. A vn.py template then gets the exchange's bars instead of ticks.
+    A run with a `name` keeps its stops, orders and a template's variables when its parameters change.
     Raises StrategyError, ClientError, or whatever the strategy raises.
     """
+    if not (isinstance(name, str) and name.isprintable() and len(name) <= NAME_LENGTH_MAX):
+        raise StrategyError(f"name is {name!r:.100}; it must be text of up to {NAME_LENGTH_MAX} printable characters")
     kind = loading.load(strategy)
     values = loading.parameters(kind, parameters or {})
     if period is not None:
@@ -96,7 +101,7 @@ def run(
     created = loading.create(kind, values, instruments, period or "", adjust)
     try:
         account_id = _account(client, account_id)
-        Live(created, client, account_id, roll=roll, kind=kind, parameters=values).run(step)
+        Live(created, client, account_id, roll=roll, kind=kind, parameters=values, name=name).run(step)
     except (errors.Unauthenticated, errors.Forbidden):
         _log_wait(DENIED)
         raise
@@ -171,6 +176,7 @@ class Live:
         roll: bool = False,
         kind: type = Strategy,
         parameters: Mapping[str, Any] | None = None,
+        name: str = "",
     ) -> None:
         self._client, self.account_id = client, account_id
         self._patient = client.with_options(timeout_s=HISTORY_TIMEOUT_S)
@@ -184,7 +190,7 @@ class Live:
         contracts = {name: _as(Contract, self._ask(client.instrument, name)) for name in names}
         self._trader = Trader(strategy, self, contracts, roll=roll)
         months = [name for name, watch in self._trader.watches.items() if watch.named]
-        self.marks = Marks(kind.__name__, parameters or {}, [*months, *self._trader.products])
+        self.marks = Marks(kind.__name__, parameters or {}, [*months, *self._trader.products], name)
         self._is_template = not issubclass(kind, Strategy)
         query = partial(self._query, guard=None)
         self.reader = AccountReader(client, self._patient, account_id, self.marks, self._ask, query)
@@ -290,7 +296,7 @@ class Live:
                 f"warning: the same strategy is already running in this account, so this run is copy {self.marks.copy}"
                 ", with its own orders and stops. To take over the first run's stops, end both and start again"
             )
-        earlier = self.reader.own_order_ids()
+        earlier = self._read_earlier_run()
         if self._is_template:  # it has forgotten their ids
             for order_id in earlier:
                 self._trader.log(f"cancelling order {order_id} of an earlier run")
@@ -313,6 +319,23 @@ class Live:
         self._find_first_bars(due)  # `on_start` may have chosen the period
         self._refresh()
         self._execute()
+
+    def _read_earlier_run(self) -> list[str]:
+        """Read the strategy's file, and return the ids of its live orders."""
+        marks = self.marks
+        saved = self._file.read()
+        marks.inherited_ids.update(saved.inherited_ids)
+        order_ids = self.reader.own_order_ids()
+        if marks.takes_over_unnamed:
+            marks.inherited_ids.update(order_ids)
+            if order_ids or not saved.is_empty:
+                self._trader.log(f"{marks.name} takes over the unnamed run with the same parameters")
+        if self._file.unnamed_is_running:
+            self._trader.log(
+                "warning: the same strategy is running without a name, and keeps its lots and stops. "
+                "To take them over, end both runs and start again with a new --name"
+            )
+        return order_ids
 
     def _inherit(self, order_ids: list[str]) -> None:
         """Adopt the live orders in the watched contracts, and own those of the strategy's earlier runs."""

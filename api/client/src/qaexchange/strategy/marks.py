@@ -34,12 +34,25 @@ def parse(client_order_id: str) -> Mark | None:
     return Mark(found[1], found[2], found[3] == "t")
 
 
-class Marks:
-    """The marks of one run. Runs with the same class name, parameters and instruments are the same strategy."""
+def _digest(*identity: object) -> str:
+    return hashlib.sha256(repr(identity).encode()).hexdigest()[:_DIGITS]
 
-    def __init__(self, class_name: str, parameters: Mapping[str, Any], instruments: Iterable[str]) -> None:
-        identity = repr((class_name, sorted(parameters.items()), sorted(instruments)))
-        self._digest = hashlib.sha256(identity.encode()).hexdigest()[:_DIGITS]
+
+class Marks:
+    """The marks of one run. Runs with the same class name, parameters and instruments are the same strategy. A `name`
+    takes the place of the parameters.
+    """
+
+    def __init__(
+        self, class_name: str, parameters: Mapping[str, Any], instruments: Iterable[str], name: str = ""
+    ) -> None:
+        instruments = sorted(instruments)
+        self.name = name
+        self.parameters = {key: str(value) for key, value in parameters.items()}
+        self.unnamed = _digest(class_name, sorted(parameters.items()), instruments)
+        self._digest = _digest(class_name, name, instruments) if name else self.unnamed
+        self.takes_over_unnamed = False  # at a name's first start, until its first save
+        self.inherited_ids: set[str] = set()  # of a named run's orders that may still have the unnamed mark
         self.copy = 1  # identical runs at the same time get different numbers, and count as different strategies
         self.run = random_id()[:_DIGITS]
         self._numbers = count(1)
@@ -54,6 +67,10 @@ class Marks:
         kind = "t" if for_target else "o"
         return f"run-{self.strategy}-{self.run}-{kind}{next(self._numbers)}"
 
-    def is_same_strategy(self, client_order_id: str) -> bool:
-        mark = parse(client_order_id)
-        return mark is not None and mark.strategy == self.strategy
+    def is_own(self, order_id: str, mark: Mark | None) -> bool:
+        """Return True if any run of this strategy has placed an order."""
+        if mark is None:
+            return False
+        if self.takes_over_unnamed and mark.strategy == self.unnamed:
+            return True
+        return mark.strategy == self.strategy or order_id in self.inherited_ids

@@ -38,10 +38,15 @@ class Saved(msgspec.Struct):
     stops: list[SavedStop] = []
     bookmark: Bookmark = Bookmark(0)
     has_orders: bool = False  # they may fill while no run watches
+    lots: dict[str, int] = {}  # a template's `pos`, by the month that holds it; only for other runs' warnings
+    name: str = ""
+    parameters: dict[str, str] | None = None  # None in the files of 0.16.0
+    copy: int = 1
+    inherited_ids: list[str] = []  # see `Marks`
 
     @property
     def is_empty(self) -> bool:
-        return not (self.stops or self.has_orders)
+        return not (self.stops or self.has_orders or self.lots)
 
 
 def folder() -> Path:
@@ -50,7 +55,12 @@ def folder() -> Path:
 
 
 class StopFile:
-    """One strategy's file, kept while it has stops or orders. `prefix` names its class, account and exchange."""
+    """One strategy's file, kept while it has stops, orders or lots. `prefix` names its class, account and exchange.
+
+    A named run always keeps its file, so a missing one means the name's first start. That start reads the file of the
+    unnamed run with the same parameters, and holds its lock. Its first save deletes that file, so a start that fails
+    earlier loses nothing.
+    """
 
     def __init__(self, prefix: str, marks: Marks, log: Callable[[str], None]) -> None:
         self._prefix = f"{prefix}-"
@@ -59,11 +69,16 @@ class StopFile:
         self._marks = marks
         self._log = log
         self._is_failing = False
+        self.unnamed_is_running = False  # so this name's first start cannot take it over
         self.content = Saved()  # as it was last read or written
 
     @property
     def _path(self) -> Path:
         return self._folder / f"{self._prefix}{self._marks.strategy}.json"
+
+    @property
+    def _unnamed_path(self) -> Path:
+        return self._folder / f"{self._prefix}{self._marks.unnamed}.json"
 
     @contextmanager
     def claimed(self) -> Iterator[None]:
@@ -72,41 +87,58 @@ class StopFile:
         deadline = time.monotonic() + HANDOVER_S
         with suppress(OSError):  # the first save warns of an unusable folder
             self._make_folder()
-            while not run_lock.acquire(self._lock_path, self._path.name) and marks.copy < COPIES_MAX:
-                if time.monotonic() < deadline:
-                    time.sleep(POLL_S)
-                else:
-                    marks.copy += 1
+            while not self._lock(self._path, deadline) and marks.copy < COPIES_MAX:
+                marks.copy += 1
+            if marks.name and marks.copy == 1 and not self._path.exists():
+                marks.takes_over_unnamed = self._lock(self._unnamed_path, deadline)
+                self.unnamed_is_running = not marks.takes_over_unnamed
         try:
             yield
         finally:
+            self._release_unnamed()
             run_lock.release(self._lock_path, self._path.name)
+
+    def _lock(self, path: Path, deadline: float) -> bool:
+        while not run_lock.acquire(self._lock_path, path.name):
+            if time.monotonic() >= deadline:
+                return False
+            time.sleep(POLL_S)
+        return True
+
+    def _release_unnamed(self) -> None:
+        if self._marks.takes_over_unnamed:
+            self._marks.takes_over_unnamed = False
+            run_lock.release(self._lock_path, self._unnamed_path.name)
 
     def _make_folder(self) -> None:
         self._folder.parent.mkdir(0o700, parents=True, exist_ok=True)  # saved logins go there too
         self._folder.mkdir(0o700, exist_ok=True)
 
     def read(self) -> Saved:
+        path = self._unnamed_path if self._marks.takes_over_unnamed else self._path
         try:
-            self.content = msgspec.json.decode(self._path.read_bytes(), type=Saved)
+            self.content = msgspec.json.decode(path.read_bytes(), type=Saved)
         except (FileNotFoundError, NotADirectoryError):
             pass
         except (OSError, ValueError, msgspec.DecodeError) as error:
-            self._log(f"warning: cannot restore the stops in {self._path}: {error}; check your positions")
+            self._log(f"warning: cannot restore the stops in {path}: {error}; check your positions")
         return self.content
 
     def write(self, saved: Saved) -> None:
         """Replace the file in one step, if its content has changed. After a failure, the next call tries again."""
-        if saved == self.content or (saved.is_empty and self.content.is_empty):
+        if saved == self.content or (saved.is_empty and self.content.is_empty and saved.name == self.content.name):
             return
         try:
-            if saved.is_empty:
+            if saved.is_empty and not saved.name:
                 self._path.unlink(missing_ok=True)
             else:
                 self._make_folder()
                 new_path = self._path.with_suffix(f".{self._marks.run}")
                 new_path.write_bytes(msgspec.json.encode(saved))
                 new_path.replace(self._path)
+            if self._marks.takes_over_unnamed:
+                self._unnamed_path.unlink(missing_ok=True)
+                self._release_unnamed()
         except OSError as error:
             if not (saved.stops or self.content.stops):
                 return

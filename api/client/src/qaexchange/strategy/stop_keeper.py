@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from qaexchange import models
+from qaexchange.strategy import idle_runs
 from qaexchange.strategy.products import product_key
 from qaexchange.strategy.records import Order, is_expiry
 from qaexchange.strategy.stop_file import Saved, SavedStop, StopFile
@@ -38,6 +39,8 @@ class StopKeeper:
     def save(self, *, after_error: bool = False) -> None:
         if not self._has_restored:
             return
+        if not after_error:  # the callback may have changed only some of them
+            self._owner.save_variables()
         self.trim()
         rolling = {product.main: product.key for product in self._trader.products.values() if product.traded}
         stops = []
@@ -47,7 +50,18 @@ class StopKeeper:
                 stops.append(stop)
         if after_error and len(stops) < len(self._file.content.stops):
             return  # a callback may have failed between `cancel_all` and its new stop
-        self._file.write(Saved(stops, self._host.reader.bookmark, self._host.has_orders))
+        marks = self._host.marks
+        saved = Saved(
+            stops=stops,
+            bookmark=self._host.reader.bookmark,
+            has_orders=self._host.has_orders,
+            lots=self._file.content.lots if after_error else self._owner.lots_by_month(),  # that may send a request
+            name=marks.name,
+            parameters=marks.parameters,
+            copy=marks.copy,
+            inherited_ids=sorted(marks.inherited_ids),
+        )
+        self._file.write(saved)
 
     # Restoring
 
@@ -56,14 +70,15 @@ class StopKeeper:
         if owner is not None:
             self._owner = owner
             self._trimmer = StopTrimmer(self._host, self._trader, owner, self._held)
-        saved = self._file.read()
-        if not saved.is_empty:
+        saved = self._file.content
+        if saved.stops or saved.has_orders:
             trades = self._host.reader.trades_after(saved.bookmark, complete=False)
             with self._host.unguarded():
                 self._restore_all(saved.stops, trades)
             self._warn_of_missed(trades)
-        self._warn_of_siblings()
+        self._warn_of_idle_runs()
         self._has_restored = True
+        self.save()
 
     def _restore_all(self, stops: Sequence[SavedStop], trades: Sequence[models.Trade]) -> None:
         emptied = self._emptied_sides(trades)
@@ -144,11 +159,15 @@ class StopKeeper:
                 "that fill. The strategy gets no callback for it, so check that those lots have a stop"
             )
 
-    def _warn_of_siblings(self) -> None:
+    def _warn_of_idle_runs(self) -> None:
         for path, saved in self._file.siblings():
-            if any(stop.instrument_id in self._trader.watches and self._lots[side_of(stop)] for stop in saved.stops):
-                reason = "their run had other parameters or instruments, or was another copy"
-                self._trader.log(f"not restoring the stops in {path}: {reason}")
+            held = idle_runs.saved_lots(saved) & self._lots
+            if not held:
+                continue
+            for side in self._emptied_sides(self._host.reader.trades_after(saved.bookmark, complete=False)):
+                del held[side]
+            if held:
+                self._trader.log(idle_runs.warning(path, saved, held, self._host.marks))
 
     # Following the position
 

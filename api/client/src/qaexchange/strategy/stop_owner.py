@@ -59,6 +59,13 @@ class StopOwner:
         """Return the strategy's share of the lots that the account holds."""
         return held
 
+    def lots_by_month(self) -> dict[str, int]:
+        """Return the strategy's own positions. Only a template counts them."""
+        return {}
+
+    def save_variables(self) -> None:
+        """Save the variables that have changed. Only a template has any."""
+
     def add(self, stop: Order, saved: SavedStop) -> None:
         self._stops.add(self._trader.watches[stop.instrument_id], stop)
 

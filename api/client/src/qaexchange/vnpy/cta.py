@@ -54,7 +54,7 @@ class CtaAdapter(Adapter):
         if self.live:
             self.live.begin([[engine] for engine in self._engines])
         if isinstance(host, Live):
-            host.stops.restore(TemplateStops(self))
+            host.stops.restore(TemplateStops(self, [engine.variables for engine in self._engines]))
         for engine in self._engines:
             engine.template.on_start()
             engine.template.trading = True
@@ -80,18 +80,18 @@ class _Engine(Leg):
         self._shown_stops: dict[str, StopOrder] = {}  # with adjusted prices, which a roll must not shift
         self.capital = adapter.capital
         self.template = adapter.kind(self, adapter.kind.__name__, self.vt_symbol, dict(adapter.setting))
-        self._variables = Variables(self.template, [self])
+        self.variables = Variables(self.template, [self])
 
     def initialize(self) -> None:
         template = self.template
-        self._variables.load(lambda values, _: values["pos"])
+        self.variables.load(lambda values, _: values["pos"])
         template.on_init()
         self.takes_orders = not is_empty(template.on_order)
         template.inited = True
         template.pos = self.watch.position
-        for name, value in self._variables.saved.items():
+        for name, value in self.variables.saved.items():
             setattr(template, name, value)
-        template.pos += self._variables.missed_lots[self]
+        template.pos += self.variables.missed_lots[self]
 
     @property
     def pos(self) -> float:
@@ -101,7 +101,7 @@ class _Engine(Leg):
         self.template.pos = lots
 
     def save(self) -> None:
-        self._variables.save()
+        self.variables.save()
 
     def on_bar(self, bar: Bar) -> None:
         if self._only_bars:

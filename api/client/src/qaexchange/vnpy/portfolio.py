@@ -20,6 +20,7 @@ from qaexchange.strategy.host import BarValues, Watch
 from qaexchange.strategy.live import Live
 from qaexchange.vnpy.legs import Adapter, Leg, assigns, is_empty, times_of
 from qaexchange.vnpy.live_data import LiveData
+from qaexchange.vnpy.restored_stops import TemplateStops
 from qaexchange.vnpy.variables import Variables
 
 
@@ -41,6 +42,8 @@ class PortfolioAdapter(Adapter):
         else:
             self._trader.takes_all_bars = self.only_bars
         self._trader.day_player = self._play_day if self.only_bars else None
+        if isinstance(host, Live):
+            host.stops.restore(TemplateStops(self, [self._engine.variables]))
         self._engine.template.on_start()
         self._engine.template.trading = True
 

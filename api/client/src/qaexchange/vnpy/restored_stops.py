@@ -6,7 +6,7 @@ order and trades are reported as usual.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from vnpy.trader.constant import Direction, Offset
 
@@ -17,14 +17,16 @@ from qaexchange.strategy.stop_owner import Side, StopOwner, sign_of
 from qaexchange.vnpy.legs import Adapter, Leg
 from qaexchange.vnpy.orders import SentOrder
 from qaexchange.vnpy.translation import DIRECTIONS
+from qaexchange.vnpy.variables import Variables
 
 
 class TemplateStops(StopOwner):
     """Among a contract's triggers, a restored stop is an `Order`, and any other is vn.py's `StopOrder`."""
 
-    def __init__(self, adapter: Adapter) -> None:
+    def __init__(self, adapter: Adapter, variables: Sequence[Variables]) -> None:
         super().__init__(adapter._trader, adapter._trader.stops)
         self._adapter = adapter
+        self._variables = variables
         self._locking: set[Order] = set()
 
     def closing_stops(self, watch: Watch) -> dict[object, SavedStop]:
@@ -61,6 +63,13 @@ class TemplateStops(StopOwner):
     def own_lots(self, side: Side, held: int) -> int:
         name, _ = side
         return max(0, min(held, sign_of(side) * round(self._adapter.legs[name].pos)))
+
+    def lots_by_month(self) -> dict[str, int]:
+        return {leg.holding_month(): int(leg.pos) for leg in self._adapter.legs.values() if int(leg.pos)}
+
+    def save_variables(self) -> None:
+        for variables in self._variables:
+            variables.save(only_changes=True)
 
     def add(self, stop: Order, saved: SavedStop) -> None:
         assert stop.price is not None

@@ -25,29 +25,62 @@ class _SavedLeg(msgspec.Struct):
 
 
 class Variables:
-    """A file in vn.py's folder, for one class with one set of parameters, in one account and set of contracts or
-    products. A backtest has no such file.
+    """A file in vn.py's folder, for one class with one name or set of parameters, in one account and set of contracts
+    or products. A backtest has no such file.
     """
 
     def __init__(self, template: Any, legs: Sequence[Leg], prefix: str = "") -> None:
         self._prefix = prefix  # of the name, because a CTA and a portfolio strategy may be called the same
         self._template, self._legs, self._trader = template, legs, legs[0].trader
         self._path: Path | None = None
+        self._unnamed_path: Path | None = None  # which this run has taken over; the first save deletes it
+        self._written = ""  # the last save, without its time
+        self._is_failing = False
         self.saved: dict[str, Any] = {}  # the values to restore, after `load`
         self.missed_lots = Counter[Leg]()  # to add to the saved `pos`: the template's fills since the save
         self._start = Bookmark(0)
 
     def load(self, lots_of: Callable[[dict[str, Any], Leg], float]) -> None:
         """Read the variables and restore the legs, if they fit the account. `lots_of` finds a leg's `pos` in them."""
-        template, legs, trader = self._template, self._legs, self._trader
-        if not isinstance(trader.host, Live):
+        host = self._trader.host
+        if not isinstance(host, Live):
             return
-        self._start = trader.host.reader.bookmark
-        setting = repr(template.get_parameters()) + legs[0].adapter.adjust + "".join(leg.key for leg in legs[1:])
-        name = f"{template.strategy_name}-{trader.host.account_id}-{legs[0].key}-{zlib.crc32(setting.encode()):08x}"
-        if trader.host.marks.copy > 1:
-            name += f"-{trader.host.marks.copy}"
-        self._path = path = get_folder_path("qaexchange") / f"{self._prefix}{name}.json"
+        self._start = host.reader.bookmark
+        self._path = path = self._path_for(host, host.marks.name)
+        if host.marks.takes_over_unnamed and not path.exists():
+            path = self._path_for(host, "")
+        self._read(host, path, lots_of)
+        if not self.saved:
+            self._warn_of_account_lots()
+        elif path != self._path:
+            self._unnamed_path = path
+
+    def _path_for(self, host: Live, run_name: str) -> Path:
+        first, *others = self._legs
+        setting = repr(run_name or self._template.get_parameters())
+        setting += first.adapter.adjust + "".join(leg.key for leg in others)
+        name = f"{self._template.strategy_name}-{host.account_id}-{first.key}-{zlib.crc32(setting.encode()):08x}"
+        if host.marks.copy > 1:
+            name += f"-{host.marks.copy}"
+        return Path(get_folder_path("qaexchange"), f"{self._prefix}{name}.json")
+
+    def _warn_of_account_lots(self) -> None:
+        for leg in self._legs:
+            if leg.watch.position:
+                self._trader.log(
+                    f"warning: this run has no saved pos, so it takes the account's position of {leg.watch.position} "
+                    f"in {leg.watch.month}. The template may close those lots, even if they are manual or another "
+                    "run's; to keep them apart, give it its own account with --account"
+                )
+            for former in leg.product.former if leg.product else ():
+                if former.position:
+                    self._trader.log(
+                        f"warning: this run has no saved pos, so it will neither roll nor close the account's "
+                        f"position of {former.position} in {former.month}; resume its run, or close it by hand"
+                    )
+
+    def _read(self, host: Live, path: Path, lots_of: Callable[[dict[str, Any], Leg], float]) -> None:
+        template, legs, trader = self._template, self._legs, self._trader
         try:
             saved = json.loads(path.read_bytes())
             values, later = saved["variables"], saved["time_ns"] > trader.host.now_ns()
@@ -58,7 +91,7 @@ class Variables:
             return
         except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
             raise StrategyError(f"cannot read {path}: {error}; delete it to start afresh") from None
-        missed = self._count_missed(trader.host, bookmark, states)
+        missed = self._count_missed(host, bookmark, states)
         found = [(leg, state, lots + missed[leg]) for leg, state, lots in found]
         if later or not all(self._holds(state.contract, lots) for _, state, lots in found):
             trader.log(f"ignoring {path}, which does not fit the account's position or the market's time")
@@ -93,7 +126,7 @@ class Variables:
         trader = self._trader
         return not lots or (name in trader.watches and abs(lots) <= sum(trader.host.lots(name, lots > 0)))
 
-    def save(self) -> None:
+    def save(self, *, only_changes: bool = False) -> None:
         if self._path is None:
             return
         names = [name for name in self._template.variables if name not in ("inited", "trading")]
@@ -105,14 +138,25 @@ class Variables:
             "legs": msgspec.to_builtins(
                 [_SavedLeg(one.holding_month(), one.scale, one.scaled_ns) for one in self._legs]
             ),
-            "time_ns": self._trader.host.now_ns(),
             "variables": _storable({name: getattr(self._template, name, None) for name in names}),
         }
+        content = json.dumps(saved)
+        if only_changes and content == self._written:
+            return
+        saved["time_ns"] = self._trader.host.now_ns()
         try:
             (new := self._path.with_suffix(".new")).write_text(json.dumps(saved), "utf-8")
             new.replace(self._path)
+            if self._unnamed_path:
+                self._unnamed_path.unlink(missing_ok=True)
+                self._unnamed_path = None
         except OSError as error:
-            self._trader.log(f"cannot save the variables in {self._path}: {error.strerror}")
+            if not self._is_failing:
+                self._trader.log(f"warning: cannot save the variables in {self._path}: {error.strerror}")
+            self._is_failing = True
+            return
+        self._written = content
+        self._is_failing = False
 
 
 def _storable(values: dict[str, Any]) -> dict[str, Any]:

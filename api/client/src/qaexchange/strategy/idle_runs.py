@@ -1,0 +1,54 @@
+"""The warning about an idle run whose lots are still held.
+
+A start cannot tell an edit of that run from its sibling, so it takes nothing over, and says how to resume it.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections import Counter
+from collections.abc import Mapping
+from pathlib import Path
+
+from qaexchange.strategy.marks import Marks
+from qaexchange.strategy.stop_file import Saved
+from qaexchange.strategy.stop_owner import Side, describe, side_of, sign_of
+
+
+def saved_lots(saved: Saved) -> Counter[Side]:
+    """Return a run's lots as far as its file tells: a template's `pos`, or else the lots of its stops."""
+    lots = Counter[Side]()
+    for stop in saved.stops:
+        lots[side_of(stop)] += stop.volume
+    for month, pos in saved.lots.items():
+        lots[month, "SELL" if pos > 0 else "BUY"] = abs(pos)
+    return lots
+
+
+def warning(path: Path, saved: Saved, held: Mapping[Side, int], marks: Marks) -> str:
+    """Describe an idle run to the run that has `marks`."""
+    positions = []
+    for side, lots in held.items():
+        month, _ = side
+        positions.append(f"{lots} {'long' if sign_of(side) > 0 else 'short'} in {month}")
+    stops = [describe(stop) for stop in saved.stops if side_of(stop) in held]
+    return (
+        f"warning: an idle run of this class has left {', '.join(positions)} (stops: {', '.join(stops) or 'none'}). "
+        f"This run does not take it over, and no stop of an idle run triggers. {_remedy(saved, marks)}. "
+        f"To end this warning instead, close those lots or delete {path}"
+    )
+
+
+def _remedy(saved: Saved, marks: Marks) -> str:
+    if saved.copy > 1:
+        return f"It was another copy (number {saved.copy}); to resume it, run its command {saved.copy} times at once"
+    if saved.name:
+        return f"To resume it, start it with its instruments and --name {shlex.quote(saved.name)}"
+    options = ""
+    for key, value in (saved.parameters or {}).items():
+        if value != marks.parameters.get(key):
+            options += " --set " + shlex.quote(f"{key}={value}")
+    advice = "To resume it, start it with its parameters and instruments"
+    if options:
+        advice = f"It had other parameters; to resume it, start it with{options}"
+    return f"{advice}. Add a new --name then, so that later edits keep its lots and stops"
