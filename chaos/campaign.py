@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -41,7 +41,8 @@ def run(scenarios: Sequence[Scenario], seed: int, to: Path, options: RunOptions,
             run_dir = to / f"{scenario.id}-{seed}"
             _print(console, f"[bold]{scenario.id}[/] {escape(scenario.name)}, seed {seed}")
             with console.status("starting a cluster") as status:
-                trio.run(run_scenario, scenario, seed, run_dir, options, ProgressPrinter(console, status))
+                printer = ProgressPrinter(console, status, scenario.fault_names)
+                trio.run(run_scenario, scenario, seed, run_dir, options, printer)
                 status.update("judging")
                 outcome = judge(run_dir, console)
             if outcome == "passed":
@@ -59,9 +60,10 @@ def run(scenarios: Sequence[Scenario], seed: int, to: Path, options: RunOptions,
         if one.outcome in ("failed", "invalid"):
             _print(console, "", f"  {one.outcome}; reproduce with: {one.run.command}")
     if made.silences:
-        _print(console, "seconds without an acknowledgement after a leader fault: p50, p99, max (goal, stretch goal)")
+        _print(console, "outage after a fault of the leader (the longest time without an acknowledgement):")
+    names = {recorded: own for scenario in scenarios for recorded, own in scenario.fault_names.items()}
     for kind in made.silences:
-        _print(console, "", f"  {kind.name} ({len(kind.seconds)} measured): {', '.join(kind.words())}")
+        _print(console, "", f"  {names.get(kind.name, kind.name)}: {kind.summary()}")
     _print(console, "", f"{to / directory.PAGE}")
     return exit_status([*counts, *interrupted])
 
@@ -168,7 +170,8 @@ def _print_program(program: ProgramVerdict, output: Path, console: Console) -> N
 class ProgressPrinter:
     """Prints the progress of a chaos run: one line per fault, and a request count beside the spinner."""
 
-    def __init__(self, console: Console, status: Status) -> None:
+    def __init__(self, console: Console, status: Status, fault_names: Mapping[str, str] | None = None) -> None:
+        self._fault_names = fault_names or {}
         self._console = console
         self._status = status
         self._answers = 0
@@ -176,10 +179,11 @@ class ProgressPrinter:
     def __call__(self, _line: int, record: AnyRecord) -> None:
         if isinstance(record, Done):
             self._answers += 1
-            if self._answers % 100 == 0:
-                self._status.update(f"{record.at_s:.0f} s, {self._answers:,} requests answered")
+            if self._answers % 100 == 1:
+                self._status.update(f"{record.at_s:.0f} s, requests answered: {self._answers:,}")
         elif isinstance(record, Fault) and record.phase != "injected":
-            what = record.name if record.target == THE_PROGRAM else f"{record.name} {record.target}"
+            name = self._fault_names.get(record.name, record.name)
+            what = name if record.target == THE_PROGRAM else f"{name} {record.target}"
             self._tell(record.at_s, f"{what}: {record.detail or record.phase}")
         elif isinstance(record, Note) and "connection" not in record.text:
             self._tell(record.at_s, record.text)

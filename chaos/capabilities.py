@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cache
 from types import MappingProxyType
@@ -10,6 +10,7 @@ from typing import Final
 
 from chaos import clocks, network, released
 from chaos.disk import mount
+from chaos.privileges import NEEDS_ROOT
 
 
 class CapabilityMissing(Exception):
@@ -36,6 +37,15 @@ def detect() -> Mapping[str, Capability]:
     reports list them.
     """
     return MappingProxyType({name: Capability(name, why_not()) for name, why_not in _PROBES.items()})
+
+
+def why_unavailable(capabilities: Mapping[str, Capability], needs: Iterable[str]) -> str:
+    """Return why this machine lacks some of these capabilities, or an empty string. A need for root comes first."""
+    missing = [capabilities[name] for name in sorted(needs) if not capabilities[name].available]
+    reasons = [f"{capability.name}: {capability.why}" for capability in missing if capability.why != NEEDS_ROOT]
+    if len(reasons) < len(missing):
+        reasons.insert(0, NEEDS_ROOT)
+    return "; ".join(reasons)
 
 
 def _always() -> str:

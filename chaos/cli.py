@@ -21,6 +21,7 @@ from node.cli.options import AsOption, ConfigOption
 
 if TYPE_CHECKING:
     from chaos.scenarios import Scenario
+    from node.config.loader import ClusterConfig
 
 PROGRAM: Final = "With a program"  # a heading in the help
 
@@ -210,7 +211,7 @@ def _scenarios(names: Iterable[str], *, has_program: bool) -> list[Scenario]:
 def inject(
     fault: Annotated[
         str,
-        typer.Argument(metavar="FAULT", help="kill, pause or isolate the leader, or drop-reply to its next order."),
+        typer.Argument(metavar="FAULT", help="kill, pause or isolate a node, or drop-reply to the next order."),
     ],
     seconds: Annotated[
         float | None,
@@ -219,22 +220,42 @@ def inject(
         ),
     ] = None,
     config: ConfigOption = None,
+    node: Annotated[
+        str,
+        typer.Option(metavar="NAME", help="Node to kill, pause or isolate: leader, follower, or a name such as n2."),
+    ] = "leader",
 ) -> None:
-    """Inject one fault into the leader of your running `qaexchange up`. It heals by itself."""
-    from node.cli import cluster
+    """Inject one fault into a node of your running `qaexchange up`. It heals by itself."""
     from node.config.loader import load_config
     from node.local import fault_socket
-    from node.observability.cluster_status import explain
 
     kind: Any = _word(fault, ("kill", "pause", "isolate", "drop-reply"), "FAULT")
     if seconds is not None and math.isnan(seconds):
         raise typer.BadParameter(f"--seconds: a number from 0.1 to 600 is required, not {seconds}")
     loaded = load_config(config)
-    overview = cluster.fetch_overview(loaded)
-    if overview.leader is None:
-        raise cluster.RequestFailed(f"there is no leader to inject a fault into: {explain(overview)}")
-    request = fault_socket.Request(kind, overview.leader.node, seconds or (60 if kind == "drop-reply" else 5))
+    node = _word(node, ("leader", "follower", *(known.name for known in loaded.nodes)), "--node")
+    if kind == "drop-reply" and node != "leader":
+        raise typer.BadParameter(f"--node {node}: only the leader replies to orders; use drop-reply without --node")
+    if node in ("leader", "follower"):
+        node = _node_with_role(loaded, node)
+    request = fault_socket.Request(kind, node, seconds or (60 if kind == "drop-reply" else 5))
     typer.echo(fault_socket.ask(loaded.data_dir, request))
+
+
+def _node_with_role(config: ClusterConfig, role: str) -> str:
+    """Return the name of the leader, or of a node that follows it. Raises RequestFailed."""
+    from node.cli import cluster
+    from node.observability.cluster_status import explain
+
+    overview = cluster.fetch_overview(config)
+    if overview.leader is not None:
+        leader = overview.leader.node
+        if role == "leader":
+            return leader
+        for view in overview.views:
+            if view.role == "follower" and view.leader == leader:
+                return view.node
+    raise cluster.RequestFailed(f"there is no {role} to inject a fault into: {explain(overview)}")
 
 
 @app.command()
@@ -297,17 +318,16 @@ def _admin_token(path: Path, user: str | None) -> str:
 @app.command("list")
 def list_scenarios() -> None:
     """List the scenarios and show which ones can run on this machine."""
-    from chaos.capabilities import detect
+    from chaos.capabilities import detect, why_unavailable
     from chaos.scenarios import CATALOGUE
     from chaos.scenarios.steps import CLIENT
     from node.console.screen import console
     from node.console.tables import Columns
 
-    means = detect()
-    rows = []
-    for scenario in CATALOGUE.values():
-        missing = [f"{name}: {means[name].why}" for name in sorted(scenario.needs) if not means[name].available]
-        rows.append([scenario.id, scenario.name, "; ".join(missing) or "yes"])
+    rows = [
+        [scenario.id, scenario.name, why_unavailable(detect(), scenario.needs) or "yes"]
+        for scenario in CATALOGUE.values()
+    ]
     rows.append([CLIENT.id, f"{CLIENT.name} (add `-- COMMAND`)", "yes"])
     console().print(Columns(["scenario", "what is done", "on this machine"], rows))
 

@@ -22,7 +22,7 @@ import msgspec
 import trio
 
 from chaos import clocks, released
-from chaos.capabilities import Capability, CapabilityMissing, detect
+from chaos.capabilities import Capability, CapabilityMissing, detect, why_unavailable
 from chaos.disk.mount import MountedDisk
 from chaos.network import OUTSIDE, Network
 from chaos.node_control import CONTROL_VARIABLE, NodeControl
@@ -210,9 +210,8 @@ def require(means: Mapping[str, Capability], needs: Collection[str]) -> None:
     """Check that this machine supports every fault-injection feature in `needs`. If not, raise CapabilityMissing with
     all the reasons.
     """
-    missing = [f"{name}: {means[name].why}" for name in sorted(needs) if not means[name].available]
-    if missing:
-        raise CapabilityMissing("; ".join(missing))
+    if why := why_unavailable(means, needs):
+        raise CapabilityMissing(why)
 
 
 def _unpacked(into: Path) -> dict[str, Path]:

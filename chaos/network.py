@@ -23,6 +23,8 @@ from typing import Final
 
 import trio
 
+from chaos.privileges import NEEDS_ROOT, is_privileged
+
 SUBNET: Final = "10.77.0"  # a /24 that exists only inside the namespaces
 OUTSIDE: Final = "outside"  # the clients' namespace, which faults never affect
 PROBE_S: Final = 0.5  # probe timeout: ten times what an idle machine needs on a bridge
@@ -39,6 +41,8 @@ class NetworkError(Exception):
 
 def why_not() -> str:
     """Return the reason why network namespaces are unavailable here, or an empty string."""
+    if not is_privileged():
+        return NEEDS_ROOT
     for tool, package in (("ip", "iproute2"), ("nft", "nftables")):
         if shutil.which(tool) is None:
             return f"`{tool}` is missing: apt-get install {package}"

@@ -160,6 +160,31 @@ class Outages:
             for (name, value), (gate, aim) in zip(values.items(), gates, strict=True)
         }
 
+    @property
+    def strictest(self) -> Figure:
+        """The figure with the strictest goal. One outage has no percentiles, and must meet that goal."""
+        return min(self.figures.values(), key=lambda figure: figure.gate or math.inf)
+
+    def summary(self) -> str:
+        """Describe the outages for the terminal: one number, or a median and a maximum, and each missed goal."""
+        if len(self.seconds) == 1:
+            text = f"{self.seconds[0]:.2f} s"
+            judged = {"this": self.strictest}
+        else:
+            median, p99, maximum = self.figures.values()
+            text = f"median {median.value:.2f} s, maximum {maximum.value:.2f} s, of {len(self.seconds)} faults"
+            judged = {"the median": median, "the maximum": maximum}
+            if grade(maximum) != "over":
+                judged["the 99th percentile"] = p99
+        missed = [
+            f"{name} exceeds the goal of {figure.gate:g} s"
+            for name, figure in judged.items()
+            if grade(figure) == "over"
+        ]
+        if missed:
+            text += f"; {', and '.join(missed)}, which does not fail the run"
+        return text
+
     def words(self) -> list[str]:
         """Format the median, 99th percentile and maximum outage, each with its goals, and mark a missed goal."""
         return [_with_goal(figure) for figure in self.figures.values()]
@@ -227,9 +252,8 @@ class Report:
         lines += ["| leader fault | times | p50 | p99 | max | slowest in |", "|---|---|---|---|---|---|"]
         for kind in self.silences:
             times = kind.words()
-            if len(kind.seconds) == 1:  # one sample has no percentiles, and must meet the strictest goal
-                strictest = min(kind.figures.values(), key=lambda figure: figure.gate or math.inf)
-                times = [_with_goal(strictest), "", ""]
+            if len(kind.seconds) == 1:
+                times = [_with_goal(kind.strictest), "", ""]
             cells = [kind.name, str(len(kind.seconds)), *times, self._slowest_scenario(kind)]
             lines.append(f"| {' | '.join(cells)} |")
         for one in self.runs:

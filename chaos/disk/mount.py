@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import importlib.util
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -17,10 +16,11 @@ from typing import Any, Final
 import msgspec
 
 from chaos.disk.behaviour import Behaviour, Evidence
+from chaos.privileges import CAP_SYS_ADMIN as CAP_SYS_ADMIN
+from chaos.privileges import NEEDS_ROOT, is_privileged
 
 MOUNT_TIMEOUT_S: Final = 30.0
 END_TIMEOUT_S: Final = 30.0
-CAP_SYS_ADMIN: Final = 21  # capabilities(7)
 
 
 class DiskError(Exception):
@@ -29,15 +29,14 @@ class DiskError(Exception):
 
 def why_not() -> str:
     """Return the reason why FUSE disks are unavailable here, or an empty string."""
+    if not is_privileged():
+        return NEEDS_ROOT
     if importlib.util.find_spec("mfusepy") is None:
         return "the package mfusepy is missing: pip install -c constraints.txt -e '.[chaos]'"
     if not os.access("/dev/fuse", os.R_OK | os.W_OK):
         return "this process has no permission to open /dev/fuse"
     if shutil.which("fusermount3") is None:
         return "`fusermount3` is missing: apt-get install fuse3"
-    capabilities = re.search(r"^CapEff:\s*(\w+)", Path("/proc/self/status").read_text("ascii", "replace"), re.M)
-    if capabilities is None or not int(capabilities[1], 16) >> CAP_SYS_ADMIN & 1:
-        return "this process cannot mount or unmount: run as root, with CAP_SYS_ADMIN in a container"
     return ""
 
 

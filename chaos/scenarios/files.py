@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from chaos.scenarios.scenario import Scenario
-from chaos.scenarios.steps import FAULTS, NEED_A_PROGRAM, Step, follow
+from chaos.scenarios.steps import FAULT_NAMES, FAULTS, NEED_A_PROGRAM, NODES, ON_A_NODE, Step, follow
 from node.errors import ConfigError
 from node.runtime.text_files import text_of
 
@@ -56,6 +56,7 @@ def load(path: Path, *, has_program: bool) -> Scenario:
         partial(follow, steps),
         needs=frozenset({"proxy"}),
         words=("run", str(path)),
+        fault_names=FAULT_NAMES,
     )
 
 
@@ -81,8 +82,8 @@ def _step(table: Mapping[str, Any], earliest: float, has_program: bool) -> Step:
             least, most = RANGES[key]
             if type(value) not in (int, float) or not least <= value <= most:
                 raise _Wrong(f"{key} = {value!r}: use a number of seconds from {least} to {most:,}", key)
-        elif key != "fault":
-            raise _Wrong(f"unknown key {key!r}; use fault, at or seconds", key)
+        elif key not in ("fault", "node"):
+            raise _Wrong(f"unknown key {key!r}; use fault, node, at or seconds", key)
     if "fault" not in table:
         raise _Wrong(f"the key fault is missing; its values are {', '.join(FAULTS)}")
     name, at = table["fault"], table.get("at", earliest)
@@ -96,7 +97,12 @@ def _step(table: Mapping[str, Any], earliest: float, has_program: bool) -> Step:
         raise _Wrong(f"{name} has no length; only {timed} take seconds", "seconds")
     if at < earliest:
         raise _Wrong(f"at = {at}: list the faults in order; use {earliest} or more", "at")
-    return Step(name, at, table.get("seconds"))
+    if "node" in table and name not in ON_A_NODE:
+        raise _Wrong(f"{name} has no node; only {', '.join(ON_A_NODE)} take one", "node")
+    node = table.get("node", "leader")
+    if node not in NODES:
+        raise _Wrong(f"node = {node!r}: use one of {', '.join(NODES)}", "node")
+    return Step(name, at, table.get("seconds"), node)
 
 
 def _line_of(text: str, place: tuple[str | int, ...]) -> int:

@@ -30,6 +30,7 @@ class Scenario:
     words: Sequence[str] = ()
     smoke_overrides: Mapping[str, Any] = field(default_factory=dict)
     prepare: Callable[[ClusterConfig], None] | None = None  # writes files that the nodes need at their first start
+    fault_names: Mapping[str, str] = field(default_factory=dict)  # the user's name for a fault, by its recorded name
 
     def tables(self, *, smoke: bool) -> dict[str, Any]:
         """Return the `cluster.toml` settings for this scenario, including those for a short (smoke) run if it is

@@ -33,6 +33,15 @@ FAULTS: Final[Mapping[str, float | None]] = {
 }
 _ON_ORDERS: Final = ("drop-request", "drop-reply", "delay-reply", "silence")
 NEED_A_PROGRAM: Final = (*_ON_ORDERS, "drop-cancel")
+ON_A_NODE: Final = ("kill", "pause", "isolate")
+NODES: Final = ("leader", "follower", "n1", "n2", "n3")
+# Saved runs name a fault after its mechanism. The terminal uses the names above.
+FAULT_NAMES: Final = {
+    "SIGKILL": "kill",
+    "SIGSTOP": "pause",
+    "held connections": "isolate",
+    "lost majority": "lose-majority",
+}
 COMMIT_S: Final = 0.1  # the head start of the program's order over the request that shows that it has committed
 
 
@@ -41,6 +50,7 @@ class Step:
     fault: str  # a key of `FAULTS`
     at: float = 0.0  # the earliest time, in seconds since the scenario began
     seconds: float | None = None  # None for the default
+    node: str = "leader"  # one of `NODES`
 
 
 async def follow(steps: Sequence[Step], stage: ScenarioContext) -> None:
@@ -51,7 +61,7 @@ async def follow(steps: Sequence[Step], stage: ScenarioContext) -> None:
         if step.fault == "drop-cancel":
             await _drop_cancel(stage, math.inf)
             continue
-        async with stage.fault(await _fault(step.fault, stage)):
+        async with stage.fault(await _fault(step, stage)):
             if step.fault == "silence" and stage.program is not None:
                 await stage.program.wait_until_it_gives_up()
             elif step.fault == "delay-reply" and stage.program is not None and step.seconds is None:
@@ -77,17 +87,27 @@ async def _drop_cancel(stage: ScenarioContext, wait_s: float) -> None:
         await _recover(stage)
 
 
-async def _fault(name: str, stage: ScenarioContext) -> Fault:
+def _target(node: str, leader: str, stage: ScenarioContext) -> str:
+    if node == "leader":
+        return leader
+    if node == "follower":
+        return stage.rng.choice([other.name for other in stage.rig.config.nodes if other.name != leader])
+    return node
+
+
+async def _fault(step: Step, stage: ScenarioContext) -> Fault:
+    name = step.fault
     program = stage.program
     if program is not None:
         await program.catch()  # first, because the leader may change while a slow program thinks
     leader = await stage.rig.leader()
     if name == "lose-majority":
         return HoldAll([node.name for node in stage.rig.config.nodes])
+    target = _target(step.node, leader, stage)
     if name in ("pause", "isolate"):
-        return Pause(leader) if name == "pause" else Hold([leader])
-    if program is None:
-        return Kill(leader)
+        return Pause(target) if name == "pause" else Hold([target])
+    if program is None or target != leader:  # a follower's death loses no reply
+        return Kill(target)
     lost = DropReply(program.tap, partial(stage.trade, COMMIT_S))
     faults: dict[str, Fault] = {
         "drop-request": DropRequest(program.tap),
@@ -114,6 +134,7 @@ CLIENT: Final = Scenario(
     "loss of the majority and, if it cancels orders, a lost cancel.",
     _what_clients_meet,
     needs=frozenset({"proxy"}),
+    fault_names=FAULT_NAMES,
 )
 # The scenarios that can run with a program. S05 stalls the leader's connections here, which needs no root.
 FOR_PROGRAMS: Final = {

@@ -45,7 +45,7 @@ def test_missing_mount_capability_is_detected_up_front() -> None:
     reported = subprocess.run(
         ["setpriv", "--bounding-set=-sys_admin", *ask], capture_output=True, text=True, check=True
     )
-    assert "cannot mount or unmount" in reported.stdout
+    assert reported.stdout.startswith("needs root (in a container, also CAP_SYS_ADMIN)")
 
 
 def process_of(disk: MountedDisk) -> int:

@@ -23,7 +23,9 @@ KILL = '# mine\n[[faults]]\nfault = "kill"\nat = 5\n\n[[faults]]\n'
     ("text", "words"),
     [
         (KILL + 'fault = "kil"', "line 7: fault = 'kil': use one of drop-request, "),
-        (KILL + 'fault = "pause"\nsecond = 3', "line 8: unknown key 'second'; use fault, at or seconds"),
+        (KILL + 'fault = "pause"\nsecond = 3', "line 8: unknown key 'second'; use fault, node, at or seconds"),
+        (KILL + 'fault = "pause"\nnode = "n4"', "line 8: node = 'n4': use one of leader, follower, n1, n2, n3"),
+        (KILL + 'fault = "lose-majority"\nnode = "n1"', "line 8: lose-majority has no node"),
         (KILL + 'fault = "pause"\nseconds = "3s"', "line 8: seconds = '3s': use a number of seconds from 0.1 to 600"),
         (KILL + 'fault = "pause"\nseconds = nan', "line 8: seconds = nan"),
         (KILL + 'at = 4\nfault = "pause"', "line 7: at = 4: list the faults in order"),
@@ -62,7 +64,7 @@ def test_the_guides_file_is_read_with_a_byte_order_mark_and_crlf(tmp_path: Path)
     (text,) = re.findall(r"```toml\n(.*?)```", (Path(__file__).parents[2] / "docs/chaos.md").read_text("utf-8"), re.S)
     (tmp_path / "my [own].toml").write_text(text, "utf-8-sig", newline="\r\n")
     scenario = files.load(tmp_path / "my [own].toml", has_program=True)
-    assert scenario.script.args == ([Step("drop-reply", 0), Step("isolate", 10, 5), Step("kill", 20)],)
+    assert scenario.script.args == ([Step("drop-reply", 0), Step("isolate", 10, 5), Step("kill", 20, node="follower")],)
     assert scenario.id == "my-own-"
 
 
