@@ -226,6 +226,8 @@ def _http_error(services: Services) -> Callable[[HTTPException], Awaitable[Respo
         if code is None:
             code = BAD_REQUEST._replace(status=status)
         message = f"{request.method} {request.path}: {code.message}"
+        if code is ROUTE_NOT_FOUND:
+            message += "; /docs lists all routes"
         if isinstance(error, RequestEntityTooLarge):
             message = f"the body is larger than {services.context.settings.body_bytes_max} bytes"
         refused = NotServed(code, message)

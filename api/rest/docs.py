@@ -33,7 +33,7 @@ _PAGE: Final = b"""<!doctype html>
 <link rel="stylesheet" href="docs/swagger-ui.css">
 </head>
 <body>
-<div id="ui"></div>
+<div id="ui">Loading the list of routes&hellip;</div>
 <script src="docs/swagger-ui-bundle.js"></script>
 <script src="docs/start.js"></script>
 </body>

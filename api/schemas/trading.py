@@ -17,6 +17,7 @@ from msgspec import Meta
 
 from api.errors import Malformed
 from api.schemas import coercion as coercion_schemas
+from api.schemas import wrong_fields
 from node.exchange.types import MONEY_SCALE, TEXT_MAX
 from node.terms.decimals import Exact
 
@@ -457,6 +458,7 @@ class BodyReader:
         """Decode a body. Raises Malformed, naming the field and the value."""
         if not data:
             raise self._empty()
+        plain = None
         try:
             try:
                 return self._decode(data)
@@ -464,6 +466,9 @@ class BodyReader:
                 plain = _decode_plain(data)
                 return read_coerced(plain, self.kind, error, lambda again: self._decode(_encode_plain(again)))
         except (msgspec.DecodeError, ValueError) as error:
+            if texts := wrong_fields.describe(self.kind, plain):
+                english, chinese = texts
+                raise Malformed(f"{error}; {english}", zh=chinese) from None
             raise Malformed(str(error)) from None
         except RecursionError:
             raise Malformed("JSON is nested too deeply", zh="嵌套层数过多") from None
