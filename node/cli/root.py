@@ -31,6 +31,7 @@ _LAZY_COMMANDS: Final = {
     "second-factor": ("trading.second_factor", "app", "Manage your two-factor authentication: enable, show, disable."),
     "account": ("trading.account", "app", "Manage accounts: open, deposit, withdraw, view statements, freeze."),
     "order": ("trading.order", "app", "Submit, cancel, modify and list orders, including conditional orders."),
+    "watch": ("trading.watch", "app", "Print your orders and fills, or a contract's trades, as they happen."),
     "backtest": ("trading.backtest", "app", "Test a strategy on recorded or generated data, and write a report."),
     "run": ("trading.run", "app", "Run a strategy on the exchange."),
     "market": (
@@ -64,8 +65,8 @@ _PANELS: Final = {"backtest": FIRST_STEPS, "run": FIRST_STEPS, "service": OPERAT
 # The order in the help, from what a newcomer needs first to what few need. Each panel appears with its first command.
 _ORDER: Final = (
     "up", "status", "login", "backtest", "run",
-    "account", "order", "market", "query", "tqsdk", "ctp", "fix", "key", "limits", "announcements", "settlements",
-    "whoami", "logout", "session", "second-factor",
+    "account", "order", "watch", "market", "query", "tqsdk", "ctp", "fix", "key", "limits", "announcements",
+    "settlements", "whoami", "logout", "session", "second-factor",
     "user", "contest", "announce", "risk", "settle", "correct", "fix-session",
     "init", "join", "check", "serve", "service", "doctor", "monitoring", "node", "transfer", "upgrade", "rotate-keys",
     "reset-admin-password", "compile", "completion", "version",

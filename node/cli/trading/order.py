@@ -12,6 +12,7 @@ from node.cli.cluster import RequestFailed
 from node.cli.numbers import decimal
 from node.cli.subcommands import AccountOption, Limit, RequestId, group, own_account, pages, subcommand
 from node.cli.trading import bracket
+from node.cli.trading.order_notes import note_on
 from node.cli.trading.order_options import (
     RESULT,
     ConditionalArgument,
@@ -22,6 +23,7 @@ from node.cli.trading.order_options import (
     PriceOption,
     SideArgument,
 )
+from node.console.screen import say
 from qaexchange import Modify, NewOrder, SyncClient
 from qaexchange.models import ConditionalOffset, TimeCondition
 
@@ -64,7 +66,12 @@ def submit(
         time_condition="IOC" if market else time,
         client_order_id=request_id or UNSET,
     )
-    return client.dry_run(order) if dry_run else client.submit(order)
+    if dry_run:
+        return client.dry_run(order)
+    result = client.submit(order)
+    if note := note_on(client, order, result):
+        say(note, err=True)
+    return result
 
 
 @subcommand(app, RESULT)
