@@ -9,14 +9,13 @@ from __future__ import annotations
 import gzip
 from dataclasses import dataclass
 from functools import lru_cache
-from pathlib import Path
 from typing import Final
 
+from api.built_pages import DIST, why_missing
 from api.errors import RECORD_NOT_FOUND, NotServed
 from api.http.origins import page_policy
 from api.rest.route import Call, Result, Route, about_node
 
-DIST: Final = Path(__file__).parent.with_name("web") / "dist"
 HTML: Final = "text/html; charset=utf-8"
 KINDS: Final = {
     ".js": "text/javascript; charset=utf-8",
@@ -31,7 +30,6 @@ _MISSING: Final = """<!doctype html>
 <p>The exchange works without them: <a href="/docs">its API</a>.</p>
 </html>
 """
-_UNBUILT: Final = "Run pip install -e . to build them."
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,11 +48,9 @@ def assets() -> dict[str, Asset]:
 
 @lru_cache(maxsize=1)
 def _index() -> bytes:
-    page = DIST / "index.html"
-    if page.exists():
-        return _packed(page.read_bytes())
-    why = DIST / "missing.txt"
-    return _packed(_MISSING.format(why=why.read_text() if why.exists() else _UNBUILT).encode())
+    if why := why_missing(DIST):
+        return _packed(_MISSING.format(why=why).encode())
+    return _packed((DIST / "index.html").read_bytes())
 
 
 def _packed(data: bytes) -> bytes:

@@ -15,15 +15,15 @@ def path() -> Path:
     return packed if packed.exists() else _HERE.parent / "cluster.toml"
 
 
-def write(target: Path) -> bool:
-    """Copy the default `cluster.toml` to `target` and return True, or return False if `target` exists.
+def write(target: Path, text: str | None = None) -> bool:
+    """Write the default `cluster.toml`, or `text`, to `target` and return True, or return False if `target` exists.
 
     Raises ConfigError if `target` cannot be written.
     """
-    text = path().read_bytes()
+    content = path().read_bytes() if text is None else text.encode()
     try:
         with target.open("xb") as file:
-            file.write(text)
+            file.write(content)
     except FileExistsError:
         return False
     except OSError as error:

@@ -14,6 +14,7 @@ from typing import Final
 
 import google_crc32c
 
+from api import built_pages
 from node import open_files
 from node.config.loader import ClusterConfig
 from node.doctor import nodes
@@ -35,6 +36,8 @@ def examine(config: ClusterConfig) -> Iterator[Finding]:
     yield from checksums()
     yield from processor()
     yield from interpreter()
+    if missing := built_pages.warning():
+        yield Finding("machine", missing, wrong=False)
     if shortage := open_files.limit_warning(config):
         yield Finding("machine", shortage, wrong=False)
     if OVERCOMMIT.exists() and OVERCOMMIT.read_text("ascii").strip() == "2":

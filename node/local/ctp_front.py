@@ -21,11 +21,16 @@ from qaexchange import ClientError, TrioClient
 PORT_OFFSET: Final = 300  # from the lowest API port: 8401 with the shipped cluster.toml
 
 
+def port_of(config: ClusterConfig) -> int:
+    """Return the front's preferred port."""
+    return min(node.api.port for node in config.nodes) + PORT_OFFSET
+
+
 async def run(config: ClusterConfig, host: str, *, port: int | None = None, task_status: trio.TaskStatus[int]) -> None:
     """Serve CTP programs until cancelled. Pass the port to `task_status.started`; a taken one is replaced."""
     open_files.raise_to(FILES_NEEDED)
     if port is None:
-        port = min(node.api.port for node in config.nodes) + PORT_OFFSET
+        port = port_of(config)
     try:
         listeners = await trio.open_tcp_listeners(port, host=host)
     except (OSError, OverflowError):

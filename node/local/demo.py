@@ -95,6 +95,7 @@ class DemoStats:
     last_error: str = ""
     latencies_s: deque[float] = field(default_factory=lambda: deque(maxlen=LATENCIES_KEPT))
     acknowledged_at_s: deque[float] = field(default_factory=lambda: deque(maxlen=LATENCIES_KEPT))
+    failing: dict[str, str] = field(default_factory=dict)  # each trader's error, until the exchange answers it again
 
     def note(self, now_s: float, latency_s: float) -> None:
         self.acknowledged += 1
@@ -152,7 +153,8 @@ class DemoTraders:
             f"{stats.acknowledged} acknowledged, {stats.rejected} rejected, {stats.errors} errors, "
             f"{stats.reconnects} reconnects"
         )
-        return [text, f"last error: {stats.last_error}"] if stats.last_error else [text]
+        error = next(reversed(stats.failing.values()), "")
+        return [text, f"last error: {error}"] if error else [text]
 
 
 def own_contracts(config: ClusterConfig, today: date) -> set[str]:
@@ -309,6 +311,7 @@ class _Trader:
     def _failed(self, error: ClientError) -> None:
         self._stats.errors += 1
         self._stats.last_error = f"{self._name}: {error}"
+        self._stats.failing[self._name] = self._stats.last_error
 
     # Trading
 
@@ -413,8 +416,10 @@ class _Trader:
                 await socket.submit(self._decide(market))
             now = trio.current_time()
             self._stats.note(now, now - asked_at)
+            self._stats.failing.pop(self._name, None)
         except (Rejected, NotFound) as error:
             self._stats.rejected += 1
+            self._stats.failing.pop(self._name, None)
             if error.code == INSUFFICIENT_FUNDS:
                 await client.deposit(self._account_id, CASH)
         except (Unavailable, OutcomeUnknown) as error:

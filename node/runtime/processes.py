@@ -122,3 +122,8 @@ else:
         """Return the line that runs a command with these variables in the user's shell; on Windows, PowerShell."""
         settings = [f"{name}={shlex.quote(value)}" for name, value in variables.items()]
         return " ".join([*settings, shlex.join(words)])
+
+
+def stop_signals() -> list[signal.Signals]:
+    """Return the signals that should stop a command. Under `nohup`, SIGHUP stays ignored."""
+    return [number for number in STOP_SIGNALS if number.name != "SIGHUP" or signal.getsignal(number) != signal.SIG_IGN]

@@ -274,10 +274,26 @@ def up(
     mixed: Annotated[
         bool, typer.Option("--mixed", help="With --play: keep each file's resolution, although that gives prices away.")
     ] = False,
+    nodes: Annotated[
+        int | None,
+        typer.Option(
+            "--nodes", metavar="N", help="In a directory without cluster.toml: run 1, 3, 5 or 7 nodes; default: 3."
+        ),
+    ] = None,
+    port: Annotated[
+        int | None,
+        typer.Option(
+            "--port",
+            metavar="PORT",
+            help="In a directory without cluster.toml: use this port in place of 8100. All other ports follow.",
+        ),
+    ] = None,
 ) -> None:
     """Run the whole cluster on this machine, with a simulated market and a live status table, until Ctrl-C."""
     from node.cli.operations.up import run
+    from node.local.layout import Layout
 
+    layout = Layout(nodes, port)
     more, recording = context.args if context is not None else [], None
     if play or history or speed or paused or restart or blind or mixed or more:
         from node.cli.operations.up_play import parse_request
@@ -286,7 +302,10 @@ def up(
             play or [], history or [], speed, more, paused=paused, restart=restart, blind=blind, mixed=mixed
         )
     seconds = 0.0 if once else seconds
-    raise typer.Exit(run(config, demo=not no_demo, plain=plain, seconds=seconds, play=recording, classroom=classroom))
+    status = run(
+        config, demo=not no_demo, plain=plain, seconds=seconds, play=recording, classroom=classroom, layout=layout
+    )
+    raise typer.Exit(status)
 
 
 @app.command(rich_help_panel=FIRST_STEPS)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import typer
 
@@ -11,6 +12,9 @@ from node.config import default as config_default
 from node.config.loader import SECRETS_DIR, ClusterConfig, find_config, load_config
 from node.errors import IdentityError
 from node.security import certificates, disk_identity, sealing, secrets
+
+if TYPE_CHECKING:
+    from node.local.layout import Layout
 
 
 def run(path: Path | None, node: str | None = None) -> None:
@@ -26,8 +30,9 @@ def run(path: Path | None, node: str | None = None) -> None:
         make(config)
 
 
-def begin(path: Path | None) -> ClusterConfig:
-    """Load the configuration. If no file is given and none exists, first write the default `cluster.toml`.
+def begin(path: Path | None, layout: Layout | None = None) -> ClusterConfig:
+    """Load the configuration. If no file is given and none exists, first write the default `cluster.toml`, with
+    the nodes and ports of `layout`.
 
     If secrets already exist, a missing file is an error instead, because they belong to a cluster configured elsewhere.
     """
@@ -35,10 +40,10 @@ def begin(path: Path | None) -> ClusterConfig:
     secrets_dir = Path(environ.get("QAEXCHANGE_DATA_DIR") or "data") / SECRETS_DIR
     if path is None and not environ.get("QAEXCHANGE_CONFIG") and not secrets_dir.exists():
         new = find_config()
-        if config_default.write(new):
-            typer.echo(
-                f"Created {new.absolute()} with three nodes on this machine. Its comments explain every setting."
-            )
+        is_written = layout.write(new) if layout else config_default.write(new)
+        if is_written:
+            size = layout.size if layout else "three nodes"
+            typer.echo(f"Created {new.absolute()} with {size} on this machine. Its comments explain every setting.")
     return load_config(path)
 
 

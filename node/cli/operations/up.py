@@ -20,18 +20,21 @@ import trio
 from rich.console import Console
 from rich.live import Live
 
+from api import built_pages
 from api.settings import SecondFactor
 from node.cli.operations import init
 from node.config import linux_only
 from node.config.loader import CLASSROOM, ENVIRONMENT, ClusterConfig, NodeConfig, find_config
 from node.console.cluster_table import live_panel, notes, plain_line
+from node.console.elections_line import RecentElections
 from node.console.playback_line import PlaybackWatcher
 from node.exchange.levels.rules import LEVELS
 from node.local import ctp_front, demo_lock, fault_socket, faults
 from node.local.classroom import EVERY_INTERFACE, network_addresses
 from node.local.cluster import Launch, LocalCluster, LocalClusterError, check_free, describe_exit
 from node.local.demo import DemoTraders
-from node.local.leader_proxy import LOOPBACK, LocalLeaderProxy
+from node.local.layout import Layout
+from node.local.leader_proxy import LOOPBACK, LocalLeaderProxy, port_of
 from node.observability.cluster_status import Overview, StatusPoller, compilation_status, config_warnings
 from node.playback import opening
 from node.runtime import logs, processes
@@ -55,6 +58,7 @@ def run(
     seconds: float | None,
     play: PlayRequest | None = None,
     classroom: bool = False,
+    layout: Layout | None = None,
 ) -> int:
     """Run the cluster until a signal, or for `seconds` once ready (0: show it once). Return the exit status.
 
@@ -64,7 +68,9 @@ def run(
     """
     if classroom:
         os.environ[CLASSROOM] = "yes"  # for the nodes, and for the command that restarts one of them
-    config = init.begin(path)
+    config = init.begin(path, layout)
+    if layout is not None:
+        layout.check(config)
     logs.configure("up", "WARNING")
     init.complete(config, brief=True)
     if play is not None:
@@ -150,6 +156,8 @@ class TableScreen:
     def __init__(self, console: Console) -> None:
         self.address = ""
         self._live = Live(console=console, auto_refresh=False)
+        self._clock = SystemClock()
+        self._elections = RecentElections()
 
     def __enter__(self) -> Self:
         OUTPUT.put(self._live.start, may_drop=False)
@@ -159,9 +167,12 @@ class TableScreen:
         OUTPUT.put(self._live.stop, may_drop=False)  # shows the cursor again
 
     def show(self, overview: Overview, dead: dict[str, str], below: list[str]) -> None:
+        if overview.leader is not None:
+            now = datetime.fromtimestamp(self._clock.wall_ns() // 10**9)
+            self._elections.observe(overview.leader.node, overview.leader.term, now)
         if OUTPUT.is_busy:
             return  # the table would be outdated when it appears
-        panel = live_panel(overview, dead, [*below, _hint(overview, self.address)])
+        panel = live_panel(overview, dead, [*self._elections.lines(), *below, _hint(overview, self.address)])
         OUTPUT.put(partial(self._live.update, panel, refresh=True))
 
 
@@ -254,7 +265,7 @@ async def _cancel_on_signal(
     scope: trio.CancelScope, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
 ) -> None:
     """Cancel `scope` on the first stop signal. Later signals have no effect, since shutdown has its own deadline."""
-    with trio.open_signal_receiver(*processes.STOP_SIGNALS) as signals:
+    with trio.open_signal_receiver(*processes.stop_signals()) as signals:
         task_status.started()
         async for _ in signals:
             scope.cancel()
@@ -270,7 +281,6 @@ async def _trade_and_show(
     """
     until = trio.current_time() + (math.inf if seconds is None else seconds)
     traders: DemoTraders | PlaybackWatcher | None = None
-    foreign: list[str] = []
     warned = False
     try:
         async with trio.open_nursery() as nursery, StatusPoller(cluster.config) as poller:
@@ -279,12 +289,9 @@ async def _trade_and_show(
             host = EVERY_INTERFACE if cluster.config.classroom else LOOPBACK
             relay = LocalLeaderProxy(cluster.config, host)
             await nursery.start(relay.run)
-            screen.address = f"http://{LOOPBACK}:{relay.port}"
-            if cluster.config.classroom:
-                screen.address = _announce_classroom(console, relay.port)
-            else:
-                say(console, f"Open {screen.address} in a browser: it always reaches the leader.")
+            screen.address = _announce_address(console, cluster.config, relay.port)
             ctp_port = await nursery.start(partial(ctp_front.run, cluster.config, host))
+            _explain_port(console, "the CTP front", ctp_front.port_of(cluster.config), ctp_port)
             say(console, f"CTP programs: the front is tcp://{urlsplit(screen.address).hostname}:{ctp_port}.")
             wanted = _wants_demo(cluster.config, demo) and await _may_simulate(poller, console)
             generated = wanted and seconds != 0 and await _start_market(cluster.config, poller, console, nursery)
@@ -295,12 +302,11 @@ async def _trade_and_show(
             elif wanted and can_log_in and not cluster.config.classroom:  # a classroom forbids self-funding
                 traders = DemoTraders(cluster.config, generated=generated)
                 nursery.start_soon(traders.run)
-            if isinstance(traders, DemoTraders) and cluster.config.accounts.self_service_funding:
+            if isinstance(traders, DemoTraders) and _has_guest_button(cluster.config):
                 say(console, f'Next: click "Try it now" at {screen.address} to trade. Ctrl-C stops the exchange.')
             with screen:
                 while True:
                     overview = await poller.look()
-                    foreign = [view.node for view in overview.views if not cluster.is_running(view.node)]
                     if not warned:
                         for text in config_warnings(overview):
                             warned = True
@@ -314,7 +320,7 @@ async def _trade_and_show(
             nursery.cancel_scope.cancel()
     finally:
         for node in cluster.config.nodes:
-            if node.name in foreign and _is_listening(node):  # it may have stopped since the last poll
+            if not cluster.is_running(node.name) and _is_listening(node):
                 say(console, f"{node.name} was started by a separate `qaexchange serve` and is still running.")
 
 
@@ -324,6 +330,27 @@ def _is_listening(node: NodeConfig) -> bool:
     except LocalClusterError:
         return True
     return False
+
+
+def _has_guest_button(config: ClusterConfig) -> bool:
+    return config.accounts.self_service_funding and config.api.open_registration and not built_pages.warning()
+
+
+def _explain_port(console: Console, service: str, usual: int, actual: int) -> None:
+    if actual != usual:
+        say(console, f"Warning: port {usual} is in use or reserved, so {service} has port {actual} for this run.")
+
+
+def _announce_address(console: Console, config: ClusterConfig, port: int) -> str:
+    """Print the URL that always reaches the leader, and return it."""
+    _explain_port(console, "the exchange", port_of(config), port)
+    if missing := built_pages.warning():
+        say(console, f"Warning: {missing}")
+    if config.classroom:
+        return _announce_classroom(console, port)
+    address = f"http://{LOOPBACK}:{port}"
+    say(console, f"Open {address} in a browser: it always reaches the leader.")
+    return address
 
 
 def _announce_classroom(console: Console, port: int) -> str:
@@ -372,8 +399,8 @@ async def _start_market(config: ClusterConfig, poller: StatusPoller, console: Co
 def _hint(overview: Overview, address: str) -> str:
     """Return the footer line, with the URL to open and how to stop."""
     if overview.leader is None:
-        return "no node accepts orders right now; Ctrl-C stops everything"
-    return f"Open {address} in a browser or a program; Ctrl-C stops everything"
+        return "no node accepts orders right now; Ctrl-C stops `up`"
+    return f"Open {address} in a browser or a program; Ctrl-C stops `up`"
 
 
 def _dead(cluster: LocalCluster, overview: Overview) -> dict[str, str]:

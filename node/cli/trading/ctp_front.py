@@ -23,7 +23,7 @@ from node import open_files
 from node.cli import credentials
 from node.errors import OperatorError
 from node.local.classroom import loopback_alias
-from node.runtime import logs
+from node.runtime import logs, processes
 from qaexchange import SyncClient, TrioClient
 
 LOOPBACK: Final = "127.0.0.1"
@@ -86,7 +86,7 @@ async def _serve(open_client: Callable[[], TrioClient], settings: FrontSettings,
 async def _run_program(open_client: Callable[[], TrioClient], settings: FrontSettings, program: Sequence[str]) -> int:
     listeners = await trio.open_tcp_listeners(0, host=LOOPBACK)
     environment = launch.environment([f"tcp://{LOOPBACK}:{listeners[0].socket.getsockname()[1]}"], settings.secret)
-    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
+    with trio.open_signal_receiver(*processes.stop_signals()) as signals:
         try:
             process = await trio.lowlevel.open_process(list(program), env=environment)
         except (OSError, subprocess.SubprocessError) as error:

@@ -148,7 +148,9 @@ async def test_a_trader_survives_a_restart_of_the_only_node(tmp_path):
             cluster.nodes.kill(cluster.leader)
             cluster.nodes.start(cluster.leader)
             before = figures.acknowledged
-            await until(lambda: figures.acknowledged > before + 10)
+            figures.failing["demo1"] = "no leader"  # a quick restart causes no error
+            assert traders.lines()[-1] == "last error: no leader"
+            await until(lambda: figures.acknowledged > before + 10 and len(traders.lines()) == 1)
             nursery.cancel_scope.cancel()
 
 
