@@ -14,7 +14,8 @@ import os
 import ssl
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -35,12 +36,14 @@ from qaexchange import (
     Unauthenticated,
     Unavailable,
 )
+from qaexchange.access_token import claims_of
 from qaexchange.models import Login
 from qaexchange.route import normalise_url
 
 TOKEN: Final = "QAEXCHANGE_TOKEN"  # noqa: S105 (the name of a variable)
 URL: Final = "QAEXCHANGE_URL"
 MANAGE_CLUSTER: Final = "ManageCluster"  # the permission that cluster management commands need
+RENEW_AFTER: Final = 1 / 24  # of a saved token's life; early, because the next command may come only tomorrow
 AS_ADMIN_HINT: Final = (
     f"Add `--as {ADMIN_USERNAME}` (or another authorized user); it prompts for the password and keeps your own login"
 )
@@ -111,7 +114,10 @@ def authenticate(
     token = os.environ.get(TOKEN)
     kept = None if token or config is None else load(config)
     if token or kept:
-        client.use_token(token or kept.token)  # type: ignore[union-attr]
+        if token:
+            client.use_token(token)
+        elif config is not None and kept is not None:
+            use_saved(client, config, kept)
         if operates and MANAGE_CLUSTER not in (me := client.me()).permissions:
             _find_administrator(client, me.username)
         return
@@ -121,6 +127,24 @@ def authenticate(
     except typer.Abort:
         raise RequestFailed(f"not logged in; run `qaexchange login`, or set ${TOKEN}") from None
     log_in(client, name, password)
+
+
+def use_saved(client: SyncClient, config: ClusterConfig, kept: SavedLogin) -> None:
+    """Authenticate the client with the saved login, and save each renewal of its token."""
+    client.session.access.renew_after = RENEW_AFTER
+    client.session.access.on_renewal = partial(_save_renewal, config)
+    client.use_token(kept.token)
+
+
+def _save_renewal(config: ClusterConfig, token: str) -> None:
+    """Save a renewed token, unless the user has logged out or in again since this command began."""
+    with suppress(SecretsError, OSError):  # a read-only home must not fail the order that caused the renewal
+        kept = load(config)
+        if kept is None:
+            return
+        saved, renewed = claims_of(kept.token), claims_of(token)
+        if saved is not None and renewed is not None and renewed.extends(saved):
+            save_login(config, kept.username, token)
 
 
 def _find_administrator(client: SyncClient, username: str) -> None:

@@ -73,7 +73,7 @@ def _advice(config: ClusterConfig, timeout_s: float) -> str:
         if os.environ.get(credentials.TOKEN) or (kept := credentials.load(config)) is None:
             return ""
         with credentials.connected(config.path, known=False, timeout_s=timeout_s) as client:
-            client.use_token(kept.token)
+            credentials.use_saved(client, config, kept)
             me = client.me()
     except (ClientError, RequestFailed, SecretsError):
         return ""

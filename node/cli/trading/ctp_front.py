@@ -117,6 +117,7 @@ def _is_in_foreground() -> bool:
 def _with_same_login(client: SyncClient) -> Callable[[], TrioClient]:
     def copy(urls: Sequence[str], token: str | None) -> TrioClient:
         other = TrioClient(urls, ssl_context=client.ssl_context)
+        other.session.access.on_renewal = client.session.access.on_renewal
         other.use_token(token or "")
         return other
 

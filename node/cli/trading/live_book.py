@@ -56,6 +56,7 @@ class LiveBook:
     async def _follow(self, as_json: bool) -> None:
         known = self.client
         async with TrioClient(known.route.urls, ssl_context=known.ssl_context) as client:
+            client.session.access.on_renewal = known.session.access.on_renewal
             client.use_token(known.token or "")
             async with client.open_socket() as socket:
                 subscribed_depth = next(depth for depth in DEPTHS if depth >= self.depth)

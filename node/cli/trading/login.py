@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from contextlib import suppress
 from pathlib import Path
 
@@ -13,7 +14,7 @@ from node.cli.credentials import ask_password
 from node.cli.output import show
 from node.config.loader import load_config
 from node.errors import SecretsError
-from qaexchange import Unauthenticated
+from qaexchange import Forbidden, Unauthenticated
 
 
 def login(path: Path | None, name: str | None) -> None:
@@ -34,17 +35,26 @@ def login(path: Path | None, name: str | None) -> None:
 
 
 def logout(path: Path | None) -> None:
-    """Revoke all of the current user's tokens and delete the saved login."""
+    """Revoke all of the current user's tokens and delete the saved login. Raises RequestFailed."""
     config = load_config(path)
-    if credentials.load(config) is None:
+    if (kept := credentials.load(config)) is None:
         raise RequestFailed("you are not logged in to this cluster")
     with credentials.connected(path) as client:
         try:
+            with suppress(Forbidden):
+                client.me()  # a logout that is retried takes a rejected token for the effect of its first attempt
             client.logout()
-        except Unauthenticated:
-            pass  # the token was already invalid
+        except Unauthenticated as error:
+            credentials.forget(config)
+            unset = f"unset ${credentials.TOKEN}, " if os.environ.get(credentials.TOKEN) else ""
+            raise RequestFailed(
+                f"no session was revoked: {error.message}. The saved login is deleted. To revoke your other sessions, "
+                f"{unset}run `qaexchange login {kept.username}` and then `qaexchange logout`"
+            ) from error
     credentials.forget(config)
     typer.echo("Logged out on all nodes.")
+    if os.environ.get(credentials.TOKEN):
+        typer.echo(f"That applies to the user of ${credentials.TOKEN}. The saved login of {kept.username} is deleted.")
 
 
 def whoami(path: Path | None, *, as_json: bool) -> None:

@@ -10,11 +10,12 @@ import trio
 import typer
 
 from node.cli import credentials
+from node.cli.cluster import RequestFailed
 from node.config.loader import ClusterConfig, load_config
 from node.local.demo import demo_secret, password_of
 from node.local.leader_proxy import LOOPBACK, LocalLeaderProxy, port_of
 from node.runtime import logs
-from qaexchange import Conflict, SyncClient
+from qaexchange import Conflict, Forbidden, SyncClient
 
 TRADER: Final = "tqsdk"  # default user name
 FUNDS: Final = 1_000_000
@@ -76,6 +77,8 @@ def _open_account(client: SyncClient, user: str, password: str) -> None:
         client.register(user, password)
     except Conflict:
         pass
+    except Forbidden as error:
+        raise RequestFailed(f"{error.message}. Name an existing user: `qaexchange tqsdk USER`") from error
     client.login(user, password)
     if not client.accounts():
         client.open_account(user, init_cash=FUNDS, request_id=f"{user}-account")

@@ -76,12 +76,30 @@ async def test_an_open_socket_gets_each_new_token_without_reconnecting(node, ali
         assert (await program.me()).user_id == alice
 
 
-def test_a_renewal_does_not_undo_a_logout():
+@pytest.mark.parametrize("meanwhile", [None, "another login"])
+def test_a_renewal_does_not_undo_a_logout_or_a_login(meanwhile):
     access = access_token.AccessToken()
     access.set("old")
-    access.set(None)
+    access.set(meanwhile)
     access.end_renewal("old", "new")
-    assert access.text is None
+    assert access.text == meanwhile
+
+
+async def test_a_rejected_password_is_sent_only_once(node, alice):
+    async with TrioClient([node.url]) as script, TrioClient([node.url]) as owner:
+        await script.login("alice", PASSWORD)
+        with pytest.raises(errors.Unauthenticated):
+            await script.login("alice", "a typing error")
+        assert script.session.can_log_in, "the stored password is still right"
+        await owner.login("alice", PASSWORD)
+        await owner.change_password(PASSWORD, "seven green lanterns")
+        names = []
+        for _ in range(10):
+            with pytest.raises(errors.Unauthenticated) as rejected:
+                await script.me()
+            names.append(rejected.value.name)
+        assert names.count("LOGIN_FAILED") == 1
+        assert (await script.login("alice", "seven green lanterns")).user_id == alice
 
 
 @pytest.mark.integration

@@ -12,6 +12,7 @@ from __future__ import annotations
 import math
 import time
 from base64 import urlsafe_b64decode
+from collections.abc import Callable
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
 from typing import Final
@@ -35,7 +36,7 @@ class Claims(msgspec.Struct, frozen=True):
         return (self.sub, self.sid, self.key) == (earlier.sub, earlier.sid, earlier.key) and self.exp > earlier.exp
 
 
-def _claims_of(text: str) -> Claims | None:
+def claims_of(text: str) -> Claims | None:
     try:
         _header, payload, _signature = text.split(".")
         return msgspec.json.decode(urlsafe_b64decode(payload + "=="), type=Claims)
@@ -49,19 +50,21 @@ class AccessToken:
     def __init__(self) -> None:
         self.text: str | None = None
         self.claims: Claims | None = None  # None for an API key
+        self.renew_after = 0.5  # the part of a token's life that passes before its renewal
+        self.on_renewal: Callable[[str], None] | None = None  # gets each renewed token, in the renewing thread
         self._due_s = math.inf  # on the exchange's clock
         self._tried_s = -math.inf  # on ours
         self._ahead_s: float | None = None  # how far the exchange's clock is ahead of ours, once known
 
     def set(self, text: str | None, *, is_new: bool = False) -> None:
         """Replace the token. `is_new` means that the exchange has just issued it."""
-        claims = _claims_of(text or "")
+        claims = claims_of(text or "")
         self.text = text
         self.claims = claims
         if claims is None:
             self._due_s = math.inf
             return
-        self._due_s = (claims.iat + claims.exp) / 2
+        self._due_s = claims.iat + self.renew_after * (claims.exp - claims.iat)
         if is_new:
             self._ahead_s = claims.iat - time.time()
 
@@ -87,3 +90,5 @@ class AccessToken:
             self._due_s = math.inf
         else:
             self.set(new, is_new=True)
+            if self.on_renewal is not None:
+                self.on_renewal(new)

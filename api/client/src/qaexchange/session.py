@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from qaexchange import errors
 from qaexchange.access_token import AccessToken
-from qaexchange.bodies.credentials import normalize_code, trim, trim_if_key
+from qaexchange.bodies.credentials import KEY_FORM, normalize_code, trim, trim_if_key
 from qaexchange.bodies.logins import OwnFactorEnded, RecoveryCodes
 from qaexchange.bodies.outcomes import NewPassword
 from qaexchange.codec import decode, encode
@@ -98,7 +98,13 @@ class Session:
         asked = f"login {username}"
         # An old token marks this as a known client, so other clients' failed logins do not delay it.
         request = Request("POST", "/api/auth/login", asked, body, authenticated=False, reminds=True, share=PASSWORD)
-        done = yield from self.call(request, deadline)
+        try:
+            done = yield from self.call(request, deadline)
+        except errors.Unauthenticated as error:
+            # Each repeat would delay the right password. A key delays nobody, and works again after a freeze.
+            if error.name == "LOGIN_FAILED" and credentials == self._credentials and not KEY_FORM.fullmatch(password):
+                self._credentials = None
+            raise
         login = decode(done.data, Login, asked)
         self.access.set(login.token, is_new=True)
         self.user_id = login.user_id
