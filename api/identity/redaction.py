@@ -20,6 +20,9 @@ from node.exchange.commands import Command
 CREDENTIAL: Final = re.compile(
     r"(qxk_U[0-9]{8,}_[0-9a-f]{12}_)[A-Za-z0-9_-]{16,32}|(eyJ)[A-Za-z0-9_-]{8,200}\.eyJ[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+"
 )
+# A key's last 40 characters, which CTP programs send as the password. It has no prefix, so only a whole word counts.
+# Polars needs the same pattern for JSON text and has no lookaround, so a match includes the characters around the word.
+CTP_PASSWORD: Final = re.compile(r"(^|[^A-Za-z0-9_-]|\\[nrt])([0-9a-f]{7}_)[A-Za-z0-9_-]{32}($|[^A-Za-z0-9_-])")
 # These must match exactly in later requests.
 _KEPT_FIELDS: Final = frozenset({"request_id", "username", *SECRET_FIELDS})
 
@@ -31,7 +34,10 @@ def without_credentials(value: Any) -> Any:
     'leaked: qxk_U00000001_0123456789ab_[redacted]'
     """
     if isinstance(value, str):
-        return CREDENTIAL.sub(r"\1\2[redacted]", value)
+        value = CREDENTIAL.sub(r"\1\2[redacted]", value)
+        for _ in range(2):  # two words may share the character between them
+            value = CTP_PASSWORD.sub(r"\1\2[redacted]\3", value)
+        return value
     if isinstance(value, list) and value and isinstance(value[0], str):
         return [without_credentials(item) for item in value]
     return value

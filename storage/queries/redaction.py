@@ -14,10 +14,11 @@ from storage.schema import Table
 
 Frame = TypeVar("Frame", pl.DataFrame, pl.LazyFrame)
 
-# The pattern of `api.identity.redaction`. Neither package may import the other.
+# The patterns of `api.identity.redaction`. Neither package may import the other.
 CREDENTIAL: Final = (
     r"(qxk_U[0-9]{8,}_[0-9a-f]{12}_)[A-Za-z0-9_-]{16,32}|(eyJ)[A-Za-z0-9_-]{8,200}\.eyJ[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+"
 )
+CTP_PASSWORD: Final = r"(^|[^A-Za-z0-9_-]|\\[nrt])([0-9a-f]{7}_)[A-Za-z0-9_-]{32}($|[^A-Za-z0-9_-])"  # noqa: S105
 
 
 def redact_rows(table: Table, rows: Frame) -> Frame:
@@ -25,4 +26,11 @@ def redact_rows(table: Table, rows: Frame) -> Frame:
     if table is not AUDIT:
         return rows
     texts = [name for name in ("subject", "detail") if name in rows.collect_schema()]
-    return rows.with_columns(pl.col(name).str.replace_all(CREDENTIAL, "${1}${2}[redacted]") for name in texts)
+    return rows.with_columns(_redacted(pl.col(name)) for name in texts)
+
+
+def _redacted(text: pl.Expr) -> pl.Expr:
+    text = text.str.replace_all(CREDENTIAL, "${1}${2}[redacted]")
+    for _ in range(2):  # two words may share the character between them
+        text = text.str.replace_all(CTP_PASSWORD, "${1}${2}[redacted]${3}")
+    return text

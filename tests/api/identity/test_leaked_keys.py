@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import random
 
+import polars as pl
 import pytest
 
 from api.identity import api_keys, redaction
@@ -15,6 +17,7 @@ from node.exchange.commands import Deposit, EndKey, FreezeAccount, SetRoles
 from node.exchange.types import Role
 from qaexchange import NewOrder, TrioClient, errors
 from qaexchange.bodies.credentials import key_id_in
+from storage.history import AUDIT
 from storage.queries import redaction as stored_redaction
 from tests.api.exchange import COPPER, PASSWORD, client, order
 from tests.api.sockets import Trader
@@ -153,3 +156,20 @@ async def test_logins_with_a_key_neither_displace_other_sessions_nor_outlast_the
         assert [one.key_id for one in await laptop.sessions()] == [key.key_id, key.key_id, None]
         await laptop.revoke_key(key.key_id)
         assert [one.current for one in await laptop.sessions()] == [True]
+
+
+def test_a_ctp_password_is_redacted_only_as_a_whole_word():
+    rng = random.Random(1)
+    texts, wanted = [], []
+    for _ in range(300):
+        secret = api_keys.make("U00000007", rng.randbytes).text[-40:]
+        near_misses = [secret[1:], secret[:-1], f"a{secret}", f"{secret}-", f"g{secret[1:]}", rng.randbytes(20).hex()]
+        words = rng.choices([secret] * 6 + near_misses, k=rng.randint(1, 6))
+        between = rng.choice(' ,"\n密')
+        texts.append(between.join(words))
+        wanted.append(between.join(f"{word[:8]}[redacted]" if word == secret else word for word in words))
+    assert redaction.without_credentials(texts) == wanted
+    details = [json.dumps(text, ensure_ascii=False) for text in texts]
+    rows = stored_redaction.redact_rows(AUDIT, pl.DataFrame({"subject": texts, "detail": details}))
+    assert rows["subject"].to_list() == wanted
+    assert [json.loads(detail) for detail in rows["detail"]] == wanted
