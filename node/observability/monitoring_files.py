@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -12,12 +11,12 @@ from urllib.parse import urlsplit
 
 from node.config.loader import ClusterConfig
 from node.errors import OperatorError
+from node.runtime.old_copies import keep_copy
 from node.security import client_tls
 
 _HERE: Final = Path(__file__).resolve().parents[1]
 RULES: Final = "rules.yml"
 PROMETHEUS: Final = "prometheus.yml"
-INVALID: Final = "prometheus.yml.invalid"
 DASHBOARDS: Final = "dashboards"
 AUTHORITY: Final = "qaexchange-ca.pem"
 _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
@@ -26,6 +25,17 @@ _RUNBOOK: Final = "runbook_url: docs/"
 
 class MonitoringError(OperatorError):
     """A monitoring file cannot be written, or already exists with different content."""
+
+
+class NotMerged(MonitoringError):
+    """The existing prometheus.yml was left as it is. `written` has the other files."""
+
+    def __init__(self, path: Path, written: list[Path]) -> None:
+        super().__init__(
+            f"{path} was not changed, because this command cannot edit it safely. Add this cluster's job to its "
+            f"`scrape_configs` yourself, and {RULES} to its `rule_files`"
+        )
+        self.written = written
 
 
 def directory() -> Path:
@@ -59,6 +69,12 @@ def scrape(config: ClusterConfig, ca_file: str = "") -> str:
     return "\n".join(lines) + "\n"
 
 
+def job(config: ClusterConfig) -> str:
+    """Return the cluster's entry of `scrape_configs`, for an operator to paste."""
+    _, _, entry = scrape(config, AUTHORITY).partition("scrape_configs:\n")
+    return f"{entry}    scrape_interval: 15s\n"
+
+
 def authority(config: ClusterConfig) -> Path | None:
     """Return the CA file that Prometheus needs, if any. It gets a copy, because it cannot read the secrets."""
     return client_tls.authority(config) if config.tls.clients == "tls" else None
@@ -87,19 +103,20 @@ def files(config: ClusterConfig, docs: str = "") -> Iterator[tuple[str, str]]:
 def write(config: ClusterConfig, target: Path, docs: str = "", *, replace: bool = False) -> list[Path]:
     """Write all files under `target` and return the new or changed ones. Raises MonitoringError.
 
-    An existing prometheus.yml keeps the operator's settings. One that cannot be understood is copied aside.
+    An existing prometheus.yml keeps the operator's settings. If it cannot be edited, the other files are written and
+    NotMerged is raised. A rules.yml that differs is copied aside first.
     """
     wanted = {target / name: text for name, text in files(config, docs)}
     try:
         found = {path: path.read_text("utf-8") for path in wanted if path.exists()}
         prometheus = target / PROMETHEUS
-        is_invalid = False
+        is_merged = True
         if prometheus in found and found[prometheus] != wanted[prometheus]:
             from node.observability.prometheus_config import merge  # other commands need no YAML parser
 
             merged = merge(found[prometheus], wanted[prometheus], target)
-            is_invalid = merged is None
-            wanted[prometheus] = merged or wanted[prometheus]
+            is_merged = merged is not None
+            wanted[prometheus] = merged or found[prometheus]
         changed = [path for path, text in wanted.items() if found.get(path) != text]
         others = [path for path in changed if path in found]
         if others and not replace:
@@ -108,13 +125,15 @@ def write(config: ClusterConfig, target: Path, docs: str = "", *, replace: bool 
                 f"--replace updates this cluster's job in {PROMETHEUS}, and overwrites the other files"
             )
         copies = []
-        if is_invalid:
-            copies.append(Path(shutil.copy(prometheus, target / INVALID)))
+        if target / RULES in others:
+            copies.append(keep_copy(target / RULES))
         for path in changed:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(wanted[path], "utf-8")
     except (OSError, UnicodeDecodeError) as error:
         raise MonitoringError(f"{target}: cannot be written ({error})") from error
+    if not is_merged:
+        raise NotMerged(prometheus, changed + copies)
     return changed + copies
 
 

@@ -19,19 +19,25 @@ Section = dict[str, Any]
 
 
 def merge(existing: str, generated: str, directory: Path) -> str | None:
-    """Return `existing` with the job and rules of `generated`, or None if it is no Prometheus configuration.
+    """Return `existing` with the job and rules of `generated`, or None if that cannot be done safely.
 
-    `directory` holds the file. Text that needs no change is returned as it is.
+    `directory` holds the file. Text that needs no change is returned as it is. ruamel.yaml rejects some files that
+    Prometheus reads, and may write invalid YAML next to a comment, so the result is read back.
     """
     ours = _yaml().load(generated)
     try:
         config = _yaml().load(existing)
+        if config is None:  # it has at most comments
+            existing = f"{existing}\n{generated}"
+            config = _yaml().load(existing)
         before = _dump(config)
         _add_rules(config, ours["rule_files"][0], directory.absolute())
         _update_job(config, ours)
+        after = _dump(config)
+        if _yaml().load(after) != config:
+            return None
     except (YAMLError, AttributeError, TypeError, ValueError):  # the last three: a value has the wrong type
         return None
-    after = _dump(config)
     return existing if after == before else after
 
 

@@ -73,11 +73,37 @@ def test_the_operators_ca_file_stays_if_the_cluster_has_none(tmp_path):
     assert merge(own, generated, tmp_path) == own
 
 
-@pytest.mark.parametrize("broken", ["mine", "alerting: [", "scrape_configs: 3"])
-def test_a_broken_file_is_kept_aside_and_the_missing_alertmanager_is_named(tmp_path, broken):
-    (tmp_path / "prometheus.yml").write_text(broken)
-    words = ["write", str(tmp_path), "--replace", "--config", str(cluster(tmp_path).path)]
-    result = CliRunner().invoke(app, words)
+EMPTIED_GROUP = """\
+scrape_configs:
+  - job_name: shop
+    static_configs:
+      - targets: ['127.0.0.1:8101']
+      - targets:  # its only machine is gone
+          - 127.0.0.1:8109
+        labels: {site: b}
+"""
+
+
+def run_write(directory):
+    return CliRunner().invoke(app, ["write", str(directory), "--replace", "--config", str(cluster(directory).path)])
+
+
+@pytest.mark.parametrize("own", ["mine", "alerting: [", "scrape_configs: 3", OWN + "---\n", EMPTIED_GROUP])
+def test_a_file_that_cannot_be_edited_is_left_alone_and_the_job_is_printed(tmp_path, own):
+    (tmp_path / "prometheus.yml").write_text(own, "utf-8")
+    result = run_write(tmp_path)
+    assert isinstance(result.exception, monitoring_files.NotMerged)
+    assert (tmp_path / "prometheus.yml").read_text("utf-8") == own
+    (job,) = yaml.safe_load(result.stdout.partition("\n\n")[2])
+    assert job["static_configs"] == [{"targets": ["127.0.0.1:8101"]}]
+    assert (tmp_path / "rules.yml").exists()
+
+
+def test_own_rules_are_copied_and_the_missing_alertmanager_is_named(tmp_path):
+    (tmp_path / "prometheus.yml").write_text("# nothing yet")
+    (tmp_path / "rules.yml").write_text("mine")
+    result = run_write(tmp_path)
     assert result.exit_code == 0 and "names no Alertmanager" in result.stderr
-    assert (tmp_path / "prometheus.yml.invalid").read_text() == broken
+    assert "rules.yml.old" in result.stderr
+    assert (tmp_path / "rules.yml.old").read_text() == "mine"
     assert yaml.safe_load((tmp_path / "prometheus.yml").read_text())["rule_files"] == ["rules.yml"]

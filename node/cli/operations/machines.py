@@ -16,6 +16,7 @@ from node.errors import ConfigError, OperatorError, SecretsError
 from node.install import bundle as bundles
 from node.install import hosts as machines
 from node.install import join as install_join
+from node.install import replaced_config
 from node.observability.cluster_status import Overview
 from node.security import certificates, secrets
 
@@ -109,7 +110,7 @@ def bundle(path: Path | None, name: str, host: str | None) -> None:
     node = config.node(name)
     if certificates.needed(config) and (certificates.authority_key_is_here(config) or host is not None):
         expires = certificates.issue(config, name)
-        typer.echo(f"{name} has a new certificate, valid until {expires:%Y-%m-%d}.")
+        typer.echo(f"{name} has a new certificate, valid until {expires:%Y-%m-%d}. The node gets it with this bundle:")
     _print_copy_command(bundles.write(config, name), node.api.host)
 
 
@@ -132,7 +133,10 @@ def join(file: Path, directory: Path, *, replace: bool) -> None:
     overview = _ask_cluster(found, config)
     # True if a running node knows this node by a disk that is not on this machine.
     known = any(member.name == name and member.disk for view in overview.views for member in view.members)
+    changes = replaced_config.keep_old(config.path, found.config)
     new = install_join.install(found, config, known=known)
+    for line in changes:
+        typer.echo(line)
     where = config.path.parent
     for warning in install_join.unknown_hosts(config):
         typer.echo(f"WARNING: {warning}.")
@@ -147,6 +151,8 @@ def join(file: Path, directory: Path, *, replace: bool) -> None:
     typer.echo(f"Installed {name} of cluster {config.id!r}: {config.path} and {config.data_dir}.")
     typer.echo(f"Delete {file}, which contains private keys. Then, in {where}, start the node with `qaexchange serve`,")
     typer.echo("or install it as a service with `qaexchange service install`.")
+    if not new:
+        typer.echo(f"If {name} is running, restart it, so that it uses the new settings and certificate.")
     if known and not any(view.leader for view in overview.views):
         typer.echo(
             f"WARNING: {name} has lost its disk, and the cluster has no leader to readmit it. See "

@@ -41,15 +41,25 @@ def write(
 ) -> None:
     """Write prometheus.yml for this cluster, the rules and the Grafana dashboards."""
     cluster = load_config(config)
-    changed = monitoring_files.write(cluster, directory, docs, replace=replace)
-    for path in changed:
-        say(str(path))
+    try:
+        changed = monitoring_files.write(cluster, directory, docs, replace=replace)
+    except monitoring_files.NotMerged as error:
+        _show_written(error.written)
+        typer.echo(f"\n{monitoring_files.job(cluster)}")
+        raise
+    _show_written(changed)
     if not changed:
         say(f"{directory} is already up to date.")
-    if directory / monitoring_files.INVALID in changed:
-        typer.echo(f"The old prometheus.yml was not valid, and is now {monitoring_files.INVALID}.", err=True)
     if not monitoring_files.names_alertmanager(directory):
         typer.echo("prometheus.yml names no Alertmanager, so alerts reach nobody; see docs/monitoring.md.", err=True)
     authority, copy = monitoring_files.authority(cluster), directory / monitoring_files.AUTHORITY
     if authority is not None and not copy.exists():
         say(f"No CA certificate could be read from {authority}. Prometheus needs it: copy it to {copy}.")
+
+
+def _show_written(paths: list[Path]) -> None:
+    for path in paths:
+        say(str(path))
+        if path.name.startswith(f"{monitoring_files.RULES}."):
+            advice = "If it has rules of your own, move them to another file in `rule_files`"
+            typer.echo(f"The previous rules.yml is now {path.name}. {advice}.", err=True)

@@ -84,6 +84,17 @@ def test_join_is_idempotent_and_keeps_the_disk_identity(workdir: Path, tmp_path:
         "data/secrets/tls/n1.pem",
         "data/secrets/tls/n1.key",
     }
+    # Each edit on the machine is named, and stays in a copy.
+    file = there / "cluster.toml"
+    edits = {
+        "cluster.toml.old": file.read_text("utf-8").replace("open_registration = true", "open_registration = false"),
+        "cluster.toml.old.2": "not TOML",
+    }
+    for text in edits.values():
+        file.write_text(text, "utf-8")
+        assert main(["join", str(bundle), "--to", str(there), "--replace"]) == 0
+    assert "have changed:\n  [api] open_registration: false -> true\nTo keep" in capsys.readouterr().out
+    assert {path.name: path.read_text("utf-8") for path in there.glob("*.old*")} == edits
 
 
 def test_a_used_port_stops_join_but_an_unknown_host_does_not(
