@@ -47,6 +47,7 @@ from api.limits.listener import PacedListener
 from api.limits.pacing import pace, pace_new
 from api.limits.rate import Rates
 from api.monitoring.elections import Elections, silence_s
+from api.monitoring.server_errors import NO_FILES
 from api.queries.all_accounts import AccountScanner
 from api.queries.risk_warnings import RiskWarnings
 from api.services import FACTOR_ROLES, Services
@@ -103,7 +104,7 @@ def services_for(context: ApiContext) -> Services:
     )
     in_flight = ConcurrencyLimiter("requests are in progress", REQUESTS_IN_FLIGHT_MAX)
     most = min(context.settings.connections_max, files.connections_allowed())
-    connections = Connections(most, context.settings.address_connections_max)
+    connections = Connections(most, context.settings.address_connections_max, context.server_errors.count)
     answers = ResultBuilder(context)
     client_addresses = ClientAddresses(context.keys, context.cluster, lambda: clock.wall_ns() / 1e9)
     forwarder = None
@@ -224,6 +225,7 @@ async def _serve_connection(server: ApiServer, accepted: trio.SocketStream) -> N
     if is_full or not is_reserved:  # otherwise something else has used up the files
         services.context.count_connection(is_full)
     if is_reserved:
+        services.context.server_errors.count(NO_FILES)
         return
     tls = services.context.tls
     if (

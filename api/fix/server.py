@@ -34,6 +34,7 @@ from api.http.tls import ClientStream, receive_in_turn
 from api.identity import actions
 from api.limits import files
 from api.limits.pacing import pace_new
+from api.monitoring.server_errors import NO_FILES
 from api.services import Services
 from api.sockets.connection import CLOSE_GRACE_S, RECEIVE_BYTES
 from api.sockets.outbox import OUTBOX_BYTES_MAX, Outbox
@@ -74,6 +75,7 @@ class FixServer:
     async def serve(self, accepted: trio.SocketStream) -> None:
         """Serve one connection until it ends. A failure affects only this connection."""
         if files.is_reserved(accepted.socket.fileno()):
+            self.services.context.server_errors.count(NO_FILES)
             return
         tls = self.services.context.tls
         stream = accepted if tls is None else await tls.secure(accepted)

@@ -13,6 +13,8 @@ import trio
 
 from api.limits.defaults import HOLDERS_AT_LEAST
 
+_NODE_FULL: Final = "a connection that was refused at `[api] connections_max` or the open-file limit"
+_ADDRESS_FULL: Final = "a connection that was refused at `[api] address_connections_max`"
 _on_known: Final[ContextVar[Callable[[str], None] | None]] = ContextVar("on_known", default=None)
 
 
@@ -40,8 +42,12 @@ class Connections:
     closes those of the user or address with the most connections, if that is above a fair share.
     """
 
-    def __init__(self, limit: int, address_limit: int) -> None:
-        """Allow `limit` connections in total and `address_limit` per IP address (0 for no per-address limit)."""
+    def __init__(self, limit: int, address_limit: int, on_refusal: Callable[[str], None] = lambda _: None) -> None:
+        """Allow `limit` connections in total and `address_limit` per IP address (0 for no per-address limit).
+
+        `on_refusal` gets a description of each refused connection, without its address.
+        """
+        self._on_refusal = on_refusal
         self.limit = limit
         self.address_limit = address_limit or 2 * limit  # 0 means no limit: twice the total is never reached
         self._share = max(1, limit // HOLDERS_AT_LEAST)  # connections guaranteed to each user or address
@@ -71,10 +77,13 @@ class Connections:
         self._of[address] += 1
         try:
             if self.count > 2 * self.limit:
+                self._on_refusal(_NODE_FULL)
                 yield ""
             elif self._of[address] > self.address_limit:
+                self._on_refusal(_ADDRESS_FULL)
                 yield f"this address has reached the limit of {self.address_limit} connections"
             elif self.count > self.limit and not self._make_room():
+                self._on_refusal(_NODE_FULL)
                 yield f"this node has reached the limit of {self.limit} connections"
             else:
                 with trio.CancelScope() as scope:

@@ -17,6 +17,7 @@ from api import supervisor
 
 WINDOW_MINUTES: Final = 10
 LASTING_MINUTES: Final = 5
+NO_FILES: Final = "a connection that was refused at the open-file limit"
 
 
 class ServerErrors:

@@ -20,6 +20,8 @@ from api.identity.principal import bearer
 from api.limits import dead_credentials, files
 from api.limits.connections import mark_known
 from api.limits.pacing import pace
+from api.monitoring.health import is_leaders_api_closed
+from api.monitoring.server_errors import NO_FILES
 from api.services import Services
 from api.sockets.direct import DirectConnection
 from api.sockets.protocol import AnySocketProtocol
@@ -139,11 +141,14 @@ async def _tunnel_to_leader(services: Services, stream: ClientStream, address: s
         await send_error(stream, service_unavailable("the socket was forwarded to a node that is not the leader"))
         return
     if not files.has_room_beside(stream.socket.fileno()):
+        context.server_errors.count(NO_FILES)
         await send_error(stream, service_unavailable("this node has reached its open-file limit"))
         return
     try:
         far = await connect(url, context.trust)
     except (OSError, trio.BrokenResourceError, trio.TooSlowError) as error:
+        if is_leaders_api_closed(context.replica.status()):  # otherwise the leader has just failed
+            context.server_errors.count("a socket that could not be forwarded to the leader")
         await send_error(stream, service_unavailable(f"the leader {leader} does not respond at {url}: {error}"))
         return
     mark_known()  # the leader authenticates the client, and closes the connection if that fails

@@ -3,6 +3,8 @@
 Each node tries its own FIX port, the leader's, and the fronts. These addresses are meant for clients, and a firewall or
 NAT may hide them from the nodes. A port therefore counts as closed only if it refuses the connection, or has accepted
 one from this node before.
+
+A node knows the addresses from its start. It skips a member that has moved since, which still tries its own port.
 """
 
 from __future__ import annotations
@@ -77,6 +79,7 @@ class PortProbe:
         self._name = name
         self._status = status
         self._fix_ports = [fix_port(node) for node in config.nodes if node.fix]
+        self._api_urls = {node.name: node.api_url for node in config.nodes}
         self._lacks_fix = bool(self._fix_ports) and config.node(name).fix_bind is None
         self._fronts = ctp_fronts(config)
         self._leads = False  # at the last check
@@ -89,8 +92,11 @@ class PortProbe:
             await self.check()
 
     async def check(self) -> None:
-        leader = self._status().leader
-        ports = [port for port in self._fix_ports if port.node in (self._name, leader)] + self._fronts
+        status = self._status()
+        leader = status.leader
+        moved = {member.name for member in status.members if member.api_url != self._api_urls.get(member.name)}
+        probed = {self._name} | ({leader} - moved)
+        ports = [port for port in self._fix_ports if port.node in probed] + self._fronts
         failures = dict.fromkeys(ports, 0)
 
         async def probe(port: Port) -> None:

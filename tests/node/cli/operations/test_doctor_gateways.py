@@ -60,7 +60,7 @@ async def test_a_refusing_fix_port_is_an_error_unless_it_is_mapped(tmp_path):
     assert [(found.nodes, found.wrong) for found in await findings(config)] == [(("n1",), True), (("n2",), False)]
 
     async def problems_of_leader(name):
-        probe = PortProbe(config, name, lambda: SimpleNamespace(leader=name))
+        probe = PortProbe(config, name, lambda: SimpleNamespace(leader=name, members=()))
         for _ in range(CLOSED_CHECKS):
             await probe.check()
         return "".join(problem.text for problem in probe.problems())
@@ -68,3 +68,15 @@ async def test_a_refusing_fix_port_is_an_error_unless_it_is_mapped(tmp_path):
     assert "is closed" in await problems_of_leader("n1")
     assert await problems_of_leader("n2") == ""
     assert "leads without a `fix` address" in await problems_of_leader("n3")
+
+
+async def test_the_old_fix_port_of_a_leader_that_has_moved_is_no_problem(tmp_path):
+    config = LocalCluster.temporary(tmp_path, loopback_nodes(3, fix=True)).config
+    leader = SimpleNamespace(name="n3", api_url=config.node("n3").api_url)
+    probe = PortProbe(config, "n1", lambda: SimpleNamespace(leader="n3", members=[leader]))
+    for _ in range(CLOSED_CHECKS):
+        await probe.check()
+    assert [problem.node for problem in probe.problems()] == ["n1", "n3"]
+    leader.api_url += "0"
+    await probe.check()
+    assert [problem.node for problem in probe.problems()] == ["n1"]
