@@ -46,7 +46,7 @@ async def test_first_scheduled_backup_can_restore_the_cluster(
         assert "needs an S3 endpoint with a host name" in capsys.readouterr().err
         assert await run("backup", "schedule", *place, "--every", "6h", "--keep", "3", *file) == 0
         reported = capsys.readouterr().out
-        assert "A backup is written to s3://backups/exchange every 6 hours; the newest 3 are kept." in reported
+        assert "scheduled to go to s3://backups/exchange every 6 hours; the newest 3 are kept." in reported
         stored: list[dict[str, object]] = []
         with trio.fail_after(240):
             while not any(one["verified"] for one in stored):

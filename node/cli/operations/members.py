@@ -27,6 +27,10 @@ from qaexchange.errors import ClientError
 POLL_S: Final = 0.5
 STATUS_TIMEOUT_S: Final = 2.0
 CONNECT_WAIT_S: Final = 1.0  # time for a new node to connect before its progress is first checked
+ENDED_LOGINS: Final = (
+    "The logins that {name} issued end with its old membership. Restart the TqSdk programs that started while it led, "
+    "even those with an API key: their orders no longer arrive, and they raise no error."
+)
 
 
 def show(path: Path | None, *, as_json: bool) -> None:
@@ -143,10 +147,13 @@ def _change(path: Path | None, user: str | None, action: Literal["add", "remove"
             typer.echo("The response was lost, but the membership has changed as requested.")
             if action != "add":
                 typer.echo(f"Unless the old disk of {parts['name']} is destroyed, rotate the keys that it holds.")
+                typer.echo(ENDED_LOGINS.format(name=parts["name"]))
             return
     typer.echo(f"membership {data['version']}, entry {data['index']}: {data['note']}")
     for member in data["members"]:
         typer.echo(f"  {member['name']}: {'voter' if member['voter'] else 'learner'}, {member['raft']}")
+    if action != "add":
+        typer.echo(ENDED_LOGINS.format(name=parts["name"]))
     if keys := data.get("keys_left"):  # older leaders omit this field
         typer.echo(
             f"The old disk of {parts['name']} still holds keys of this cluster. Unless it is destroyed, rotate them:"

@@ -48,6 +48,8 @@ def install(
     for text in systemd_unit.obstacles(cluster, node, user):
         say(f"The service cannot start yet: {text}")
     say(f"Next: `systemctl daemon-reload && systemctl enable --now {path.name}`; its log: `journalctl -fu {path.name}`")
+    if new and replace:
+        say(f"A running node keeps the old unit until `systemctl restart {path.name}`.")
 
 
 def _compile() -> None:

@@ -51,6 +51,11 @@ def run(path: Path | None, *, to: Path, node: str | None, user: str | None) -> N
         raise BackupError(f"{error.filename or directory}: {error.strerror or error}; no backup was made") from error
     typer.echo(f"{directory / name}: {describe(manifest)}")
     typer.echo("The backup contains all accounts and password hashes, but no keys or certificates. Keep it private.")
+    # A node checks its archive as it makes a backup, so the first overview may not show a loss.
+    view = cluster.fetch_overview(config).result_for(source.name).view
+    if view is not None and view.history_gaps:
+        warning = f"the history of {source.name} is incomplete, and so is this backup's; choose another with --node"
+        typer.echo(f"WARNING: {warning}.", err=True)
 
 
 def _publish(part: Path, target: Path) -> None:

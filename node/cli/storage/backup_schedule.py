@@ -64,7 +64,11 @@ def schedule(path: Path | None, changes: dict[str, Any], *, as_json: bool) -> No
         replace(found, text.encode())
         found.chmod(mode)  # the nodes may run as another user
         if len({node.api.host for node in before.nodes}) > 1:
-            typer.echo("Make the same change in cluster.toml on every machine of the cluster.")
+            typer.echo(
+                "Only this cluster.toml has changed. Every node needs the change, and so does the computer that makes "
+                "their bundles; see docs/operating.md#change-a-setting.",
+                err=as_json,
+            )
     config = load_config(found)
     _show(config, as_json)
 
@@ -85,13 +89,15 @@ def _show(config: ClusterConfig, as_json: bool) -> None:
     kept = f"the newest {settings.keep_last}" + (
         f" and all from the last {settings.keep_days} days" if settings.keep_days else ""
     )
-    typer.echo(f"A backup is written to {settings.to} every {_period(settings.every_minutes)}; {kept} are kept.")
+    typer.echo(
+        f"A backup is scheduled to go to {settings.to} every {_period(settings.every_minutes)}; {kept} are kept."
+    )
     if settings.log_every_seconds:
-        typer.echo(f"The log is shipped there every {settings.log_every_seconds} s, for point-in-time recovery.")
+        typer.echo(f"Once a backup is there, running nodes add the log every {settings.log_every_seconds} s.")
     if exchange is not None:
         typer.echo(f"The exchange in {config.data_dir} has the identity {exchange}.")
     if not stored:
-        typer.echo("There are no backups yet.")
+        typer.echo("There are no backups yet. If none appears, `qaexchange status` shows why.")
         return
     console().print(
         Columns(
