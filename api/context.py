@@ -119,3 +119,4 @@ class ApiContext:
     revaluations: dict[int, tuple[object, Revaluations]] = field(default_factory=dict)
     server_errors: ServerErrors = field(default_factory=ServerErrors)
     more_problems: Callable[[], Iterable[Problem]] = field(default=tuple)  # of parts that the API does not know
+    shared_settings: Callable[[], dict[str, str]] = field(default=dict)  # checksums that the leader compares

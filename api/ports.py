@@ -401,6 +401,7 @@ class MemberRules:
     history: MemberHistory | None = None  # None if it did not respond
     keeps_up: bool = True  # False if it says that its history is behind, or has stalled lately
     is_stalled: bool = False  # it says that its history or the disk of its log is stalled now
+    settings: dict[str, str] | None = None  # checksums by key; None if it did not send them
 
 
 class Clock(Protocol):

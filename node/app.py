@@ -113,6 +113,7 @@ from node.tasks.member_versions import MemberVersions
 from node.tasks.port_probe import PortProbe
 from node.tasks.quote_probe import QuoteProbe
 from node.tasks.rollover import Rollover
+from node.tasks.shared_settings import SettingsCheck, checksums
 from node.tasks.warnings import WarningLogger, log_lines
 from qaexchange import poller
 from qaexchange.bodies.admin.cluster import Problem
@@ -369,6 +370,7 @@ class Node:
             identity,
             self._divergence,
             has_gaps=lambda: bool(self.history.missing()),
+            check_archive=self.history.check_archive,
         )
         self._log_shipper = log_shipping.LogShipper(
             name,
@@ -379,6 +381,7 @@ class Node:
             identity,
             self._divergence,
             is_current=lambda: self.replica.status().is_current,
+            watch=self._backup_scheduler.watch,
         )
         node_keys = NodeKeys(own_key, self.replica.members, partial(self.replica.members, committed=True))
         recordings = SharedFiles(
@@ -444,6 +447,7 @@ class Node:
             count_connection=self._api_handover.count_connection,
             live=self._live,
             more_problems=self._own_problems,
+            shared_settings=self._shared_settings,
             prepare_quotes=lambda *instrument_ids: self._generator.prepare_quotes(*instrument_ids),
             prepare_chart=lambda instrument_id: self._generator.prepare_chart(instrument_id),
         )
@@ -484,6 +488,7 @@ class Node:
         self.replica.before_proposal = self._supervisor.guard("generator", self._generator.before_proposal)
         self._quote_probe = QuoteProbe(self.machine, lambda: self.replica.status().can_commit and self._may_generate())
         self._port_probe = PortProbe(config, name, self.replica.status)
+        self._settings_check = SettingsCheck(name, self._shared_settings, self._member_versions.ask, self.replica.leads)
         self._log_probe = LogProbe(name, config.node_dir(name))
         self._risks = RiskWarnings(self.machine)
         self._role_changed = trio.Event()
@@ -495,6 +500,9 @@ class Node:
 
     def _others(self) -> list[Member]:
         return [member for member in self.replica.status().members if member.name != self._node.name]
+
+    def _shared_settings(self) -> dict[str, str]:
+        return checksums(self._config, self._backup_scheduler.config.backup, self.machine.created_at_level)
 
     def _own_token(self) -> str:
         now_s = self.context.clock.wall_ns() / 1e9
@@ -600,6 +608,7 @@ class Node:
             "port_probe": self._port_probe.run,
             "query_probe": self.queries.retry_starts,
             "quote_probe": self._quote_probe.run,
+            "settings_check": self._settings_check.run,
             "key_reload": self._reload_keys,
             "certificate_reload": self._reload_certificate,
             "compilation": native_build.run,
@@ -705,6 +714,7 @@ class Node:
         yield from self._log_probe.problems()
         yield from self._port_probe.problems()
         yield from self._quote_probe.problems()
+        yield from self._settings_check.problems()
 
     def _warn_about_certificates(self) -> None:
         if self.context.tls is None and self._node.is_public:

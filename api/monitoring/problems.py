@@ -42,6 +42,7 @@ KINDS: Final = {
     "forming": WARNING,
     "log_ahead": WARNING,
     "server_errors": WARNING,
+    "settings_differ": WARNING,
     "stops_waiting": WARNING,
     "debts": Kind("critical", "ExchangeDebtsBeyondFund"),
     "disk_stalled": Kind("critical", "ExchangeMemberUnsynced"),
@@ -66,6 +67,7 @@ KINDS: Final = {
     "thin_margins": Kind("warning"),
     "blocked_commands": Kind("notice"),
     "config_edit": Kind("notice"),
+    "settings_changing": Kind("notice"),  # becomes `settings_differ` if it lasts
 }
 
 

@@ -197,6 +197,7 @@ async def cluster(call: Call) -> Result:
             "disk_warning": context.disk().warning or None,
             "holiday_warning": context.holiday_warning() or None,
             "config_warnings": context.config_warnings(),
+            "settings": context.shared_settings(),
             "settlement_warning": context.settlement_warning() or None,
             "pause_warning": context.pause_warning() or None,
             "has_real_prices": has_real_prices(context.machine),

@@ -8,6 +8,9 @@ compares the store's newest entries with its own before it adds anything. The hi
 
 The leader then gives the exchange a new identity, much as PostgreSQL starts a timeline. The abandoned files stay, as
 those of another exchange. Each machine may have a store of its own, so the leader also asks what its followers found.
+
+If the history that the exchange has left keeps growing, it was not abandoned: a copy of the exchange runs, and its
+retention deletes the earlier backups. Nodes report that until they restart.
 """
 
 from __future__ import annotations
@@ -62,6 +65,15 @@ class _Comparison:
     hashes: deque[HashAt] = field(default_factory=lambda: deque(maxlen=HASHES_SHOWN))
 
 
+@dataclass(slots=True)
+class _LeftIdentity:
+    """The identity that this node had before its present one."""
+
+    id: str
+    end_ns: int  # only a copy stores anything later than this; our own last uploads may arrive late, but are older
+    is_listed: bool = False  # `end_ns` covers the files that were there already, whatever their clock said
+
+
 class DivergenceCheck:
     """Compares one node's history with its backup store. The scheduler and the log shipper share it."""
 
@@ -79,13 +91,15 @@ class DivergenceCheck:
         self._ask_others = ask_others
         self._count_failure = count_failure
         self._last = _Comparison(UNIDENTIFIED, "")
+        self._left: _LeftIdentity | None = None
+        self._copy_problem = ""
         self._shipped: ShippedLog | None = None
         self._poll_at = -math.inf
         self._renew_at = -math.inf
 
     async def look(self, config: ClusterConfig) -> None:
         """Read the store, unless the log shipper does so often enough. As the leader, act on what any member found."""
-        found = self._comparison(config.backup.to)
+        found = self._adopt_identity(config.backup.to)
         if not self._replica.status().is_current:
             found.unreached_since = math.inf
             return
@@ -100,7 +114,7 @@ class DivergenceCheck:
 
     async def allows_backup(self, config: ClusterConfig) -> bool:
         """Read the store afresh, and return whether this node may add a backup under its present identity."""
-        found = self._comparison(config.backup.to)
+        found = self._adopt_identity(config.backup.to)
         self._shipped = None
         await self._poll(config)
         # An exchange that cannot get a new identity yet still needs backups.
@@ -114,13 +128,31 @@ class DivergenceCheck:
 
     async def continues(self, shipped: ShippedLog) -> bool:
         """Return whether this node's log continues the history in a store that has just been polled."""
-        found = self._comparison(shipped.config.backup.to)
+        found = self._adopt_identity(shipped.config.backup.to)
         if found.exchange != shipped.exchange:
             return False
         self._compare(found, shipped.checkpoints)
         if self._replica.leads():
             await self._decide(found, [])
         return self._agrees(found)
+
+    async def look_for_copy(self, shipped: ShippedLog) -> None:
+        """Check a store that has just been polled for new files under the identity that this node has left."""
+        left = self._left
+        if left is None or left.id == shipped.exchange.id or self._copy_problem:
+            return
+        try:
+            newest_ns = await trio.to_thread.run_sync(shipped.newest_ns_of, left.id, abandon_on_cancel=True)
+        except BackupError:  # an unreadable file of another exchange must not stop the shipping
+            return
+        if not left.is_listed:
+            left.is_listed = True
+            left.end_ns = max(left.end_ns, newest_ns)
+        elif newest_ns > left.end_ns:
+            self._copy_problem = (
+                f"a copy of this exchange still writes to the store as {left.id}, and may delete the earlier backups. "
+                f"Stop the copy, then restart this node; see {RUNBOOK}"
+            )
 
     def hash_at(self, index: int) -> str:
         """Return this node's state hash after an applied entry, or an empty string if it is no longer known."""
@@ -159,7 +191,7 @@ class DivergenceCheck:
             )
         return structs.replace(
             status,
-            problem=problem,
+            problem=problem or self._copy_problem or None,
             unreached_index=max((one.index for one in found.unreached), default=0),
             diverged_index=found.diverged_at,
             hashes=tuple(found.hashes),
@@ -171,9 +203,17 @@ class DivergenceCheck:
         exchange = exchange_of(self._machine) or UNIDENTIFIED
         if (exchange, place) == (last.exchange, last.place):
             return last
-        self._last = _Comparison(exchange, place)
+        found = _Comparison(exchange, place)
         if last.exchange not in (exchange, UNIDENTIFIED):
-            self._last.follows_divergence = bool(last.diverged_at or last.unreached)
+            found.follows_divergence = bool(last.diverged_at or last.unreached)
+        return found
+
+    def _adopt_identity(self, place: str) -> _Comparison:
+        """Keep and return the present comparison. If the identity is new, watch the old one and close every socket."""
+        previous = self._last.exchange
+        self._last = self._comparison(place)
+        if previous not in (self._last.exchange, UNIDENTIFIED):
+            self._left = _LeftIdentity(previous.id, self._replica.time_ns())
             for socket in tuple(self._hub.sockets):
                 socket.broken()  # clients learn the identity when they connect
         return self._last
@@ -187,6 +227,7 @@ class DivergenceCheck:
         with suppress(BackupError, SecretsError):  # the next backup or upload reports a failing store
             shipped = self._shipped = await open_shipped_log(config, exchange, self._shipped)
             await trio.to_thread.run_sync(shipped.poll, 0, abandon_on_cancel=True)
+            await self.look_for_copy(shipped)
             await self.continues(shipped)
 
     def _compare(self, found: _Comparison, checkpoints: Sequence[Checkpoint]) -> None:
@@ -260,5 +301,5 @@ class DivergenceCheck:
         except ConsensusError:
             self._renew_at = -math.inf
             raise
-        renewed = self._comparison(found.place).exchange
+        renewed = self._adopt_identity(found.place).exchange
         log.warning("this exchange has a new identity", extra=fields(old=found.exchange.id, new=renewed.id))

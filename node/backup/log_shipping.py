@@ -6,7 +6,7 @@ it stops. Only segments with the identity of this exchange count as shipped, and
 (`node.backup.divergence`). Shipping needs no majority, but only a caught-up member deletes segments.
 
 A node does not trim entries that the store lacks, within the limits that also apply to a lagging follower. Entries that
-are trimmed anyway leave a gap: it is logged and counted, and recovery resumes at the next backup.
+are trimmed anyway leave a gap: it is logged and counted, and makes a backup due (`node.backup.store_watch`).
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ from node.backup.divergence import DivergenceCheck
 from node.backup.identity import UNIDENTIFIED, Exchange
 from node.backup.log_archive import Segment
 from node.backup.shipped_log import ShippedLog, open_shipped_log
+from node.backup.store_watch import StoreWatch
 from node.config.loader import ClusterConfig
 from node.errors import SecretsError
 from node.runtime.logs import fields
@@ -67,6 +68,7 @@ class LogShipper:
         exchange: Callable[[], Exchange | None] = lambda: UNIDENTIFIED,
         divergence: DivergenceCheck | None = None,
         is_current: Callable[[], bool] = lambda: True,
+        watch: StoreWatch | None = None,
     ) -> None:
         self._node = node
         self._replica = replica
@@ -76,6 +78,7 @@ class LogShipper:
         self._exchange = exchange
         self._divergence = divergence
         self._is_current = is_current
+        self._watch = watch or StoreWatch()
         self._shipped: ShippedLog | None = None
         self._seen = 0  # the last shipped entry at the previous poll
         self._gap = 0  # the first entry of the gap that was last reported
@@ -111,16 +114,35 @@ class LogShipper:
     async def _look(self, config: ClusterConfig) -> None:
         if (exchange := self._exchange()) is None:
             return
+        self._watch.follow(config.backup, exchange.id)
+        seen, gap = self._watch.seen, self._watch.gap  # of this store, even if the settings change during the poll
+        seen_before = seen.names
         shipped = self._shipped = await open_shipped_log(config, exchange, self._shipped)
         was_running = self._backup_running()
         await _in_thread(shipped.poll, self._replica.time_ns() - config.backup.keep_log_days * DAY_NS)
+        is_listing_current = seen.names == seen_before  # or this node has finished a backup meanwhile
+        is_verifying = bool(shipped.backups) and not any(one.verified for one in shipped.backups)
+        if is_listing_current and not is_verifying:  # a backup that fails its check is deleted again
+            seen.observe(frozenset(one.name for one in shipped.backups), shipped.device)
+        if self._divergence is not None:
+            await self._divergence.look_for_copy(shipped)
         if not shipped.backups:  # the log is useless without a backup
+            gap.first = 0
+            if seen.problem:
+                raise BackupError(seen.problem)
             if not was_running and not self._backup_running():
                 self._replica.keep_log_after(self._extent()[1])
             return
         if self._divergence is not None and not await self._divergence.continues(shipped):
             return
         base, applied = self._extent()
+        await self._catch_up(shipped, base, applied)
+        # Only now, because another backup does not help while the store refuses the log.
+        first_missing = min((first for first, _ in shipped.gaps(base)), default=0)
+        gap.observe(first_missing, trio.current_time(), config.backup.every_minutes * 60)
+
+    async def _catch_up(self, shipped: ShippedLog, base: int, applied: int) -> None:
+        """Upload the entries after `base` that the store lacks, unless another node does so."""
         if (gaps := shipped.gaps(base)) and gaps[0][0] != self._gap:
             await _in_thread(shipped.list_segments)  # another node may have filled it
             self._report_gap(shipped.gaps(base))

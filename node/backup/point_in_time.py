@@ -208,7 +208,7 @@ def index_of(source: Source, target: Target) -> int:
                 if not last_ns:
                     raise BackupError(
                         f"cannot restore to {asked}: {source.path.name} begins at {shown(time_ns)}; choose a later "
-                        "time or an older backup"
+                        "time or an older backup. A time before a rollback needs `--exchange` with the old identity"
                     )
                 return item.index - 1
             last_ns = time_ns

@@ -7,6 +7,9 @@ A backup is due when the newest verified one, by any node, is old enough. Nodes 
 each other (`GET /api/cluster`), so a restart or a new leader causes no extra backup. Two nodes that cannot reach each
 other may make one each.
 
+Only nodes with the same store share the work in this way, so a new store gets a backup at once, in whatever order the
+nodes learn of it. A gap in the shipped log also makes a backup due (`node.backup.store_watch`).
+
 A backup counts only after the read-back. Backups of other exchanges are neither counted nor deleted. No failure leaves
 this module: it is logged, reported as `problem` and retried. `[backup]` in `cluster.toml` is reloaded when the file
 changes.
@@ -17,6 +20,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
+from itertools import takewhile
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -30,12 +34,15 @@ from node.backup.checkpoints import Checkpoint
 from node.backup.divergence import DivergenceCheck
 from node.backup.identity import UNIDENTIFIED, Exchange
 from node.backup.owners import Owners
+from node.backup.store_watch import StoreWatch
 from node.backup.stores import (
     S3,
     Store,
     StoredBackup,
     backups_in,
+    device_of,
     expired_backups,
+    fingerprint,
     made_by,
     marker_of,
     name_of,
@@ -77,6 +84,7 @@ class BackupScheduler:
         exchange: Callable[[], Exchange | None] = lambda: UNIDENTIFIED,
         divergence: DivergenceCheck | None = None,
         has_gaps: Callable[[], bool] = lambda: False,
+        check_archive: Callable[[], None] = lambda: None,
     ) -> None:
         self._node = node
         self._config = config
@@ -88,12 +96,15 @@ class BackupScheduler:
         self._exchange = exchange
         self._divergence = divergence
         self._has_gaps = has_gaps
+        self._check_archive = check_archive
+        self._has_moved = False  # the store has changed since this node started
         self._id = ""  # the identity of the exchange to which `now` refers
         self._foreign: list[StoredBackup] = []  # the backups of other exchanges with this cluster's name
         self._store: tuple[BackupConfig, Store, Owners] | None = None
         self._again_at = 0.0
         self._damaged = ""  # the last backup that failed its check; the store may refuse to delete it
         self.now: ScheduledBackups | None = None
+        self.watch = StoreWatch()
 
     @property
     def config(self) -> ClusterConfig:
@@ -108,7 +119,14 @@ class BackupScheduler:
         status = self.now
         if status is None or exchange != self._id:
             status = ScheduledBackups()
-        status = structs.replace(status, exchange=exchange, eligible=self._is_eligible())
+        status = structs.replace(
+            status,
+            problem=status.problem or self.watch.seen.problem or None,
+            exchange=exchange,
+            eligible=self._is_eligible(),
+            store=fingerprint(self._config.backup),
+            failed=status.problem is not None,
+        )
         if self._divergence is None:
             return status
         return self._divergence.describe(status, self._config)
@@ -145,6 +163,7 @@ class BackupScheduler:
 
     async def _look(self) -> None:
         settings = await self._settings()
+        self.watch.follow(settings, self._present_id())
         if not settings.to:
             self.now = self._store = None
             return
@@ -157,8 +176,15 @@ class BackupScheduler:
             self._id = self._present_id()
             self.now = ScheduledBackups()
             self._again_at = 0.0
-        if not self._due(settings) or self._exchange() is None:
+        if self._exchange() is None:
             return
+        if not self._due(settings) and not self.watch.gap.is_due(trio.current_time()):
+            self.now = structs.replace(self.now, problem=None)  # another node may have closed the gap
+            return
+        await self._back_up_if_chosen(settings)
+
+    async def _back_up_if_chosen(self, settings: BackupConfig) -> None:
+        await trio.to_thread.run_sync(self._check_archive)  # a node that has just lost files must not rank first
         store = await self._open(settings)
         stored = await self._own_backups()
         if not await self._should_back_up(settings, stored) or trio.current_time() < self._again_at:
@@ -204,6 +230,8 @@ class BackupScheduler:
         """Return whether no node knows of a recent enough backup, and this node is the one chosen to make the next."""
         assert self.now is not None
         others = [one for one in await self._ask_others() if one.backups and one.backups.exchange in ("", self._id)]
+        is_running = any(one.backups.running for one in others if one.backups is not None)
+        others = [one for one in others if one.backups is not None and self._shares_store(one.backups, stored)]
         known = [one.made_ns for one in stored if one.verified]
         reported = {one.backups.newest_ns or 0 for one in others if one.backups is not None}
         known += reported - {one.made_ns for one in self._foreign}  # releases before 0.11.0 count those too
@@ -211,9 +239,33 @@ class BackupScheduler:
         past = [made_ns for made_ns in known if made_ns <= self._now_ns()]
         if (newest_ns := max(past, default=0)) > (self.now.newest_ns or 0):
             self.now = ScheduledBackups(newest_ns=newest_ns)
-        if not self._due(settings) or any(one.backups.running for one in others if one.backups is not None):
+            self.watch.seen.note_newer_backup()
+        if is_running:
             return False
-        return self._is_chosen([one for one in others if one.backups is not None and one.backups.eligible])
+        rivals = [one for one in others if one.backups is not None and one.backups.eligible]
+        if self._due(settings):
+            return self._is_chosen(rivals)
+        return self._should_close_gap(settings, stored, rivals)
+
+    def _shares_store(self, peer: ScheduledBackups, stored: Sequence[StoredBackup]) -> bool:
+        """Return whether another node has the same location in its settings, or reaches this store by another path."""
+        if peer.store == fingerprint(self._config.backup):
+            return True
+        if not peer.store and not self._has_moved:  # releases before 0.17.0 do not say
+            return True
+        newest_s = (peer.newest_ns or 0) // 10**9
+        return any(one.made_ns // 10**9 == newest_s for one in stored)
+
+    def _should_close_gap(
+        self, settings: BackupConfig, stored: Sequence[StoredBackup], rivals: Sequence[MemberRules]
+    ) -> bool:
+        """Return whether this node should make a backup ahead of the schedule, because the shipped log has a gap."""
+        gap, now_s = self.watch.gap, trio.current_time()
+        if not gap.is_due(now_s) or any(one.verified and one.entry >= gap.first for one in stored):
+            return False
+        # The chosen node never acts if it has a directory of its own, or runs an older release.
+        patience_s = 2 * (settings.log_every_seconds + POLL_INTERVAL_S)
+        return self._is_chosen(rivals) or gap.is_due(now_s - patience_s)
 
     def _is_chosen(self, others: Sequence[MemberRules]) -> bool:
         """Return whether this node ranks before the other eligible ones. Raise BackupError if no node would."""
@@ -224,9 +276,12 @@ class BackupScheduler:
             raise BackupError(INELIGIBLE)
         if self.now.problem == INELIGIBLE:
             self.now = structs.replace(self.now, problem=None)
+        # If all nodes report a problem of the store, one whose own attempt has failed must still give way.
+        all_report_failures = all(one.backups is not None and one.backups.store for one in others)
 
-        def rank(one: MemberRules, has_gaps: bool) -> tuple[bool, bool, bool, str]:
-            return _has_problem(one), has_gaps and not is_upgrading, one.leads, one.name
+        def rank(one: MemberRules, has_gaps: bool) -> tuple[bool, bool, bool, bool, str]:
+            has_failed = all_report_failures and one.backups is not None and one.backups.failed
+            return _has_problem(one), has_failed, has_gaps and not is_upgrading, one.leads, one.name
 
         leads = self._replica.status().role == "leader"
         own = rank(MemberRules(self._node, leads=leads, backups=self.status()), self._has_gaps())
@@ -240,11 +295,15 @@ class BackupScheduler:
         """
         now_ns = self._now_ns()
         recent = (one for one in stored if 0 <= now_ns - one.made_ns < settings.every_minutes * MINUTE_NS)
-        return next((one for one in recent if one.node == self._node and one.name != self._damaged), None)
+        unverified = takewhile(lambda one: not one.verified, recent)
+        return next((one for one in unverified if one.node == self._node and one.name != self._damaged), None)
 
     async def _make(self, store: Store, uploaded: StoredBackup | None) -> None:
         assert self.now is not None
         began, began_ns = trio.current_time(), self._now_ns()
+        self.watch.follow(self._config.backup, self._id)
+        seen = self.watch.seen
+        device = await _in_thread(device_of, self._config)
         self.now = structs.replace(self.now, running=True)
         try:
             if uploaded is None:
@@ -259,6 +318,8 @@ class BackupScheduler:
         finally:
             self.now = structs.replace(self.now, running=False)
         self.now, self._again_at = ScheduledBackups(newest_ns=began_ns), 0.0
+        if self._config.backup.log_every_seconds:
+            seen.observe(frozenset({name}), device)
         took = round(trio.current_time() - began, 1)
         log.info("made and verified a backup", extra=fields(name=name, megabytes=size >> 20, seconds=took))
 
@@ -329,11 +390,21 @@ class BackupScheduler:
             changed_ns = self._config.path.stat().st_mtime_ns
             if changed_ns != self._changed_ns:
                 self._changed_ns = changed_ns
-                self._config = await trio.to_thread.run_sync(load_config, self._config.path)
-                self._again_at, self._store = 0.0, None
+                self._reconfigure(await trio.to_thread.run_sync(load_config, self._config.path))
         except (OSError, ConfigError) as error:
             log.warning("keeping the previous backup schedule: %s", error)
         return self._config.backup
+
+    def _reconfigure(self, config: ClusterConfig) -> None:
+        before = self._config.backup
+        self._config = config
+        self._again_at = 0.0
+        self._store = None
+        if before.to and fingerprint(before) != fingerprint(config.backup):
+            self._has_moved = True
+            self.now = None
+        if before.to and not config.backup.to:
+            log.warning("backups and log shipping have stopped, because cluster.toml no longer sets `[backup] to`")
 
 
 def _has_problem(one: MemberRules) -> bool:

@@ -20,7 +20,7 @@ from node.backup.checkpoints import Checkpoint
 from node.backup.identity import Exchange
 from node.backup.log_archive import Segment
 from node.backup.owners import Owners
-from node.backup.stores import S3, StoredBackup, open_store, parse_backups
+from node.backup.stores import S3, StoredBackup, device_of, open_store, parse_backups
 from node.config.loader import ClusterConfig
 from node.runtime import lazy_import
 
@@ -49,11 +49,13 @@ class ShippedLog:
         self.start = 0  # segments are needed after this index
         self.ranges: list[Segment] = []  # in log order, with a gap between any two
         self.expired: list[Segment] = []  # still to be deleted
+        self.device = 0  # the store's file system
+        self._sizes: dict[str, int] = {}  # of the store's files, by name
         self._backup_store = open_store(config, config.backup)
         self._owners = Owners(self._backup_store)
         self._foreign: list[StoredBackup] = []
         self._older: list[Segment] = []  # ranges that releases before 0.11.0 shipped
-        self._head_name = f".{config.id}.{exchange.id}.head"
+        self._head_name = _head_name(config.id, exchange.id)
         self._head = b""  # as last read
         self._listed_for: object = None
         self._of_backups: list[Checkpoint] = []
@@ -70,9 +72,11 @@ class ShippedLog:
 
     def poll(self, since_ns: int) -> None:
         """Catch up with the store. The log is kept for the backups made since `since_ns`. Raises BackupError."""
-        sizes = dict(self._backup_store.names())
+        self.device = device_of(self.config)
+        sizes = self._sizes = dict(self._backup_store.names())
         self.backups, self._foreign = self._owners.split(parse_backups(sizes, self.config.id), self.exchange.id)
         if not self.backups:
+            self._listed_for = None  # the backups may return without their segments
             return
         unknown = [one.entry for one in self._foreign if not one.exchange and one.made_ns >= since_ns]  # may be ours
         self.start = min([_first_needed(self.backups, since_ns), *unknown])
@@ -87,6 +91,16 @@ class ShippedLog:
             with suppress(msgspec.DecodeError):  # read while it was written
                 self._follow(msgspec.json.decode(head, type=Head))
         self._head = head
+
+    def newest_ns_of(self, exchange: str) -> int:
+        """Return the time of another exchange's newest backup or shipped entry, or 0. Raises BackupError."""
+        times_ns = [one.made_ns for one in self._foreign if one.exchange == exchange]
+        name = _head_name(self.config.id, exchange)
+        if name in self._sizes:
+            with suppress(msgspec.DecodeError):  # read while it was written
+                head = msgspec.json.decode(b"".join(self._backup_store.read(name)), type=Head)
+                times_ns.append(head.time_ns)
+        return max(times_ns, default=0)
 
     def list_segments(self) -> None:
         """Replace what this node knows of the segments with a full listing. Raises BackupError."""
@@ -135,6 +149,10 @@ async def open_shipped_log(config: ClusterConfig, exchange: Exchange, previous: 
     if config.backup.to.startswith(S3):
         await lazy_import.load("node.backup.bucket")
     return await trio.to_thread.run_sync(ShippedLog, config, exchange, abandon_on_cancel=True)
+
+
+def _head_name(cluster: str, exchange: str) -> str:
+    return f".{cluster}.{exchange}.head"
 
 
 def _merged(segments: Iterable[Segment]) -> list[Segment]:

@@ -8,6 +8,7 @@ A name ends with the identity of the exchange (`node.backup.identity`), unless a
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 from collections.abc import Callable, Iterator, Mapping
@@ -187,6 +188,19 @@ def directory_of(config: ClusterConfig, settings: BackupConfig) -> Path:
     return config.path.parent / settings.to
 
 
+def fingerprint(settings: BackupConfig) -> str:
+    """Return a short hash of the store's location, which a node's public status may show."""
+    location = f"{settings.endpoint.rstrip('/')} {settings.to.rstrip('/')}"
+    return hashlib.sha256(location.encode()).hexdigest()[:8]
+
+
+def device_of(config: ClusterConfig) -> int:
+    """Return the number of the backup directory's file system, or 0 for a bucket. Raises BackupError."""
+    if config.backup.to.startswith(S3):
+        return 0
+    return DirectoryStore(directory_of(config, config.backup)).device()
+
+
 class DirectoryStore:
     """A backup store in a local or shared directory.
 
@@ -196,6 +210,12 @@ class DirectoryStore:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self.place = str(directory)
+
+    def device(self) -> int:
+        try:
+            return self._directory.stat().st_dev
+        except OSError as error:
+            raise self._failed(error) from error
 
     def names(self) -> Iterator[tuple[str, int]]:
         try:

@@ -11,5 +11,6 @@
 * `member_versions`: asks the other members which release they run and which trading rules they support
 * `log_probe`: notices deleted log files
 * `port_probe`, `quote_probe`: notice a closed FIX port or CTP front, and a generator that does not quote
+* `shared_settings`: reports the settings that differ between nodes
 * `warnings`: logs the list of problems
 """

@@ -45,6 +45,7 @@ class _Data(msgspec.Struct, frozen=True):
     history_fetching: bool | None = None
     keeps_up: bool = True  # releases before 0.13.0 do not say, and never hand the leadership back
     stalls: tuple[str, ...] = ()
+    settings: dict[str, str] | None = None
 
 
 class _Response(msgspec.Struct, frozen=True):
@@ -121,6 +122,7 @@ async def _ask(http: httpx.AsyncClient, member: Member) -> MemberRules:
         backups=data.backups,
         keeps_up=data.keeps_up,
         is_stalled=bool(data.stalls),
+        settings=data.settings,
         history=MemberHistory(
             data.applied_index, data.membership_version, data.history_gaps, data.history_sources, data.history_fetching
         ),

@@ -15,6 +15,8 @@ import trio
 
 from api import cancellation
 from api.errors import ApiError
+from api.limits import files
+from api.limits.connections import Connections
 from api.limits.defaults import METRICS_S
 from api.monitoring import problem_list
 from api.monitoring.problems import CRITICAL, KINDS, WARNING
@@ -28,7 +30,7 @@ from node.exchange.types import Comparison, ConditionType, Offset, PriceType
 from node.history import archiver, query_pool
 from node.local.cluster import loopback_nodes
 from node.observability.cluster_status import StatusPoller
-from node.tasks import api_handover, log_probe, long_pauses, port_probe, quote_probe, warnings
+from node.tasks import api_handover, log_probe, long_pauses, port_probe, quote_probe, shared_settings, warnings
 from qaexchange import TrioClient
 from tests.api.client.real import until
 from tests.fork_server import start_worker
@@ -328,3 +330,35 @@ async def test_a_firewall_closes_ports(start, shown, monkeypatch):
             context = replace(follower.context, settings=redirecting)
             assert problem_list.forwarding_fault(context, follower.replica.status()) == ""
         await until(lambda: not kinds(follower) & {"fix_closed", "leader_api_closed"})
+
+
+@pytest.mark.integration
+async def test_a_follower_has_other_settings_and_refuses_sockets(start, shown, monkeypatch):
+    monkeypatch.setattr(shared_settings, "POLL_S", 0.2)
+    monkeypatch.setattr(shared_settings, "WARN_AFTER_S", 0.0)
+    async with start(nodes=3, raft=PATIENT) as (cluster, leader):
+        follower = next(node for node in cluster.alive.values() if node is not leader)
+        closed = msgspec.structs.replace(cluster.config.api, open_registration=False)
+        follower._config = replace(cluster.config, api=closed)
+        await shown(cluster, leader, "settings_differ", "`[api] open_registration`")
+        follower._config = cluster.config
+        await until(lambda: "settings_differ" not in kinds(leader))
+
+        monkeypatch.setattr(files, "has_room_beside", lambda _: False)
+        minute = 0
+        follower.context.server_errors._now_s = lambda: minute * 60
+        url = cluster.config.node(follower.context.node).api_url + "/ws/diff"
+        for _ in range(5):
+            minute += 1
+            response = await cluster.http.get(url, headers={"Connection": "Upgrade", "Upgrade": "websocket"})
+            assert response.status_code == 503
+        await shown(cluster, follower, "server_errors", "open-file limit")
+        minute += 10
+        assert "server_errors" not in kinds(follower)
+
+
+async def test_only_refused_connections_count_and_their_address_stays_private():
+    counted = []
+    connections = Connections(10, 1, counted.append)
+    with connections.enter("192.0.2.1"), connections.enter("192.0.2.2"), connections.enter("192.0.2.1"):
+        assert counted == ["a connection that was refused at `[api] address_connections_max`"]

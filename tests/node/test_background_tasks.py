@@ -42,6 +42,7 @@ from node.tasks.long_pauses import LongPauses
 from node.tasks.port_probe import PortProbe
 from node.tasks.quote_probe import QuoteProbe
 from node.tasks.rollover import Rollover
+from node.tasks.shared_settings import SettingsCheck
 from node.tasks.warnings import WarningLogger
 from storage.errors import StorageError
 from tests.monitoring import ROOT
@@ -81,6 +82,7 @@ TASKS = {
     "port_probe": (PortProbe, "run"),
     "query_probe": (QueryPool, "retry_starts"),
     "quote_probe": (QuoteProbe, "run"),
+    "settings_check": (SettingsCheck, "run"),
     "recordings": (Player, "keep_files"),
     "rollover": (Rollover, "run"),
     "settlement": (DailySettlement, "run"),

@@ -2,6 +2,7 @@
 
 import shutil
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
 import trio
 
@@ -10,6 +11,8 @@ from consensus.ports import RemoveMember
 from node.backup.log_shipping import LogShipper
 from node.backup.scheduler import BackupScheduler
 from node.backup.stores import backups_in, open_store
+from node.config.loader import load_config
+from node.config.writer import with_table
 from node.exchange.commands import PlaceOrder
 from node.exchange.types import Direction, Offset
 from node.history import repair
@@ -49,6 +52,17 @@ class RunningExchange:
     @property
     def members(self):
         return self.cluster.alive
+
+    @property
+    def store(self):
+        return self.config.path.parent / self.config.backup.to
+
+    def change_store(self):
+        """Point cluster.toml at a new, empty directory."""
+        path = self.config.path
+        path.write_text(with_table(path.read_text("utf-8"), "backup", {"to": f"{self.store.name}-next"}), "utf-8")
+        self.config = self.cluster.config = replace(self.config, backup=load_config(path, environ={}).backup)
+        self.store.mkdir()
 
     def backups(self):
         return backups_in(open_store(self.config, self.config.backup), self.config.id)

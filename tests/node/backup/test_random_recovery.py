@@ -33,7 +33,7 @@ async def settle(exchange):
 
 async def back_up(exchange):
     backup = await exchange.back_up()
-    source = open_source(exchange.config.path.parent / "backups" / backup.name)
+    source = open_source(exchange.store / backup.name)
     assert rebuild(source, source.last).machine.order_count == len(exchange.orders), f"{backup.name} is stale"
 
 
@@ -83,6 +83,29 @@ async def roll_back_and_restore(exchange):
     await check_restore(exchange, exchange.config.path.parent / "after-a-rollback")
 
 
+async def change_store(exchange):
+    """Restore soon, because the next scheduled backup would hide a store that got nothing."""
+    exchange.change_store()
+    await exchange.trade()
+    await ship_everything(exchange)
+    await check_restore(exchange, exchange.config.path.parent / "from-the-new-store")
+
+
+async def empty_store(exchange):
+    """The files vanish. Either they return, or the next backup replaces them."""
+    await ship_everything(exchange)
+    away = exchange.store.rename(exchange.store.with_name("away"))
+    exchange.store.mkdir()
+    await exchange.trade()
+    await exchange.poll()
+    assert exchange.problems().keys() == exchange.members.keys()
+    if exchange.rng.random() < 0.5:
+        shutil.copytree(away, exchange.store, dirs_exist_ok=True)
+    else:
+        await back_up(exchange)
+    await ship_everything(exchange)
+
+
 async def ship_everything(exchange):
     for _ in range(6):  # enough to notice a rollback, make a backup, and hand the shipping over
         await exchange.poll()
@@ -92,6 +115,7 @@ async def ship_everything(exchange):
 def steps_of(rng):
     """Return every kind of step at least once, in a random order. The copy precedes the rollbacks."""
     steps = [settle, back_up, fail_over, lose_archive, take_snapshots, RunningExchange.remove_a_follower]
+    steps += [change_store, empty_store]
     steps += rng.choices((settle, back_up, fail_over), k=2)
     steps += [RunningExchange.roll_back] * rng.choice((2, 2, 3))
     rng.shuffle(steps)

@@ -102,12 +102,14 @@ class ScheduledBackups(msgspec.Struct, frozen=True):
 
     running: bool = False  # this node is making a backup
     newest_ns: int | None = None  # start time of the latest backup by any node
-    problem: str | None = None  # the reason that this node could not make a backup
+    problem: str | None = None  # why this node could not make a backup, or what is wrong with the store
     exchange: str = ""  # the identity of the exchange, which ends the names of its backups; empty before 0.16.0
     eligible: bool = True  # this node is a caught-up member, and so may make backups
     unreached_index: int = 0  # a log entry in the store that this node has not applied; 0 if there is none
     diverged_index: int = 0  # a log entry in the store that belongs to another history; 0 if none is known
     hashes: tuple[HashAt, ...] = ()  # this node's state hashes at the newest entries in the store
+    store: str = ""  # a hash of the store's location; empty before 0.17.0
+    failed: bool = False  # this node's own last attempt has failed
 
 
 class HashAt(msgspec.Struct):
@@ -202,6 +204,7 @@ class ClusterStatus(msgspec.Struct, metaclass=Wrappable):
     snapshot_running_s: float = 0.0  # how long it has been writing its current snapshot
     has_real_prices: bool = False  # the latest prices came from a live feed, so `qaexchange up` simulates none
     problems: list[Problem] = []  # the most severe first; only the leader lists those of the whole exchange
+    settings: dict[str, str] = {}  # a checksum of each setting that must be the same on all nodes
 
 
 class Election(msgspec.Struct, frozen=True):

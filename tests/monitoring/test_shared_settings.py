@@ -1,0 +1,65 @@
+"""The leader names the settings that differ between the nodes, and no others."""
+
+import random
+import re
+from pathlib import Path
+
+from api.ports import MemberRules
+from node.config.loader import config_of
+from node.tasks.shared_settings import SettingsCheck, checksums
+
+BASE = '[cluster]\nid = "t"\n[[nodes]]\nname = "n1"\nraft = "127.0.0.1:1"\napi = "127.0.0.1:2"\n'
+# For each key, its meanings, and the ways to write each. An empty text leaves the key out.
+MEANINGS = {
+    "api.open_registration": [["", "true"], ["false"]],
+    "api.workers": [["", "1", "2"]],
+    "accounts.self_service_funding": [["", "false"], ["true"]],
+    "market.settle_at": [[""], ['"15:30"'], ['"16:00"']],
+    "market.holidays": [["[2030-01-01, 2030-01-02]", "[2030-01-02, 2030-01-01]"], [""]],
+    "history.archive_days_by_table": [["{quotes = 50, books = 60}", "{books = 60, quotes = 50}"], [""]],
+    "backup.to": [['"/here"', '"/there"'], [""]],
+}
+
+
+def settings(values):
+    lines = "".join(f"{key} = {value}\n" for key, value in values.items() if value)
+    config = config_of(Path("cluster.toml").absolute(), lines + BASE)
+    return checksums(config, config.backup, created_at_level=13)
+
+
+def check_of(nodes, now_s=lambda: 0.0):
+    async def ask():
+        return [MemberRules(name, settings=sent) for name, sent in nodes.items() if name != "n1"]
+
+    return SettingsCheck("n1", lambda: nodes["n1"], ask, lambda: True, now_s)
+
+
+async def test_exactly_the_keys_with_another_meaning_are_named():
+    rng = random.Random(1)
+    for _ in range(30):
+        meant = {name: {key: rng.choice(options) for key, options in MEANINGS.items()} for name in ("n1", "n2")}
+        nodes = {name: settings({key: rng.choice(ways) for key, ways in meant[name].items()}) for name in meant}
+        check = check_of(nodes | {"older": None})
+        await check.check()
+        named = {".".join(re.search(r"`\[(\w+)\] (\w+)`", problem.text).groups()) for problem in check.problems()}
+        assert named == {key for key in MEANINGS if meant["n1"][key] != meant["n2"][key]}
+
+
+async def test_a_notice_becomes_a_warning_after_half_an_hour_and_ends_with_its_cause():
+    closed, opened = settings({"api.open_registration": "false"}), settings({})
+    nodes = {"n1": closed, "n2": closed}
+    now_s = 0
+    check = check_of(nodes, lambda: now_s)
+    for now_s, sent, severities in [
+        (0, opened, ["notice"]),
+        (15, None, ["notice"]),  # one lost response
+        (1_799, opened, ["notice"]),
+        (1_800, opened, ["warning"]),
+        (1_815, closed, []),
+        (1_830, opened, ["notice"]),
+        (2_000, None, []),
+    ]:
+        nodes["n3"] = sent
+        await check.check()
+        assert [problem.severity for problem in check.problems()] == severities, now_s
+        assert all("one value on n1 and n2, another on n3" in problem.text for problem in check.problems())
