@@ -52,7 +52,8 @@ def test_a_template_that_starts_in_a_break(takes_ticks, interval, period, expect
     live.run(FromTicks if takes_ticks else OnlyBars, client, instruments=[NAME], step=1, period=period)
     assert seen == expected
     printed = capsys.readouterr().out
-    assert ("warning" in printed) == warns
+    assert "takes the account's position of 2" in printed
+    assert printed.count("warning") == 1 + warns
     assert ("gets ticks" in printed) == ("tick" in expected)
 
 
@@ -156,3 +157,30 @@ def test_a_template_that_assigns_its_tick_callback_gets_no_bars_beside_its_ticks
 
     bars_of(Assigning, Closed({"1m": ["08 14:58", "08 14:59"]}))
     assert "Assigning gets ticks" in capsys.readouterr().out
+
+
+def test_a_named_portfolio_keeps_its_lots_and_variables_through_a_kill_and_an_edit():
+    seen = []
+
+    class Counting(StrategyTemplate):
+        risk = 1
+        ticks = 0
+        parameters = ["risk"]  # noqa: RUF012
+        variables = ["ticks"]  # noqa: RUF012
+
+        def on_init(self):
+            pass
+
+        def on_bars(self, bars):
+            pass
+
+        def on_tick(self, tick):
+            self.ticks += 1
+            seen.append((self.ticks, self.get_pos(tick.vt_symbol)))
+
+    market = Market()
+    market.run(Counting, 100, Market.kill)
+    market.buy(5)
+    market.run(Counting, 100, Market.kill, name="pair")
+    market.run(Counting, 100, name="pair", parameters={"risk": 2})
+    assert seen == [(1, 2), (2, 2), (3, 2)]
