@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from hashlib import sha256
 from typing import Final
 
@@ -21,5 +22,6 @@ def identity_of(machine: Machine) -> str:
     return identity_from(first.created_ns, first.registration_id)
 
 
+@lru_cache(maxsize=4)  # every REST response has the identity
 def identity_from(created_ns: int, registration_id: str) -> str:
     return sha256(f"{created_ns}/{registration_id}".encode()).hexdigest()[:ID_DIGITS]

@@ -25,7 +25,7 @@ import logging
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -145,15 +145,14 @@ class Lsm:
         """
         if index <= self.last_index:
             return
-        batch = list(rows)
-        keys, values = zip(*batch, strict=True) if batch else ((), ())
-        size = _size(index, keys, values)
+        batch = dict(rows)
+        size = _size(index, batch)
         options = self._options
         if self._active.bytes >= options.memtable_bytes and len(self._frozen) >= options.memtables_max:
             self.flush(rotate=False)
         with self._lock:
             active = self._active
-            active.apply(index, keys, values, size, self._readers.newest_index)
+            active.apply(index, batch, batch.values(), size, self._readers.newest_index)
             self.last_index = index
             self._counters.applied_bytes += size
             frozen = active.bytes >= options.memtable_bytes and len(self._frozen) < options.memtables_max
@@ -687,21 +686,23 @@ def _deepest(state: State, min_key: bytes, max_key: bytes) -> int:
     )
 
 
-def _size(index: int, keys: Sequence[bytes], values: Sequence[bytes | None]) -> int:
+def _size(index: int, rows: dict[bytes, bytes | None]) -> int:
     """Return the total size in bytes of the given keys and values. Raises ValueError for an oversized key or value."""
-    sizes = tuple(map(len, keys))
-    if sizes and not 0 < min(sizes) <= max(sizes) <= KEY_BYTES_MAX:
-        wrong = next(size for size in sizes if not 0 < size <= KEY_BYTES_MAX)
-        raise ValueError(
-            f"log entry {index}: a key of {wrong} bytes cannot be stored; keys must have 1 to {KEY_BYTES_MAX} bytes"
-        )
-    held = tuple(map(len, filter(None, values)))
-    if held and max(held) > VALUE_BYTES_MAX:
-        raise ValueError(
-            f"log entry {index}: a value of {max(held)} bytes is too large to store; the limit is "
-            f"{VALUE_BYTES_MAX} bytes"
-        )
-    return sum(sizes) + sum(held)
+    size = 0
+    for key, value in rows.items():
+        value_bytes = len(value or b"")
+        if not 0 < len(key) <= KEY_BYTES_MAX:
+            raise ValueError(
+                f"log entry {index}: a key of {len(key)} bytes cannot be stored; keys must have 1 to "
+                f"{KEY_BYTES_MAX} bytes"
+            )
+        if value_bytes > VALUE_BYTES_MAX:
+            raise ValueError(
+                f"log entry {index}: a value of {value_bytes} bytes is too large to store; the limit is "
+                f"{VALUE_BYTES_MAX} bytes"
+            )
+        size += len(key) + value_bytes
+    return size
 
 
 def _next(key: bytes) -> bytes:

@@ -17,8 +17,7 @@ from __future__ import annotations
 import threading
 import time
 from bisect import bisect_left
-from collections.abc import Iterator, Sequence
-from itertools import repeat
+from collections.abc import Iterable, Iterator
 from operator import itemgetter
 
 from storage.engine.block import ABSENT, Absent, Rows
@@ -56,35 +55,23 @@ class MemTable:
     def __len__(self) -> int:
         return len(self._rows)
 
-    def apply(self, index: int, keys: Sequence[bytes], values: Sequence[bytes | None], size: int, pinned: int) -> None:
+    def apply(self, index: int, keys: Iterable[bytes], values: Iterable[bytes | None], size: int, pinned: int) -> None:
         """Add the rows of one log entry, which total `size` bytes, to the memtable. `pinned` is the log index of the
         newest open read view; older versions that a view can see are kept. The caller holds the lock.
         """
-        table = self._rows
-        if table.keys().isdisjoint(keys):  # always true for keys that are written once
-            known = len(table)
-            table.update(zip(keys, zip(repeat(index), values, repeat(None))))  # noqa: B905 (it has no end)
-            if len(table) - known < len(keys):  # duplicate keys: the last value wins
-                keys = list(dict.fromkeys(keys))
-            self._added += keys
-            self.bytes += size + ROW_OVERHEAD_BYTES * len(keys)
-        else:
-            for key, value in dict(zip(keys, values, strict=True)).items():
-                self._put(index, key, value, pinned)
+        self.bytes += size
+        for key, value in zip(keys, values, strict=True):
+            top = self._rows.get(key)
+            if top is None:
+                self._added.append(key)
+                self.bytes += ROW_OVERHEAD_BYTES
+            elif top[0] > pinned:  # no view can see it
+                self.bytes -= len(key) + len(top[1] or b"")
+                top = top[2]
+            else:  # both versions share the key
+                self.bytes += ROW_OVERHEAD_BYTES - len(key)
+            self._rows[key] = (index, value, top)
         self.last_index = index
-
-    def _put(self, index: int, key: bytes, value: bytes | None, pinned: int) -> None:
-        top = self._rows.get(key)
-        if top is None:
-            self._added.append(key)
-            self.bytes += len(key) + ROW_OVERHEAD_BYTES
-        elif top[0] > pinned:  # no view can see it
-            self.bytes -= len(top[1] or b"")
-            top = top[2]
-        else:
-            self.bytes += ROW_OVERHEAD_BYTES
-        self._rows[key] = (index, value, top)
-        self.bytes += len(value or b"")
 
     def newest(self, key: bytes) -> bytes | Absent | None:
         """Return the newest value of `key`. The caller holds the lock."""
