@@ -8,8 +8,11 @@ from typing import Final, NamedTuple
 from api.queries.term_changes import Revision
 from api.render import objects as render
 from api.render.admin import term_value
+from node.exchange.codes import CLOSED
 from node.exchange.commands import Terms, is_median
 from node.exchange.contracts.schedule import Values
+from node.exchange.trading_day.scheduled_terms import locked_direction
+from node.exchange.trading_day.settlement_prices import from_trades
 from node.exchange.types import RATE_SCALE
 
 CHARGES: Final = ("margin_long", "margin_short", "open", "close", "close_today")
@@ -44,6 +47,37 @@ def about_fees(given: Collection[str], terms: Terms) -> Iterator[str]:
 
 
 def about_limits(revisions: Sequence[Revision]) -> Iterator[str]:
+    """Warn of the effects that new price limits have on the open day."""
+    yield from _about_last_prices(revisions)
+    locked = [revision.old.instrument_id for revision in revisions if _hides_lock(revision)]
+    if locked:
+        yield (
+            f"the new limits hide that {first_few(locked)} closed locked at a price limit, so the settlement will not "
+            "raise the next day's limits and margins. Change limits after the settlement"
+        )
+    moved = [revision.old.instrument_id for revision in revisions if _moves_settlement(revision)]
+    if moved:
+        yield f"the closed day of {first_few(moved)} will settle at a new limit, instead of its traded price"
+
+
+def _hides_lock(revision: Revision) -> bool:
+    old, new = revision
+    if old.phase != CLOSED or old.schedule is None or not old.schedule.plan.widenings:
+        return False
+    direction = locked_direction(old)
+    if direction > 0:
+        return new.upper_limit_ticks != old.upper_limit_ticks
+    return direction < 0 and new.lower_limit_ticks != old.lower_limit_ticks
+
+
+def _moves_settlement(revision: Revision) -> bool:
+    old, new = revision
+    if old.phase != CLOSED or not old.day_volume or old.tick_units != new.tick_units:
+        return False
+    return not new.lower_limit_ticks <= from_trades(old).ticks <= new.upper_limit_ticks
+
+
+def _about_last_prices(revisions: Sequence[Revision]) -> Iterator[str]:
     """Name the months whose last price is outside their new price limits."""
     moves = []
     for old, new in revisions:
@@ -56,7 +90,7 @@ def about_limits(revisions: Sequence[Revision]) -> Iterator[str]:
             moves.append(f"from {last} to {allowed} in {old.instrument_id}")
     if moves:
         yield (
-            f"the new limits exclude the last price, so it must move at least {_first_few(moves)}; the holders' gains "
+            f"the new limits exclude the last price, so it must move at least {first_few(moves)}; the holders' gains "
             "and losses are not previewed"
         )
 
@@ -70,11 +104,11 @@ def name_values(values_by_term: Mapping[str, Sequence[str]]) -> list[tuple[str, 
     names_by_text: dict[str, list[str]] = {}
     for name, values in values_by_term.items():
         if values:
-            names_by_text.setdefault(_first_few(values), []).append(name)
+            names_by_text.setdefault(first_few(values), []).append(name)
     return [(" and ".join(names), text) for text, names in names_by_text.items()]
 
 
-def _first_few(texts: Sequence[str]) -> str:
+def first_few(texts: Sequence[str]) -> str:
     more = f" and {len(texts) - MONTHS_NAMED_MAX} more" if len(texts) > MONTHS_NAMED_MAX else ""
     return ", ".join(texts[:MONTHS_NAMED_MAX]) + more
 

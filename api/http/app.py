@@ -202,6 +202,7 @@ def _http_request(body: bytes = b"") -> HttpRequest:
         headers.get("Traceparent", ""),
         headers.get(forwarded.HEADER),
         ",".join(headers.getlist("Accept-Encoding")),
+        headers.get("Idempotency-Key", ""),
     )
 
 

@@ -294,6 +294,7 @@ async def _serve(
         request.client,
         request.authorization,
         trace,
+        bool(request.idempotency_key),
     )
     administrator = principal is not None and principal.may(request_cost.EXEMPT_PERMISSION)
     holder = principal.user_id if principal is not None else member or request.address

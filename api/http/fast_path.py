@@ -356,6 +356,7 @@ def _http_request(head: Head, address: str, body: bytes) -> HttpRequest:
         headers.get("traceparent", ""),
         headers.get(_FORWARDED),
         headers.get("accept-encoding", ""),
+        headers.get("idempotency-key", ""),
     )
 
 

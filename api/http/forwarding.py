@@ -125,6 +125,7 @@ class Forwarder:
             "Accept": incoming.accept or None,
             "User-Agent": incoming.client or None,
             "X-Request-Id": incoming.request_id or None,
+            "Idempotency-Key": incoming.idempotency_key or None,
             "Traceparent": incoming.traceparent or None,
             HEADER: self._addresses.sign(incoming.address),
         }

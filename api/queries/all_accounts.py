@@ -10,6 +10,7 @@ between accounts during a scan could count twice, so sums come from `queries.tot
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final, TypeVar
 
@@ -88,6 +89,31 @@ class AccountScanner:
             await self.scan(pieces, choose)
         count = found if total is None else total
         return {key: rows, "total": count, "page": asked.page, "page_size": asked.page_size}
+
+    async def ranked_page(
+        self,
+        asked: ListQuery,
+        body: Callable[[Account], Any],
+        wanted: Callable[[Account], bool],
+        score: Callable[[Account], float],
+    ) -> dict[str, Any]:
+        """Return one page of the accounts that pass the filter `wanted`, by falling score and then oldest first."""
+        end, found = asked.page * asked.page_size, 0
+        highest: list[tuple[float, int, Account]] = []  # a heap of this page and those before it
+
+        def choose(piece: list[Account]) -> None:
+            nonlocal found
+            for account in filter(wanted, piece):
+                found += 1
+                push = heapq.heappush if len(highest) < end else heapq.heappushpop
+                push(highest, (score(account), -found, account))
+
+        await self.scan(self.accounts(), choose)
+        rows = []
+        while len(highest) > end - asked.page_size:
+            _, _, account = heapq.heappop(highest)
+            rows.append(body(account))
+        return {"accounts": rows[::-1], "total": found, "page": asked.page, "page_size": asked.page_size}
 
     async def census(self) -> Census:
         """Scan all accounts and return their counts by status and risk level.

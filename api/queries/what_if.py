@@ -12,7 +12,7 @@ from node.exchange.execution.risk import RiskParameters
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.margin import Charge
 from node.exchange.funds.positions import ProductMargin
-from node.exchange.funds.risk_monitor import level_of
+from node.exchange.funds.risk_monitor import LIQUIDATION, level_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +70,14 @@ def effect_on(account: Account, scenario: Scenario, risk_now: RiskParameters) ->
         Standing(now, account.margin, level_of(risk_now, account.margin, now)),
         Standing(balance, margin, level_of(scenario.risk, margin, balance)),
     )
+
+
+def starts_liquidation(effect: Effect, scenario: Scenario, risk_now: RiskParameters) -> bool:
+    """Return True if new margins or thresholds take an account to the liquidation level."""
+    balance = effect.account.marked_balance()  # as the risk monitor values a contest's accounts
+    if level_of(risk_now, effect.before.margin, balance) == LIQUIDATION:
+        return False
+    return level_of(scenario.risk, effect.after.margin, balance) == LIQUIDATION
 
 
 class Ranking:

@@ -326,6 +326,8 @@ class ForceLiquidate(Body, frozen=True, kw_only=True):
 
 class RiskQuery(ListQuery, frozen=True, kw_only=True):
     risk_level: RiskLevelName | Literal[""] = ""  # Only accounts at this level.
+    contest_id: Text = ""  # Only the accounts in this contest, such as K1.
+    riskiest_first: bool = False  # Sort by falling risk ratio.
 
 
 class PositionLimitsQuery(ListQuery, frozen=True, kw_only=True):

@@ -16,7 +16,7 @@ from api.rest.route import Call, Result, Route, read, write
 from api.schemas import admin as schemas
 from node.exchange import rejects
 from node.exchange.codes import CONTINUOUS
-from node.exchange.trading_day.calendar import DAY_SECONDS, local_second
+from node.exchange.trading_day.calendar import DAY_SECONDS, day_of, local_second
 
 VIEW: Final = any_of(P.VIEW_MONITORING, P.VIEW_SETTLEMENT_HISTORY)
 FORCE: Final = any_of(P.SUSPEND_RESUME_INSTRUMENT)
@@ -63,19 +63,31 @@ def _just_settled(context: ApiContext) -> int:
 
 
 def settled_automatically(context: ApiContext) -> int:
-    """Return the last settled trading day if the exchange settled it by itself on today's date. Otherwise return 0."""
+    """Return the last settled trading day if the exchange settled it by itself, and people may think that it is open.
+
+    That lasts for the settlement's date, and over days off until the open day's date. Otherwise return 0.
+    """
+    machine = context.machine
     day = _settled_today(context)
+    if machine.settlements.running is None and day_of(_today(context)) < machine.trading_day:
+        day = next(reversed(machine.settlements.results), 0)
     if day and context.is_settlement_automatic(day, context.hub.market.candles.opened_ns):
         return day
     return 0
 
 
+def _today(context: ApiContext) -> int:
+    """Return the date in Shanghai, in days since 1970."""
+    machine = context.machine
+    now_ns = machine.time_ns if machine.playback.recorded_time else context.replica.log_time_ns()
+    return local_second(now_ns) // DAY_SECONDS
+
+
 def _settled_today(context: ApiContext) -> int:
     machine, candles = context.machine, context.hub.market.candles
     candles.catch_up()
-    now_ns = machine.time_ns if machine.playback.recorded_time else context.replica.log_time_ns()
-    settled_on, today = (local_second(ns) // DAY_SECONDS for ns in (candles.opened_ns, now_ns))
-    if settled_on != today or machine.settlements.running is not None:
+    settled_on = local_second(candles.opened_ns) // DAY_SECONDS
+    if settled_on != _today(context) or machine.settlements.running is not None:
         return 0
     return next(reversed(machine.settlements.results), 0)
 

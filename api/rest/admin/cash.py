@@ -1,14 +1,20 @@
-"""Submits cash movements, and warns an administrator who repeats a colleague's (`api.commands.repeated_cash`)."""
+"""Submits cash movements, and warns of those that endanger a position or may be booked twice."""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from typing import Final
 
+from api.commands import liquidation_warnings
 from api.commands.repeated_cash import Movement, about_earlier_adjustment
 from api.identity.permissions import P
 from api.rest.admin.instruments import warned
 from api.rest.route import Call, Result
 from node.exchange.commands import Command
+
+IGNORED_HEADER: Final = (
+    "the Idempotency-Key header is ignored, so a retry moves the money again. Send the key as request_id in the body"
+)
 
 
 async def move_cash(
@@ -16,11 +22,20 @@ async def move_cash(
 ) -> Result:
     """Submit a deposit, withdrawal or adjustment. If `submit` only previews it, the preview gets the warning."""
     assert isinstance(command, Movement)
-    if not call.principal.may(P.DEPOSIT_WITHDRAW):
-        return await submit(call, command)
     machine, cashiers = call.context.machine, call.services.cashiers
-    cashiers.add(machine, call.services.leadership.term, command.by)
+    is_cashier = call.principal.may(P.DEPOSIT_WITHDRAW)
+    if is_cashier:
+        cashiers.add(machine, call.services.leadership.term, command.by)
+    warnings = liquidation_warnings.about_cash(machine, command)
     result = await submit(call, command)
-    log_index = machine.index + 1 if result.receipt is None else result.receipt.log_index
-    warning = cashiers.warning(machine, command, log_index) or about_earlier_adjustment(machine, command, log_index)
-    return warned(result, warning)
+    if result.data.get("repeated"):
+        warnings.clear()
+    elif result.receipt is not None and (late := liquidation_warnings.after_cash(machine, command)) not in warnings:
+        warnings.append(late)
+    if call.has_idempotency_header and not command.request_id:
+        warnings.append(IGNORED_HEADER)
+    if is_cashier:
+        log_index = machine.index + 1 if result.receipt is None else result.receipt.log_index
+        repeat = cashiers.warning(machine, command, log_index) or about_earlier_adjustment(machine, command, log_index)
+        warnings.append(repeat)
+    return warned(result, *warnings)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from api.commands import admin as admin_commands
-from api.commands import term_warnings
+from api.commands import liquidation_warnings, term_warnings
 from api.identity.permissions import P, any_of
 from api.queries import state as queries_state
 from api.queries import term_changes
@@ -85,12 +85,25 @@ async def modify(call: Call) -> Result:
 
     The request is rejected if the terms have changed since `expected_version`.
     """
+    liquidations = await _about_liquidations(call)  # first, because a settlement may change the terms meanwhile
+    call.check_again()
     named = _named(call)
     terms = admin_commands.modify_instrument(call.principal, named, call.body)
     admin_commands.check_supported(call.context.machine, terms)
     warning = admin_commands.check_margin(call.context, terms, named.pre_settlement_ticks)
     others = about_change(call, named, terms)
-    return warned(await call.submit(terms), warning, *others)
+    return warned(await call.submit(terms), liquidations, warning, *others)
+
+
+async def _about_liquidations(call: Call) -> str:
+    machine, named = call.context.machine, _named(call)
+    terms = admin_commands.modify_instrument(call.principal, named, call.body)
+    assert isinstance(terms, ModifyInstrument)
+    try:
+        revision = term_changes.revise(named, checked_terms(machine, terms))
+    except Refused:
+        return ""
+    return await liquidation_warnings.about_margins(machine, call.services.scanner, [revision])
 
 
 def about_change(call: Call, instrument: Instrument, terms: Terms) -> list[str]:

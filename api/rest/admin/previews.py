@@ -15,7 +15,7 @@ from api.errors import Refused
 from api.identity.permissions import P, any_of
 from api.queries import state as queries_state
 from api.queries import term_changes
-from api.queries.what_if import Effect, Ranking, Scenario, effect_on
+from api.queries.what_if import Effect, Ranking, Scenario, effect_on, starts_liquidation
 from api.render import admin as admin_views
 from api.render import objects as render
 from api.rest.admin.instruments import about_change, warned
@@ -237,7 +237,7 @@ async def _crossings(call: Call, scenario: Scenario, changed: Sequence[Instrumen
         effect = effect_on(account, scenario, call.context.machine.risk)
         if effect.after.level != effect.before.level:
             crossing.add(effect, effect.after.level, effect.after.margin - effect.after.balance)
-            liquidations += effect.after.level == risk_monitor.LIQUIDATION
+        liquidations += starts_liquidation(effect, scenario, call.context.machine.risk)
 
     await _scan(call, visit)
     return {

@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from api.commands import admin as admin_commands
-from api.commands import product_warnings, term_warnings
+from api.commands import liquidation_warnings, product_warnings, term_warnings
 from api.commands import products as product_commands
 from api.errors import OUTCOME_UNKNOWN, ApiError, Refused, Unavailable
 from api.queries import products as product_queries
@@ -140,13 +140,15 @@ async def modify(call: Call) -> Result:
         _record_rejection(call, command, error)
         raise
     month_changes = term_changes.by_month(plan.revisions)
+    liquidations = await liquidation_warnings.about_margins(call.context.machine, call.services.scanner, plan.revisions)
+    call.check_again()
     if plan.calendar is not None:
         await call.submit(plan.calendar)
     result = await call.submit(command)
     if (reset := product_commands.remaining_reset(command)) is not None:
         result.receipt = (await _finish_reset(call, reset)).receipt
     result.data["month_changes"] = month_changes
-    return warned(result, *plan.warnings)
+    return warned(result, liquidations, *plan.warnings)
 
 
 async def _finish_reset(call: Call, reset: ModifyProduct) -> Result:

@@ -2,19 +2,27 @@
 
 from __future__ import annotations
 
+import math
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from api.commands import admin as admin_commands
+from api.commands import liquidation_warnings
 from api.errors import Refused
 from api.identity import actions
 from api.identity.permissions import ADMINISTER_FUNDS, P, any_of
 from api.queries.state import account_id, paged
+from api.queries.what_if import Scenario
 from api.render import admin as admin_views
+from api.rest.admin.instruments import warned
 from api.rest.admin.serial import serial
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import admin as schemas
 from api.schemas.trading import ListQuery
 from node.exchange import rejects
+from node.exchange.admin.contests import public_id
+from node.exchange.commands import SetRiskParameters
 from node.exchange.funds.ledger import Account
 
 VIEW: Final = actions.VIEW_RISK
@@ -29,21 +37,40 @@ def _owner_name(account: Account) -> str:
     return entered_as or account.user.real_name or account.user.username
 
 
+def _contest_id(account: Account) -> str | None:
+    if account.entrant is None or account.entrant.contest is None:
+        return None
+    return public_id(account.entrant.contest.contest_id)
+
+
+def _risk_ratio(account: Account) -> float:
+    if not account.margin:
+        return 0
+    balance = account.balance()
+    return account.margin / balance if balance > 0 else math.inf
+
+
 async def accounts(call: Call) -> Result:
-    """List the risk of open accounts, oldest account first, optionally for one risk level."""
+    """List the risk of open accounts, oldest or riskiest first, optionally for one risk level or contest."""
     query: schemas.RiskQuery = call.query
     machine, scanner = call.context.machine, call.services.scanner
 
     def wanted(account: Account) -> bool:
+        if query.contest_id and query.contest_id != _contest_id(account):
+            return False
         return not account.closed and (
             not query.risk_level or query.risk_level == admin_views.LEVELS[admin_views.level(machine.risk, account)]
         )
 
     def row(account: Account) -> dict[str, Any]:
-        name = _owner_name(account) if call.principal.may(P.VIEW_USERS) else None
-        return admin_views.risk_row(machine.risk, account) | {"owner_name": name}
+        owner: dict[str, str | None] = {"owner_name": None, "username": None, "contest_id": _contest_id(account)}
+        if call.principal.may(P.VIEW_USERS):
+            owner.update(owner_name=_owner_name(account), username=account.user.username)
+        return admin_views.risk_row(machine.risk, account) | owner
 
-    total = None if query.risk_level else machine.sums.open
+    if query.riskiest_first:
+        return Result(await scanner.ranked_page(query, row, wanted, _risk_ratio))
+    total = None if query.risk_level or query.contest_id else machine.sums.open
     return Result(await scanner.page("accounts", scanner.accounts(), query, row, wanted, total))
 
 
@@ -142,8 +169,16 @@ async def parameters(call: Call) -> Result:
 
 @serial("risk parameters")
 async def set_parameters(call: Call) -> Result:
-    """Change the given risk parameters."""
-    return await call.submit(admin_commands.set_risk_parameters(call.context.machine, call.principal, call.body))
+    """Change the given risk parameters. A `warning` counts the accounts that this liquidates."""
+    machine = call.context.machine
+    command = admin_commands.set_risk_parameters(machine, call.principal, call.body)
+    assert isinstance(command, SetRiskParameters)
+    warning = ""
+    if command.liquidation_percent < machine.risk.liquidation_percent:
+        scenario = Scenario(replace(machine.risk, liquidation_percent=command.liquidation_percent))
+        warning = await liquidation_warnings.about_scenario(machine, call.services.scanner, scenario)
+        call.check_again()
+    return warned(await call.submit(command), warning)
 
 
 ROUTES: Final[tuple[Route, ...]] = (

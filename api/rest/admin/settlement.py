@@ -78,7 +78,7 @@ async def _set(call: Call, day: str | int | None, given: Sequence[trading_schema
         return result
     return warned(
         result,
-        f"{settled} was settled automatically today, so this price applies to {result.data['trading_day']}. If you "
+        f"{settled} was settled automatically, so this price applies to {result.data['trading_day']}. If you "
         f"meant {settled}, use POST /admin/settlement/remove-price and POST /admin/corrections/settlement. "
         "Send trading_day to avoid this warning",
     )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 import time
 from decimal import Decimal
 from typing import Annotated, Any, Final
@@ -10,7 +9,7 @@ from typing import Annotated, Any, Final
 import msgspec
 import typer
 
-from node.cli.admin.previews import AccountLimit, DryRun, settlement_preview
+from node.cli.admin.previews import AccountLimit, DryRun, can_ask, settlement_preview
 from node.cli.cluster import RequestFailed
 from node.cli.numbers import decimal
 from node.cli.subcommands import Limit, pages, subcommand
@@ -50,7 +49,8 @@ def settle(
     """Settle a trading day: mark to market, issue statements and open the next day.
 
     If a settlement already ran today and nothing has traded since, this does nothing unless you give a day or a new
-    price. After today's automatic settlement, a price without a day needs confirmation on a terminal.
+    price. From an automatic settlement until the next trading day's date, a price without a day needs confirmation on
+    a terminal.
     """
     if remove_price is not None:
         if price or dry_run:
@@ -72,9 +72,7 @@ def settle(
             say(text, err=True)
             return msgspec.structs.replace(client.settlement(session.just_settled), repeated=True)
         if session.settled_automatically:
-            # A program that captures our output may still pass on its terminal. Nobody would see the question.
-            on_terminal = sys.stdin.isatty() and sys.stderr.isatty()
-            _warn_of_next_day(session.settled_automatically, day, asks=bool(prices) and on_terminal)
+            _warn_of_next_day(session.settled_automatically, day, asks=bool(prices) and can_ask())
         elif session.settled_today:
             say(f"warning: {session.settled_today} was already settled today, so this settles {day}", err=True)
     result = _settle_at(client, day, prices) if prices else client.settle(day)
@@ -84,7 +82,7 @@ def settle(
 def _warn_of_next_day(settled: str, day: str, *, asks: bool) -> None:
     """Say that the command would settle the next day. Raises RequestFailed if the user is asked and declines."""
     say(
-        f"warning: {settled} was settled automatically today, so this settles {day}. To change a price of the last "
+        f"warning: {settled} was settled automatically, so this settles {day}. To change a price of the last "
         "settlement, use `qaexchange correct settlement`",
         err=True,
     )

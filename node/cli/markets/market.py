@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from datetime import datetime
 from decimal import Decimal
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Final
 
@@ -11,7 +13,7 @@ import typer
 from msgspec.structs import asdict
 from rich.console import RenderableType
 
-from node.cli.admin.previews import AccountLimit, DryRun, change_preview
+from node.cli.admin.previews import AccountLimit, DryRun, can_ask, change_preview
 from node.cli.cluster import RequestFailed
 from node.cli.markets import follow, generator, holiday_files, market_files, market_fit, market_import, playback
 from node.cli.numbers import decimal
@@ -287,20 +289,29 @@ def modify(
             metavar="NAME", help="Term that a product's later months take from cluster.toml again; repeatable."
         ),
     ] = None,
+    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask before liquidating accounts.")] = False,
 ) -> Any:
-    """Change the terms of a contract or a whole product. --dry-run shows which accounts' risk levels would change."""
+    """Change the terms of a contract or a whole product. --dry-run shows which accounts' risk levels would change.
+
+    On a terminal, a change that starts liquidations needs confirmation.
+    """
     if not (term or reset):
         raise typer.BadParameter("give at least one term to change, such as volume_max=100", param_hint="--term")
     terms = _terms(term)
+    preview: Callable[..., ChangePreview] = client.preview_instrument
+    change: Callable[..., Any] = client.modify_instrument
     if _is_product(client, instrument):
-        if dry_run:
-            return client.preview_product(instrument, limit=limit, reset=reset or None, **terms)
-        return client.modify_product(instrument, reset=reset or None, **terms)
-    if reset:
+        preview = partial(client.preview_product, reset=reset or None)
+        change = partial(client.modify_product, reset=reset or None)
+    elif reset:
         raise typer.BadParameter(f"{instrument} is one contract; name its product", param_hint="--reset")
     if dry_run:
-        return client.preview_instrument(instrument, limit=limit, **terms)
-    return client.modify_instrument(instrument, **terms)
+        return preview(instrument, limit=limit, **terms)
+    if not yes and can_ask():
+        count = preview(instrument, limit=1, **terms).liquidations_total
+        if count and not typer.confirm(f"Accounts that would be liquidated: {count:,}. Change the terms?", err=True):
+            raise RequestFailed("nothing was changed")
+    return change(instrument, **terms)
 
 
 @subcommand(app)

@@ -27,6 +27,9 @@ AccountArgument = Annotated[str, typer.Argument(metavar="ACCOUNT", help="Account
 OptionalAccount = Annotated[
     str | None, typer.Argument(metavar="[ACCOUNT]", help="Account id; optional if you have only one account.")
 ]
+Remark = Annotated[
+    str | None, typer.Option(metavar="TEXT", help="Text for the statement, such as a bank reference; needs --for.")
+]
 ForAccountOption = Annotated[
     str | None, typer.Option("--for", metavar="ID", help="Act on another user's account (administrators only).")
 ]
@@ -77,10 +80,13 @@ def deposit(
     account: AccountOption = None,
     other_account: ForAccountOption = None,
     request_id: RequestId = None,
+    remark: Remark = None,
 ) -> Any:
     """Deposit money into an account."""
     if other_account is not None:
-        return moved(client, other_account, amount, client.deposit_for(other_account, amount, request_id=request_id))
+        receipt = client.deposit_for(other_account, amount, remark=remark, request_id=request_id)
+        return moved(client, other_account, amount, receipt)
+    _check_no_remark(remark)
     own = own_account(client, account)
     return moved(client, own, amount, client.deposit(own, amount, request_id=request_id))
 
@@ -92,12 +98,20 @@ def withdraw(
     account: AccountOption = None,
     other_account: ForAccountOption = None,
     request_id: RequestId = None,
+    remark: Remark = None,
 ) -> Any:
-    """Withdraw money, up to the account's withdrawable amount."""
+    """Withdraw money. More than the account's withdrawal quota can start a liquidation."""
     if other_account is not None:
-        return moved(client, other_account, -amount, client.withdraw_for(other_account, amount, request_id=request_id))
+        receipt = client.withdraw_for(other_account, amount, remark=remark, request_id=request_id)
+        return moved(client, other_account, -amount, receipt)
+    _check_no_remark(remark)
     own = own_account(client, account)
     return moved(client, own, -amount, client.withdraw(own, amount, request_id=request_id))
+
+
+def _check_no_remark(remark: str | None) -> None:
+    if remark is not None:
+        raise typer.BadParameter("only a movement with --for takes a remark", param_hint="--remark")
 
 
 @subcommand(app)

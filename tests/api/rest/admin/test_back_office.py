@@ -1,5 +1,5 @@
 """Every report agrees with an independent ledger, over days with cash movements, busts, corrected settlement prices,
-a delisting and a holiday.
+a delisting and a holiday. On real hours, neither a withdrawal of the quota nor a paid margin call costs a lot.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from node.exchange.types import Phase, Role
 from tests.api import exchange as harness
 from tests.api.diff.market import newest_exchange
 from tests.api.exchange import client
+from tests.api.rest.admin.back_office_calls import Broker
 from tests.api.rest.admin.back_office_ledger import MULTIPLIER, Cash, Settlement, Trade, days_of
 from tests.api.rest.admin.test_previews import data
 from tests.node.exchange.busts import DayTrades
@@ -27,6 +28,7 @@ HELD = ("DCE.m2701", "DCE.m2703")
 DELISTED = "DCE.m2705"
 TICK = 10
 DAYS = 4
+SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 20))]
 CHEAP = {"product": "m", "margin_long_amount": 1_000 * YUAN, "margin_short_amount": 1_000 * YUAN}
 
 
@@ -198,7 +200,7 @@ class BackOffice:
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 20))])
+@pytest.mark.parametrize("seed", SEEDS)
 async def test_reports_agree_with_a_ledger(tmp_path, monkeypatch, seed):
     monkeypatch.setattr(harness.TestClock, "frozen_ns", MONDAY_NS)
     async with newest_exchange(tmp_path) as cluster:
@@ -206,6 +208,18 @@ async def test_reports_agree_with_a_ledger(tmp_path, monkeypatch, seed):
         admin, _ = await node.add_trader("root", role=Role.ADMIN, cash=0)
         async with client(node, admin) as http:
             await run_days(BackOffice(node, http, seed))
+        invariants.check(node.machine)
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("withdraws", [True, False], ids=["quotas_and_calls", "calls"])
+@pytest.mark.parametrize("seed", SEEDS)
+async def test_nobody_is_liquidated_by_surprise(tmp_path, monkeypatch, seed, withdraws):
+    monkeypatch.setattr(harness.TestClock, "frozen_ns", MONDAY_NS)
+    async with newest_exchange(tmp_path) as cluster:
+        node = await cluster.leader()
+        admin, _ = await node.add_trader("root", role=Role.ADMIN, cash=0)
+        await Broker(node, admin, seed, withdraws).run_week()
         invariants.check(node.machine)
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from node.exchange.commands import AdvanceClock, PlaceOrder, RaiseRules, SetCalendar, SetSession, SetSettlementPrices
 from node.exchange.levels.rules import LEVELS
-from node.exchange.trading_day.calendar import DAY_SECONDS, SECOND_NS
+from node.exchange.trading_day.calendar import DAY_SECONDS, SECOND_NS, day_number, moment
 from node.exchange.types import Phase, Role
 from tests.api.conftest import node  # noqa: F401 (a fixture)
 from tests.api.exchange import COPPER, client
@@ -107,6 +107,37 @@ async def test_a_late_price_does_not_silently_settle_the_next_day(node, typed, t
     monkeypatch.setattr("sys.stderr.isatty", lambda: False)
     await typed("settle --price cu2701=70600", stdin=Terminal)  # even if it runs in a terminal
     assert len(settled) == 4
+
+
+async def test_undated_prices_warn_until_the_open_days_date(node, typed, trade, monkeypatch):
+    object.__setattr__(node.context, "is_settlement_automatic", lambda *_: True)
+    for _ in range(3):  # the open day is then days away, as after a Friday
+        await typed(f"settle {node.machine.trading_day}")
+    midnight_ns = moment(day_number(node.machine.trading_day), 0)
+    price = {"instrument_id": COPPER, "settlement_price": 70_400}
+    async with client(node, node.machine.usernames["root"].user_id) as http:
+        for now_ns in (midnight_ns - 1, midnight_ns):
+            monkeypatch.setattr(node.replica, "log_time_ns", lambda now_ns=now_ns: now_ns)
+            for route, body in (("set-price", price), ("batch-set-prices", {"prices": [price]})):
+                result = await data(http.post(f"/admin/settlement/{route}", json=body))
+                assert ("warning" in result) == (now_ns < midnight_ns)
+            session = await data(http.get("/admin/session"))
+            assert (session["settled_today"], session["just_settled"]) == (None, None)
+
+
+@pytest.mark.parametrize(
+    ("options", "sees_errors", "answer"), [("", True, "y\n"), ("--yes", True, ""), ("", False, "")]
+)
+async def test_only_a_person_is_asked_before_a_margin_liquidates(
+    node, typed, trade, monkeypatch, options, sees_errors, answer
+):
+    await trade()
+    monkeypatch.setattr("sys.stderr.isatty", lambda: True)
+    await typed("market modify cu --term margin_long_amount=40000", stdin=Terminal)
+    command = "market modify cu --term margin_long_amount=2000000"
+    await typed(command, stdin=Terminal, piped="n\n", status=1, says="would be liquidated: 1")
+    monkeypatch.setattr("sys.stderr.isatty", lambda: sees_errors)
+    assert "liquidation of 1 account" in await typed(f"{command} {options} --json", stdin=Terminal, piped=answer)
 
 
 async def test_a_rejected_settlement_leaves_the_prices_as_they_were(node, typed, trade):

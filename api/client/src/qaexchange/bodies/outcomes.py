@@ -29,7 +29,7 @@ class FundsMoved(msgspec.Struct):
     kind: str = ""  # deposit, withdraw, bank_in, bank_out
     balance: Decimal | None = None
     repeated: bool = False
-    warning: str | None = None  # set if another administrator has booked the same movement with the same key
+    warning: str | None = None  # set if it exceeds the withdrawal quota, starts a liquidation, or may be booked twice
 
 
 class TokensRevoked(msgspec.Struct):
@@ -141,6 +141,7 @@ class Done(msgspec.Struct):
     """The result of a command that returns only a message."""
 
     message: str
+    warning: str | None = None  # set if new risk parameters start liquidations
 
 
 class Withdrawn(msgspec.Struct):

@@ -598,7 +598,15 @@ class AdminCalls:
     # Risk management
 
     @get("/admin/risk/accounts")
-    def risk_accounts(self, *, risk_level: o.RiskLevel | None = None, page: int = 1, page_size: int = 50) -> o.RiskPage:
+    def risk_accounts(
+        self,
+        *,
+        risk_level: o.RiskLevel | None = None,
+        contest_id: str | None = None,
+        riskiest_first: bool | None = None,
+        page: int = 1,
+        page_size: int = 50,
+    ) -> o.RiskPage:
         """List open accounts with their margin risk, valued at the last traded prices."""
 
     @get("/admin/risk/margin-summary")

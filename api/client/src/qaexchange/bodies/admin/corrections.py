@@ -41,7 +41,7 @@ class CashAdjusted(Correction, kw_only=True):
     debt: Decimal | None = None
     risk_level: str | None = None
     order_ids: list[str] = []  # opening orders that are cancelled because the funds no longer cover them
-    warning: str | None = None  # set if it repeats a colleague's movement, or corrects the same log entry again
+    warning: str | None = None  # set if it starts a liquidation, or may repeat an earlier movement
 
 
 class Relisted(Correction, kw_only=True):

@@ -141,7 +141,7 @@ class TradingDay(msgspec.Struct):
     # the last settled day, if its settlement ran today (in Shanghai) and nothing has traded since
     just_settled: str | None = None
     began_ns: int | None = None  # when the previous day was settled; None if no day has been settled
-    # the last settled day, if the exchange settled it by itself today (in Shanghai)
+    # the last settled day, if the exchange settled it by itself; set on that date, and until the open day's date
     settled_automatically: str | None = None
     settled_today: str | None = None  # the last settled day, if its settlement ran today (in Shanghai)
 

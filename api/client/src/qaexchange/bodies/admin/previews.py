@@ -81,4 +81,4 @@ class ChangePreview(msgspec.Struct):
     orders_outside_limits: int  # resting orders that the new price limits would cancel
     accounts_over_position_limit: int  # they keep their lots but cannot open more
     month_changes: list[MonthChange] = []  # every value that would change in any month; `changes` has only one month
-    warning: str | None = None  # the warning that the change would return
+    warning: str | None = None  # the warning that the change would return, apart from `liquidations_total`

@@ -24,6 +24,8 @@ class RiskRow(msgspec.Struct):
     risk_level: str
     liquidating: bool
     owner_name: str | None = None  # only in /admin/risk/accounts, for a caller who may see users
+    username: str | None = None  # set together with `owner_name`
+    contest_id: str | None = None  # only in /admin/risk/accounts
 
 
 class RiskPage(Page):

@@ -1,0 +1,94 @@
+"""Warns of a withdrawal, debit, or change of margins or thresholds that starts a liquidation.
+
+These requests are valid, and refusing them would break programs. Their effect is worked out before they are submitted,
+because the liquidation may have closed the positions by the time that the response is written.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from api.commands.repeated_cash import Movement
+from api.queries.all_accounts import AccountScanner
+from api.queries.term_changes import Revision
+from api.queries.what_if import Scenario, effect_on, starts_liquidation
+from api.render.objects import money
+from node.exchange.commands import Withdraw
+from node.exchange.funds import debts
+from node.exchange.funds.ledger import Account
+from node.exchange.funds.risk_monitor import CRITICAL, LIQUIDATION, level_of
+from node.exchange.machine import Machine
+from node.exchange.queries import account_figures
+
+
+def about_cash(machine: Machine, command: Movement) -> list[str]:
+    """Return the warnings that a cash movement gets if it is executed now."""
+    account = machine.accounts.get(command.account_id)
+    debit = _debit_of(command)
+    if account is None or debit <= 0:
+        return []
+    warnings = []
+    quota = account_figures(account).withdraw_quota
+    if isinstance(command, Withdraw) and account.margin and debit > quota:
+        warnings.append(f"the amount exceeds the withdrawal quota of {money(quota)} yuan")
+    for payer, amount in _payers(machine, account, debit):
+        if payer.liquidating:
+            warnings.append(f"{payer.account_id} is being liquidated, and may lose more lots")
+        elif level_of(machine.risk, payer.margin, payer.marked_balance() - amount) == LIQUIDATION:
+            warnings.append(f"this starts a forced liquidation of {payer.account_id}")
+    return warnings
+
+
+def after_cash(machine: Machine, command: Movement) -> str:
+    """Return a warning if a movement that seemed safe was not, because another movement or a trade came first."""
+    account = machine.accounts.get(command.account_id)
+    if account is None or _debit_of(command) <= 0:
+        return ""
+    level = level_of(machine.risk, account.margin, account.marked_balance())
+    if level == LIQUIDATION and not account.liquidating:
+        return f"this starts a forced liquidation of {account.account_id}"
+    if level == CRITICAL and isinstance(command, Withdraw):
+        return f"{account.account_id} is now at the critical risk level"
+    return ""
+
+
+def _debit_of(command: Movement) -> int:
+    """Return the money units that a command takes from its account. A credit is negative."""
+    return command.amount_units if isinstance(command, Withdraw) else -command.amount_units
+
+
+def _payers(machine: Machine, account: Account, debit: int) -> Iterator[tuple[Account, int]]:
+    """Yield the accounts that bear a debit, with their amounts. The owner's other accounts repay a debt."""
+    yield account, debit
+    debt = debit - account.balance()
+    if debt <= 0 or not machine.rules.debts_bind:
+        return
+    for other in debts.payers(account):
+        if amount := min(debt, other.spare()):
+            debt -= amount
+            yield other, amount
+
+
+async def about_margins(machine: Machine, scanner: AccountScanner, revisions: Sequence[Revision]) -> str:
+    """Return a warning if new terms take holders to the liquidation level."""
+    margins = {new.instrument_id: (new.margin_long, new.margin_short) for old, new in revisions if old.holders}
+    if not margins:
+        return ""
+    return await about_scenario(machine, scanner, Scenario(machine.risk, margins=margins))
+
+
+async def about_scenario(machine: Machine, scanner: AccountScanner, scenario: Scenario) -> str:
+    """Return a warning if new margins or thresholds take accounts to the liquidation level."""
+    count = 0
+
+    def visit(accounts: list[Account]) -> None:
+        nonlocal count
+        for account in accounts:
+            if account.positions:
+                count += starts_liquidation(effect_on(account, scenario, machine.risk), scenario, machine.risk)
+
+    await scanner.scan(scanner.accounts(), visit)
+    if not count:
+        return ""
+    noun = "account" if count == 1 else "accounts"
+    return f"this change starts the forced liquidation of {count} {noun}"

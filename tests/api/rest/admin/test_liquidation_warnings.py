@@ -1,0 +1,132 @@
+"""A request that starts a liquidation says so, and other requests do not."""
+
+# ruff: noqa: F811 (fixtures)
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from api.settings import Bank
+from node.exchange import commands
+from node.exchange.types import InstrumentStatus
+from tests.api.exchange import COPPER, client, exchange
+from tests.api.rest.admin.test_previews import RISK, TERMS, data, office  # noqa: F401 (a fixture)
+from tests.node.exchange.driver import BUY, OPEN, SELL, YUAN
+
+# `thin` has a balance of 79,965 and a margin of 70,000, which is 95% of 73,684.21.
+QUOTA, FREE = 6_280.78, 9_965
+
+
+@pytest.fixture
+async def node(tmp_path):
+    async with exchange(tmp_path, banks=(Bank(id="icbc", name="工商银行"),)) as cluster:
+        yield await cluster.leader()
+
+
+async def warning(request):
+    return (await data(request)).get("warning") or ""
+
+
+async def liquidated(node):
+    for _ in range(2):
+        node.clock.offset_ns += 2 * 10**9
+        await node.apply(commands.AdvanceClock())
+    return list(node.machine.liquidations.running)
+
+
+@pytest.mark.parametrize("amount", [QUOTA, 6_280.79, FREE])
+@pytest.mark.parametrize("route", ["/admin/withdraw", "/api/account/withdraw", "/api/account/transfer"])
+async def test_a_withdrawal_above_the_quota_warns(node, office, route, amount):
+    body = {"account_id": office.thin, "amount": amount, "request_id": "one"}
+    async with client(node, node.machine.usernames["thin"].user_id) as owner:
+        assert float((await data(owner.get(f"/api/account/{office.thin}")))["withdraw_quota"]) == QUOTA
+        if route.endswith("transfer"):
+            body |= {"amount": -amount, "bank_id": "icbc"}
+        http = office if route.startswith("/admin") else owner
+        text = await warning(http.post(route, json=body))
+        assert not await warning(http.post(route, json=body)), "a retry moves no money"
+    assert bool(text) == (f"quota of {QUOTA}" in text) == (amount > QUOTA)
+    assert text.count("liquidation") == len(await liquidated(node)) == (amount == FREE)
+
+
+async def test_simultaneous_withdrawals_within_the_quota_warn(node, office):
+    texts = []
+
+    async def withdraw():
+        texts.append(
+            await warning(office.post("/admin/withdraw", json={"account_id": office.thin, "amount": FREE / 2}))
+        )
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(withdraw)
+        nursery.start_soon(withdraw)
+    assert any("liquidation" in text for text in texts)
+
+
+@pytest.mark.parametrize("through_a_debt", [False, True])
+@pytest.mark.parametrize("amount", [FREE - 1, FREE])
+async def test_a_debit_and_its_preview_warn(node, office, amount, through_a_debt):
+    body = {"account_id": office.thin, "amount": -amount, "reason": "a typo"}
+    if through_a_debt:
+        ((opened,),) = await node.apply(commands.OpenAccount(node.machine.usernames["thin"].user_id, "second", 0))
+        body["account_id"] = opened.account_id
+    preview = await warning(office.post("/admin/corrections/cash", json=body | {"dry_run": True}))
+    assert await warning(office.post("/admin/corrections/cash", json=body)) == preview
+    assert (f"liquidation of {office.thin}" in preview) == bool(await liquidated(node)) == (amount == FREE)
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "count"),
+    [
+        (TERMS, {"margin_long_amount": 39_982}, 0),
+        (TERMS, {"margin_long_amount": 39_983}, 1),
+        ("/admin/products/cu", {"margin_long_amount": 500_000, "margin_short_amount": 500_000}, 2),
+        (RISK, {"critical_percent": 85, "liquidation_percent": 88}, 0),
+        (RISK, {"critical_percent": 85, "liquidation_percent": 87}, 1),
+    ],
+)
+async def test_new_margins_and_thresholds_count_their_liquidations(node, office, path, body, count):
+    text = await warning(office.put(path, json=body))
+    assert ("liquidation" in text) == (f"liquidation of {count} account" in text) == bool(count)
+    await liquidated(node)
+    assert node.machine.liquidations.count == count
+
+
+@pytest.mark.parametrize(
+    ("is_closed", "terms", "hides_lock", "moves_price"),
+    [
+        (True, {"limit_up_rate": 0.11}, True, False),
+        (True, {"limit_up_rate": 0.01}, True, True),
+        (True, {"limit_down_rate": 0.11}, False, False),
+        (False, {"limit_up_rate": 0.11}, False, False),
+    ],
+)
+async def test_limits_that_rewrite_a_closed_day_warn(node, office, is_closed, terms, hides_lock, moves_price):
+    await node.apply(
+        commands.SetSchedule(COPPER, widenings=[3 * 10**7]),
+        commands.Deposit(office.thin, 1_000_000 * YUAN),
+        commands.PlaceOrder(office.thin, COPPER, BUY, OPEN, 2, 0, 7_700),
+        commands.PlaceOrder(office.rich, COPPER, SELL, OPEN, 1, 0, 7_700),
+    )
+    if is_closed:
+        await node.apply(commands.SetInstrumentStatus(COPPER, InstrumentStatus.CLOSED))
+    text = await warning(office.put(TERMS, json=terms))
+    assert ("closed locked" in text, "will settle at a new limit" in text) == (hides_lock, moves_price)
+
+
+async def test_a_key_in_the_header_alone_warns(office):
+    body, headers = {"account_id": office.thin, "amount": 1}, {"Idempotency-Key": "slip-1"}
+    assert "request_id" in await warning(office.post("/admin/deposit", json=body, headers=headers))
+    assert not await warning(office.post("/admin/deposit", json=body | {"request_id": "slip-1"}, headers=headers))
+    assert not await warning(office.post("/admin/deposit", json=body))
+
+
+async def test_the_riskiest_account_comes_first_across_pages(office):
+    names = []
+    for page in (1, 2, 3):
+        query = {"riskiest_first": "true", "page": page, "page_size": 2}
+        listed = await data(office.get("/admin/risk/accounts", params=query))
+        assert listed["total"] == 3
+        names.append([row["username"] for row in listed["accounts"]])
+    assert names == [["thin", "rich"], ["root"], []]
