@@ -201,6 +201,7 @@ async def cluster(call: Call) -> Result:
             "settlement_warning": context.settlement_warning() or None,
             "pause_warning": context.pause_warning() or None,
             "has_real_prices": has_real_prices(context.machine),
+            "plays_only_recording": context.machine.playback.active and not context.machine.generator.running,
             "risk_warning": call.services.warnings.text() or None,
             "problems": current_problems(context, status, call.services.warnings),
             "refused_links": status.refused_links,

@@ -36,7 +36,7 @@ def in_columns(people: Sequence[RosterRow], unused: Mapping[str, Cells]) -> Iter
         if lacks_numbers and len(numbers) * 2 > len(cells):
             message = "this column was not read; if it holds student numbers, give it the title Student number"
             yield problem(0, title, cells[0], message, "未读取此列；如果这是学号，请以“学号”为列名")
-        elif lacks_classes and len(classes) * 2 > len(cells):
+        elif lacks_classes and cells and (len(classes) * 2 > len(cells) or "班级" in title):
             message = "this column was not read; if it holds classes, give it the title Class"
             yield problem(0, title, cells[0], message, "未读取此列；如果这是班级，请以“班级”为列名")
 

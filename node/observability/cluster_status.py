@@ -117,6 +117,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     usual_sync_ms: float = 0.0
     snapshot_running_s: float = 0.0
     problems: tuple[Problem, ...] | None = None  # None before release 0.16.0
+    plays_only_recording: bool = False  # a recording is playing or paused, and the generator is stopped
 
 
 class _Response(msgspec.Struct, frozen=True):

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from decimal import Decimal
+from string import digits
 from typing import Annotated, Final
 
 import trio
 from msgspec import Meta
 
+from api.commands.term_warnings import first_few
 from api.context import ApiContext
 from api.errors import BAD_REQUEST, SERVICE_UNAVAILABLE, ApiError, Refused, disk_full
 from api.identity.permissions import Allow, P, any_of
@@ -16,8 +19,10 @@ from api.render import objects as render
 from api.rest.route import Access, Call, Result, Route, read, write
 from api.schemas.trading import Body, BodyReader, ReadQuery, Text
 from node.exchange import rejects
+from node.exchange.admin.contests import Contest, Status, public_id
 from node.exchange.commands import Command, SetPace, StopPlayback
 from node.exchange.identity.logins import check_known
+from node.exchange.machine import Machine
 from node.exchange.markets.playback_state import SPEED_MAX, SPEED_SCALE, STEP_NS_MAX
 from qaexchange.bodies.admin.playback import Playback, RecordingContent, RecordingFile
 
@@ -155,7 +160,26 @@ async def start(call: Call) -> Result:
     except RecordingRefused as refused:
         raise ApiError(BAD_REQUEST, str(refused)) from None
     call.check_again()
-    return await _submit(call, command)
+    result = await _submit(call, command)
+    result.data.warning = "; ".join(_about_contests(call.context.machine)) or None
+    return result
+
+
+def _about_contests(machine: Machine) -> Iterator[str]:
+    """Name the contests that are open or about to start, and may not trade some of the recording's contracts."""
+    for contest in machine.contests.by_id.values():
+        if contest.status not in (Status.PENDING, Status.OPEN):
+            continue
+        missing = [name for name in machine.playback.instruments if not _may_trade(machine, contest, name)]
+        if missing:
+            contest_id = public_id(contest.contest_id)
+            yield f"contest {contest_id} cannot trade {first_few(missing)}, unless you change its instruments"
+
+
+def _may_trade(machine: Machine, contest: Contest, instrument_id: str) -> bool:
+    if instrument_id in machine.instruments:
+        return contest.includes(machine.instruments[instrument_id])
+    return not contest.instruments or instrument_id.rstrip(digits) in contest.instruments  # the player lists it later
 
 
 async def stop(call: Call) -> Result:

@@ -1,12 +1,13 @@
 """Recognises the people of a roster who were entered under another user name.
 
 A user name follows from the roster's columns. When a roster gains student numbers, pasting it again must not give each
-student a second user and a second account.
+student a second user and a second account. Where a row may rename or double an entrant, the teacher gets a warning.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
+from collections.abc import Iterator
 
 import trio
 
@@ -15,6 +16,7 @@ from api.tables.problems import problem
 from node.exchange.admin.contests import Contest, Entrant
 from node.exchange.identity.users import User
 from node.exchange.types import UserStatus
+from qaexchange.bodies.admin.tables import TableProblem
 from qaexchange.bodies.contests import Roster, RosterRow
 
 
@@ -48,14 +50,50 @@ async def keep_user_names(call: Call, contest: Contest, roster: Roster, former: 
             taken.add(user.user_id)
             row.username = user.username
             kept.append(row)
-        elif any(not (entrant.student_number and row.student_number) for entrant in namesakes[row.name]):
-            message = "an entrant has this name already; if it is the same person, add a Username column"
-            message_zh = "已有同名参赛者；如果是同一人，请添加“用户名”列"
-            roster.warnings.append(problem(row.line, "", row.name, message, message_zh))
+            users[place] = user
+    roster.warnings += _about_entrants(contest, roster.rows, list(users.values()))
     if kept:
         message = f"people who were entered before keep their user names ({len(kept)} in all)"
         message_zh = f"此前已录入的 {len(kept)} 人沿用原用户名"
         roster.warnings.append(problem(kept[0].line, "", kept[0].name, message, message_zh))
+
+
+def _about_entrants(contest: Contest, rows: list[RosterRow], users: list[User | None]) -> Iterator[TableProblem]:
+    """Warn of each row that changes an entrant's name or number, or that resembles an entrant who has no row."""
+    listed = {user.user_id for user in users if user is not None}
+    others = [entrant for user_id, entrant in contest.entrants.items() if user_id not in listed]
+    by_name = {entrant.name: entrant for entrant in others}
+    by_number = {entrant.student_number.lstrip("0"): entrant for entrant in others}
+    by_number.pop("", None)
+    for row, user in zip(rows, users, strict=True):
+        if user is not None and user.user_id in contest.entrants:
+            entrant = contest.entrants[user.user_id]
+            if entrant.name != row.name or entrant.student_number not in ("", row.student_number):
+                yield _replacement(row, entrant)
+        elif similar := by_number.get(row.student_number.lstrip("0")) or by_name.get(row.name):
+            yield _double(row, similar)
+
+
+def _label(person: Entrant | RosterRow) -> str:
+    return f"{person.student_number} {person.name}".strip()
+
+
+def _replacement(row: RosterRow, entrant: Entrant) -> TableProblem:
+    old, new = _label(entrant), _label(row)
+    message = f"this renames the entrant {old} to {new}; if they are different people, correct this line"
+    message_zh = f"已参赛的“{old}”将改为“{new}”；如果不是同一人，请更正此行"
+    return problem(row.line, "", row.name, message, message_zh)
+
+
+def _double(row: RosterRow, entrant: Entrant) -> TableProblem:
+    known, username = _label(entrant), entrant.account.user.username
+    shared, shared_zh = ("name", "同名") if entrant.name == row.name else ("number", "同学号")
+    message = (
+        f"an entrant has this {shared} already ({known}), and this line adds another; "
+        f"if it is the same person, add a Username column with {username}"
+    )
+    message_zh = f"已有{shared_zh}参赛者（{known}），此行将另增一人；如果是同一人，请添加“用户名”列并填写 {username}"
+    return problem(row.line, "", row.name, message, message_zh)
 
 
 def _entered_user(row: RosterRow, namesakes: list[Entrant], is_unique: bool) -> User | None:

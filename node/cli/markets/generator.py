@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 from decimal import Decimal
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 import typer
 from rich.console import Group, RenderableType
@@ -18,6 +18,7 @@ from qaexchange.bodies.admin.generator import GeneratorScenario, GeneratorStatus
 from qaexchange.calls import ScenarioKind
 
 app = group("")
+STOPPED: Final = "The simulated market is stopped. Start it with `qaexchange market generate`."
 
 
 def _fraction(text: str) -> Decimal:
@@ -45,7 +46,7 @@ def status_table(status: GeneratorStatus) -> RenderableType:
         owner = "; it stops with `qaexchange up`" if status.demo else ""
         headline = f"The simulated market is running with seed {status.seed}{owner}."
     else:
-        headline = "The simulated market is stopped. Start it with `qaexchange market generate`."
+        headline = STOPPED
     rows = [
         [
             one.product,
@@ -69,7 +70,11 @@ def generator(client: SyncClient) -> Any:
     return client.generator()
 
 
-@subcommand(app, draw=status_table)
+def _started_or_stopped(status: GeneratorStatus) -> RenderableType:
+    return status_table(status) if status.running else Text(STOPPED)
+
+
+@subcommand(app, draw=_started_or_stopped)
 def generate(
     client: SyncClient,
     seed: Annotated[

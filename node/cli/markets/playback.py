@@ -117,7 +117,10 @@ def play(
         packer = Packer(client.upload_recording, disguise=disguise)
         packer.add_days(days, snapshots, targets, lambda done: progress("Uploading", done, len(days)))
         digest = packer.finish(name_of(files), recorded_time=recorded_time)
-    return client.start_playback(digest, speed=speed, paused=paused)
+    started = client.start_playback(digest, speed=speed, paused=paused)
+    if started.warning:
+        typer.echo(f"warning: {started.warning}", err=True)
+    return started
 
 
 def _targets(client: SyncClient, days: Sequence[Day], on: str | None) -> dict[str, Target]:

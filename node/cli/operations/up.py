@@ -371,7 +371,13 @@ async def _may_simulate(poller: StatusPoller, console: Console) -> bool:
     while not any(view.can_commit for view in views) and trio.current_time() < deadline:  # a poll can time out
         await trio.sleep(REFRESH_S)
         views = (await poller.look()).views
-    if not (views and max(views, key=lambda view: view.applied_index).has_real_prices):
+    if not views:
+        return True
+    newest = max(views, key=lambda view: view.applied_index)
+    if newest.plays_only_recording:
+        say(console, "A recording is playing or paused, so the simulated market and the demo traders stay stopped.")
+        return False
+    if not newest.has_real_prices:
         return True
     say(console, "This exchange's latest prices came from a live feed, so no simulated market or demo traders start.")
     say(console, "`qaexchange market follow` continues with real prices; `qaexchange market generate` simulates them.")

@@ -239,6 +239,23 @@ async def test_a_roster_that_gains_numbers_or_family_names_creates_no_second_use
     assert await paste("学号/工号,姓名\n2024010,张三") == ("2024010", "new"), "the first 张三 has another number"
 
 
+async def test_a_second_roster_warns_before_it_renames_or_doubles_a_student(node: Node, root: str) -> None:
+    await open_cup(node, root)
+    student = {"username": "0240301", "student_number": "0240301", "name": "张三"}
+    await ask(node, root, "POST", f"{CUP}/entrants", password="correct horse 7", **student)
+    for rows, warns in [
+        ("0240301,赵六", True),
+        ("240301,张三", True),
+        ("240301,张叁", True),
+        ("0240310,张三", True),
+        ("0240301,张三\n0240310,张三", False),
+        ("0240302,李四", False),
+    ]:
+        read = await ask(node, root, "POST", f"{CUP}/read-roster", text=f"学号,姓名\n{rows}")
+        assert len(read["warnings"]) == warns, rows
+        assert all("0240301 张三" in one[key] for one in read["warnings"] for key in ("message", "message_zh"))
+
+
 async def test_a_roster_tells_new_users_from_existing_ones(node: Node, root: str) -> None:
     await open_cup(node, root)
     await node.add_trader("010")

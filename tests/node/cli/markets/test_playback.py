@@ -3,33 +3,56 @@
 from __future__ import annotations
 
 import dataclasses
+import io
 import json
 import re
 from pathlib import Path
+from types import SimpleNamespace
 
+import msgspec
 import pytest
 import trio
+from rich.console import Console
 
 from node.cli import main
-from node.cli.operations import up_play
+from node.cli.operations import up, up_play
 from node.cli.operations.up_play import PlayRequest
 from node.config import default
 from node.config.loader import load_config
 from node.errors import OperatorError
 from node.exchange.codec import decode_command
-from node.exchange.commands import AdvanceClock, RaiseRules, RemoveImport, SetPace
+from node.exchange.commands import AdvanceClock, RaiseRules, RemoveImport, SetGenerator, SetPace, StartPlayback
 from node.exchange.events import BarsImported, CommandRejected, InstrumentSettled
 from node.exchange.levels.rules import LEVELS
 from node.exchange.types import Role
 from node.local.cluster import LocalCluster
+from node.observability.cluster_status import NodeView
 from node.playback import files, opening
 from node.playback.files import Manifest, Moment
 from node.recordings.options import ReadOptions
 from tests.api.conftest import node  # noqa: F401 (a fixture)
-from tests.api.exchange import Node, client
+from tests.api.exchange import COPPER, Node, client
 from tests.node.cli.test_client_commands import Type, typed  # noqa: F401 (a fixture)
 from tests.node.playback import ticks
 from tests.node.playback.test_player import Exchange, virtual_time  # noqa: F401 (a fixture)
+
+
+async def test_up_starts_no_stopped_generator_during_a_recording(node: Node) -> None:  # noqa: F811
+    async def look() -> SimpleNamespace:
+        async with client(node) as http:
+            view = (await http.get("/api/cluster")).json()["data"]
+        return SimpleNamespace(views=[msgspec.convert(view, NodeView)])
+
+    await node.raise_rules()
+    for command, simulates in [
+        (AdvanceClock(), True),
+        (StartPlayback("0" * 64, "ticks", [COPPER], 10**18, 2 * 10**18, False, 1_000), False),
+        (SetGenerator(True, 7), True),
+    ]:
+        await node.apply(command)
+        output = io.StringIO()
+        assert await up._may_simulate(SimpleNamespace(look=look), Console(file=output)) == simulates
+        assert ("recording" in output.getvalue()) != simulates
 
 
 @pytest.mark.integration
@@ -70,7 +93,12 @@ async def test_play_step_trade_and_stop(
     assert (trade["buy_account_id"], trade["sell_order_id"], trade["direction"]) == ("MARKET", "O0000000001", "BUY")
     await typed(f"correct bust SHFE.cu2701 {trade['trade_id']} --reason test --yes", says="fee refund 17.5")
 
-    await typed("market play --paused", path, says=f"({ticks.RUBBER}): paused")
+    async with client(node, root) as http:
+        for name, instruments in (("everything", []), ("copper", ["cu"])):
+            await http.post("/admin/contests", json={"name": name, "capital": 1_000, "instruments": instruments})
+    started = json.loads(await typed("market play --paused --json", path))
+    assert started["warning"].startswith(f"contest K2 cannot trade {ticks.RUBBER}")
+    await typed("market playback", says=f"({ticks.RUBBER}): paused")
     await typed("market resume", says="playing")
     await typed("market play --paused --blind", path, says="hidden recording (SHFE.xa1): paused at 2050-")
     await typed("market step 70s")

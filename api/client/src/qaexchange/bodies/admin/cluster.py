@@ -205,6 +205,7 @@ class ClusterStatus(msgspec.Struct, metaclass=Wrappable):
     has_real_prices: bool = False  # the latest prices came from a live feed, so `qaexchange up` simulates none
     problems: list[Problem] = []  # the most severe first; only the leader lists those of the whole exchange
     settings: dict[str, str] = {}  # a checksum of each setting that must be the same on all nodes
+    plays_only_recording: bool = False  # a recording is playing or paused, and the generator is stopped
 
 
 class Election(msgspec.Struct, frozen=True):

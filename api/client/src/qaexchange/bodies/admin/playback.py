@@ -24,6 +24,7 @@ class Playback(msgspec.Struct, kw_only=True):
     speed: Decimal  # a multiple of the recorded pace; 0: as fast as possible
     reached_speed: Decimal | None  # the actual speed over the last few seconds
     problem: str  # why the playback cannot continue; empty if it can
+    warning: str | None = None  # set at the start if a contest may not trade the recording's contracts
 
 
 class RecordingFile(msgspec.Struct):
