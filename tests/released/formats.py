@@ -39,6 +39,8 @@ from node.exchange.identity.users import User
 from node.history import repair_source
 from node.runtime import entropy
 from node.security import disk_identity, sealing, secrets
+from qaexchange.bodies import packed
+from qaexchange.bodies.receipts import Receipt
 from storage.archive import Archive, Day
 from storage.engine.lsm import Lsm
 from storage.engine.manifest import Missing
@@ -91,6 +93,10 @@ _HISTORY: Final = (
 _HTTP: Final = (
     "Nodes and programs of older releases read it. Keys may be added, with a default in whatever reads them; none may "
     "be removed or change its meaning."
+)
+_PACKED: Final = (
+    "Released clients accept exactly these groups and records, and reconnect on any other. Put a new field under a new "
+    "key of the message."
 )
 _BACKUP: Final = (
     "Raise FORMAT in node/backup/archive.py, and go on reading the formats before it. A key that older releases may "
@@ -333,6 +339,40 @@ def read_node_token(data: bytes) -> object:
     return node_tokens.verify(KEYS, asked, cluster="test", members=["n1"], now_s=TIME_NS / 1e9)
 
 
+# --- packed messages of /ws -----------------------------------------------------------------------------------------
+
+
+ORDER_GROUP: Final = (
+    "ACC_1", "U1", "SHFE.cu2701", "BUY", "OPEN", "LIMIT", "GFD", "ANY", 1, False, "Filled", None, TIME_NS, "FINISHED",
+    None, "client", 100_000,
+)  # fmt: skip
+PACKED: Final = {
+    "packed records": packed.PackedRecords(
+        id=7,
+        groups=[packed.OrderRequestGroup("ACC_1", "cu", "BUY", "OPEN", "GFD"), packed.CancelRequestGroup("ACC_1")],
+        keys=["first", ""],
+        records=packed.REQUEST.pack(0, 2, 700_000_000) + packed.REQUEST.pack(1, 0, 99),
+    ),
+    "packed results": packed.PackedResults(
+        id=7,
+        receipt=Receipt(43, TIME_NS),
+        groups=[("ACC_1", "SHFE.cu2701", "SHFE", "Filled", None)],
+        client_order_ids=["first"],
+        results=packed.RESULT.pack(0, 100, 2, 0, 700_000_000, 1),
+        fills=packed.FILL.pack(5, 700_000_000, 2),
+    ),
+    "packed events": packed.PackedEvents(
+        prev_seq=3,
+        log_index=43,
+        trade_groups=[("SHFE", "ACC_1", "SHFE.cu2701", "BUY", "OPEN", True, TIME_NS)],
+        trades=packed.TRADE.pack(0, 5, 100, 700_000_000, 2, 350_000, 0),
+        order_groups=[ORDER_GROUP],
+        client_order_ids=["first"],
+        orders=packed.ORDER.pack(0, 100, 7_000, 2, 0, 14_000, TIME_NS),
+    ),
+}
+
+
 # --- backups --------------------------------------------------------------------------------------------------------
 
 
@@ -394,6 +434,10 @@ SHAPES: Final[dict[str, Shape]] = {
         read_node_token,
         _HTTP,
     ),
+    **{
+        name: message(value, partial(msgspec.json.encode, value), msgspec.json.Decoder(type(value)).decode, _PACKED)
+        for name, value in PACKED.items()
+    },
     "rows for another node": message(SHARE, lambda: repair_source.encode(SHARE), repair_source.decode, _HTTP),
     "identity of a disk": in_directory(
         IDENTITY, fill_identity, lambda root: disk_identity.load(configured(root), "n1"), _JSON

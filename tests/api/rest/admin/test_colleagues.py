@@ -50,7 +50,6 @@ def at_once(node, office, second, monkeypatch):
     return send
 
 
-@pytest.mark.integration
 async def test_simultaneous_changes_of_different_fields_both_survive(node, office, at_once):
     machine = node.machine
     await at_once("PUT", "/admin/risk/parameters", {"elevated_percent": 41}, {"orders_alive_max": 501})

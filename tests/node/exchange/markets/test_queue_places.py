@@ -75,6 +75,14 @@ def test_lots_that_have_traded_or_left_do_not_return(side, shown, trades, ahead)
     assert lots_ahead(market) == ahead
 
 
+def test_a_reopening_trade_moves_every_order_up(side):
+    market = queued(side)
+    market.take(market.bob, 1, -1)  # behind all 50 lots
+    market.play([])
+    market.play([], [(-1, 50)], [(-1, 6, -1)])
+    assert lots_ahead(market) == 14
+
+
 def test_a_level_that_reopens_out_of_sight_keeps_its_lots(side):
     market = queued(side)
     market.play([])

@@ -2,6 +2,8 @@
 
 Each of them is a record of little-endian integers. Its first integer is the index of a group, which holds the
 fields that it shares with other records. JSON carries the records in base64.
+
+Released clients accept exactly these groups and records, so never add a value to one. A new field needs a new key.
 """
 
 from __future__ import annotations
