@@ -87,7 +87,8 @@ BATCHES: Final = Row("Orders and cancels in batches of 100", "headline", "batche
 IN_README: Final = (RATE, BATCHES, LONE, KILL, PAUSE, HUNG_DISK)
 IN_SHORT: Final = (
     BATCHES,
-    Row("A node's memory after three minutes of that", "headline", "batches of 100: memory of a node at the end"),
+    Row("A node's memory during three minutes of that, median", "headline", "batches of 100: memory of a node, median"),
+    Row("Its peak, with the process that writes a snapshot", "headline", "batches of 100: memory of a node, peak"),
     Row("Single orders through the Python client, 400 in flight", "headline", "single orders on 50 sockets"),
     Row("Median latency of 1,000 orders per second from 10,000 subscribers", "users", "10,000 .*: median latency"),
     RATE,
@@ -118,6 +119,7 @@ BESIDE_CLAIMS: Final = (
     Row("SSTable read, p99", "storage", "ours: point read, hot, p99", "under 50 µs"),
     Row("SQL, 100 rows", "history", "100 rows: SQL.*", "under 10 ms"),
     Row("SQL aggregate over a million trades", "history", ".*: SQL aggregate p50", "under 50 ms"),
+    Row("The same with `query_threads = 2`", "history", ".*: SQL aggregate with two threads p50", "under 50 ms"),
     Row("Parquet scan", "history", "Parquet scan.*", "over 1 GB/s"),
     Row("Settlement, per account", "settlement", "one account", "under 1,000 µs"),
 )
@@ -138,5 +140,7 @@ OTHERS: Final = (
     Row("A recorded contract at full speed, three nodes", "market", "one contract at full speed.*"),
     Row("The README's first command, from a fresh clone to a quoted market", "first_command", "from a fresh clone.*"),
     Row("`up` until five products trade and a chart is full", "market", "up: until .*"),
+    Row("CPU of `up` without users", "market", "up: CPU of all its processes.*"),
+    Row("Matching latency, p99.9", "machine", "synth.*: one command p99.9"),
     Row("Restart after 250 trading days", "year", "restart"),
 )

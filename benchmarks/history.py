@@ -75,6 +75,7 @@ async def queries_over(rows: int) -> list[Figure]:
                 fill(history.lsm, count)
                 figures += await _asked(queries, count)
                 if count > 100:
+                    figures.append(await _with_two_threads(machine, history, count))
                     figures += await _archived(history, queries, count)
             finally:
                 await queries.close()
@@ -102,6 +103,16 @@ async def _asked(queries: QueryPool, count: int) -> list[Figure]:
             Figure(f"{shown}: one-minute bars p50", percentile(sorted(bars[1:]), 50), "ms", 500, 100, True),
         ]
     return figures
+
+
+async def _with_two_threads(machine: Machine, history: History, count: int) -> Figure:
+    queries = QueryPool(machine, history, QueryLimits(seconds=300, threads=2))
+    try:
+        _, *warm = await _timed(queries, sql(AGGREGATE))
+    finally:
+        await queries.close()
+    name = f"{count:,} rows: SQL aggregate with two threads p50"
+    return Figure(name, percentile(sorted(warm), 50), "ms", less_is_better=True)
 
 
 async def _archived(history: History, queries: QueryPool, count: int) -> list[Figure]:

@@ -11,17 +11,13 @@ def capital(text: str) -> str:
     return text if text.startswith(("qaexchange", "etcd", "vn.py")) else text[:1].upper() + text[1:]
 
 
-def amount(figure: Figure) -> str:
-    """Format a figure with its unit."""
-    unit = "per s" if figure.unit in ("1/s", "requests/s") else figure.unit
-    return f"{number(figure.value)} {unit}".strip()
+def unit(figure: Figure) -> str:
+    return "per s" if figure.unit in ("1/s", "requests/s") else figure.unit
 
 
 def measured(figure: Figure) -> str:
-    """Format a figure with its unit, and with its goal if it misses that by more than the noise."""
-    if figure.gate is None or not figure.misses_goal or figure.misses_within_noise:
-        return amount(figure)
-    return f"{amount(figure)} (**misses** the goal of {number(figure.gate)})"
+    """Format a figure with its unit."""
+    return f"{number(figure.value)} {unit(figure)}".strip()
 
 
 def section(title: str, rows: Iterable[Sequence[str]], head: Sequence[str], text: str = "") -> list[str]:

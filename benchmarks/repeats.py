@@ -1,6 +1,6 @@
 """The median and the range of a benchmark's runs.
 
-A virtual machine's speed drifts over hours, and etcd's differently from ours, so the ratio of one run does not
+A virtual machine's speed drifts over hours, and etcd's differently from ours, so one run's rates and ratios do not
 reproduce. These benchmarks therefore keep every run of one commit on one machine, and none is dropped for its result.
 """
 
@@ -16,10 +16,10 @@ from typing import Final
 from msgspec import structs
 
 from benchmarks.catalogue import Row
-from benchmarks.report import Figure
+from benchmarks.report import Figure, number
 from benchmarks.run import Run
 
-REPEATED: Final = ("alternatives", "failover", "hung_disk")
+REPEATED: Final = ("headline", "alternatives", "failover", "hung_disk")
 APART: Final = timedelta(minutes=30)  # from the end of one run to the start of the next
 PARTS: Final = 3
 
@@ -68,6 +68,15 @@ def medians(saved: Run) -> list[Figure]:
                 middle[field] = median(values)
         figures.append(replace(newest, **middle))
     return figures
+
+
+def spread(saved: Run, figure: Figure) -> str:
+    """Format the median and the range of a figure to two digits, or the value of a single run."""
+    values = [other.value for run in saved.all_runs for other in run.report.figures if other.name == figure.name]
+    if len(values) == 1:
+        return number(values[0])
+    middle, low, high = (number(float(f"{value:.2g}")) for value in (median(values), min(values), max(values)))
+    return f"{middle} ({low}\N{EN DASH}{high})"
 
 
 def ratio(saved: Run, row: Row) -> str:

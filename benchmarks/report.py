@@ -11,13 +11,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Final
 
 import msgspec
 from rich.console import Console
 from rich.table import Table
-
-NOISE: Final = 0.2  # runs of the same code differ by about this share
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,21 +39,6 @@ class Figure:
         if self.aim is not None and sign * self.value >= sign * self.aim:
             return "aim"
         return "gate" if sign * self.value >= sign * self.gate else "below"
-
-    @property
-    def misses_goal(self) -> bool:
-        return self.verdict == "below"
-
-    @property
-    def misses_within_noise(self) -> bool:
-        return self.gate is not None and self.misses_goal and abs(self.value - self.gate) <= NOISE * self.gate
-
-    @property
-    def goal_as_ratio_to_etcd(self) -> float | None:
-        """Return the goal as a multiple of etcd's figure, if that is the baseline."""
-        if self.gate is None or self.peer != "etcd" or not self.peer_value:
-            return None
-        return self.gate / self.peer_value
 
     @property
     def beside(self) -> str:

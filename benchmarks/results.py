@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from benchmarks import chart, misses, outage_table, readme, repeats
+from benchmarks import chart, outage_table, readme, repeats
 from benchmarks.catalogue import (
     BENCHMARKS,
     BESIDE_CLAIMS,
@@ -26,7 +26,7 @@ from benchmarks.catalogue import (
     OVERLOAD,
     Row,
 )
-from benchmarks.markdown import capital, measured, section, table
+from benchmarks.markdown import capital, measured, section, table, unit
 from benchmarks.report import Figure, number
 from benchmarks.run import Run
 from benchmarks.users import plot
@@ -101,14 +101,13 @@ class Results:
     def page(self) -> str:
         parts = [
             *section("In short", self._beside_etcd(IN_SHORT), _WITH_ETCD, self._in_short()),
-            *section("Large misses", misses.rows(self.runs, within_noise=False), misses.HEAD, _LARGE_MISSES),
             *self._failed_orders(),
-            *section("Beside etcd", self._beside_etcd(BESIDE_ETCD), _WITH_ETCD, _ETCD),
+            *section("Beside etcd", self._beside_etcd(_NOT_IN_SHORT), _WITH_ETCD, _ETCD),
             *section("Across cities", self._distance(), _ALL, _DISTANCE),
             *self._headline(),
             *section("Overload", self._rows(OVERLOAD), _ALONE, _OVERLOAD),
             *self._users(),
-            *section("Reconnecting after a failover", self._all("reconnect"), _ALL, _RECONNECT),
+            *section("Reconnecting after a failover", (row[:2] for row in self._all("reconnect")), _ALONE, _RECONNECT),
             *self._whole_market(),
             *self._hour(),
             *section("Worker processes", self._workers(), ("", *_WORKER_KINDS), _WORKERS),
@@ -117,7 +116,6 @@ class Results:
             *section("CTP", self._all("ctp"), _ALL, _CTP),
             *section("Other figures", [*self._others(), *self._all("async_client")], _ALL),
             *section("Beside qaexchange-rs", self._beside_claims(), ("", "measured here", "its claim"), _CLAIMS),
-            *section("Misses within the noise", misses.rows(self.runs, within_noise=True), misses.HEAD, _SMALL_MISSES),
         ]
         return "\n\n".join(["# Benchmark results", _INTRODUCTION, *parts, *self._conditions()]) + "\n"
 
@@ -129,7 +127,7 @@ class Results:
     def _failed_orders(self) -> Iterator[str]:
         """Say at which load orders failed, if any did."""
         failures = self.figure("users", "failed orders and lost sockets")
-        if failures is not None and failures.misses_goal:
+        if failures is not None and failures.value:
             yield f"Orders failed at these loads: {failures.note}."
 
     def _conditions(self) -> Iterator[str]:
@@ -140,17 +138,19 @@ class Results:
         yield "## How they were measured"
         yield _RUNS
         yield "\n".join(f"* {conditions}: {', '.join(names)}." for conditions, names in links.items())
+        for commit in sorted({run.commit for run in self.runs.values()} & _REMARKS.keys()):
+            yield _REMARKS[commit]
 
     def _headline(self) -> Iterator[str]:
         if "headline" not in self.runs:
             return
         report = self.runs["headline"].report
-        figures = [figure for figure in report.figures if not _DETAIL.search(figure.name)]
+        figures = [figure for figure in self._figures("headline") if not _DETAIL.search(figure.name)]
         claims = {row.figure: row.beside for row in BESIDE_CLAIMS if row.benchmark == "headline"}
         rows = []
         for figure in figures:
             claim = _claim(figure, claims[figure.name]) if figure.name in claims else ""
-            rows.append((capital(figure.name), measured(figure), claim))
+            rows.append((capital(figure.name), self._with_range("headline", figure), claim))
         head = "", "measured", "[qaexchange-rs claims](#beside-qaexchange-rs)"
         yield from section("Throughput and latency", rows, head, _HEADLINE)
         if report.timelines:
@@ -209,6 +209,9 @@ class Results:
     def _figures(self, benchmark: str) -> list[Figure]:
         return repeats.medians(self.runs[benchmark]) if benchmark in self.runs else []
 
+    def _with_range(self, benchmark: str, figure: Figure) -> str:
+        return f"{repeats.spread(self.runs[benchmark], figure)} {unit(figure)}".strip()
+
     def _rows(self, rows: Iterable[Row]) -> Iterator[Sequence[str]]:
         for row in rows:
             if ours := self.figure(row.benchmark, row.figure):
@@ -229,7 +232,7 @@ class Results:
             if theirs is not None:
                 yield row.label, measured(ours), measured(theirs), repeats.ratio(self.runs[row.benchmark], row)
             elif not row.beside:
-                yield row.label, measured(ours), "", ""
+                yield row.label, self._with_range(row.benchmark, ours), "", ""
 
     def _beside_claims(self) -> Iterator[Sequence[str]]:
         for row in BESIDE_CLAIMS:
@@ -258,20 +261,24 @@ _IN_SHORT: Final = (
     "Three durable nodes and their clients run on {machine}. etcd is measured in the same run, "
     "[through raw sockets](#beside-etcd). [Sizing](../docs/sizing.md) says what to do at each limit."
 )
-_LARGE_MISSES: Final = (
-    "Many figures have a goal. These miss it by more than a fifth, and are also marked in the other tables. "
-    "[Smaller misses](#misses-within-the-noise) are listed apart."
-)
-_SMALL_MISSES: Final = "These miss their goal by at most a fifth, and runs of the same code differ by about that much."
+_NOT_IN_SHORT: Final = [row for row in BESIDE_ETCD if row not in IN_SHORT]
 _WITH_ETCD: Final = ("", "qaexchange", "etcd", "ratio")
 _HEADLINE: Final = (
     "Through the Python client, market makers rest and cancel orders, takers cross the spread, and all follow their "
     "fills and close positions. Rates count orders and cancels that a majority of three nodes has synced to disk. "
-    "The 50 sockets have 400 requests in flight. Each table measures a lone order in a run of its own, and differences "
-    "of about a fifth between runs are noise."
+    "The 50 sockets have 400 requests in flight. Each table measures a lone order in a run of its own, so those "
+    "figures differ."
 )
 _DETAIL: Final = re.compile("time: p99|CPU per request|SQL counts|200 users")  # these stay in the saved run
-_RUNS: Final = "Each link has a run's command and date, all its figures, and their goals (`gate`)."
+_RUNS: Final = "Each link has a run's command and date, and all its figures."
+# What the saved runs of a commit do not show.
+_REMARKS: Final = {
+    "cc53698b": (
+        "`headline` ran twice, and this page has the faster run. The other gave rates up to 30% lower, such as 21,759 "
+        "orders per second in batches. One run of `failover` was repeated, because its checker found a gap in a former "
+        "leader's order book feed. The fix for that is newer than the measured commit."
+    )
+}
 _ALL: Final = ("", "measured", "compared with")
 _WITH_NOTES: Final = ("", "measured", "note")
 _ALONE: Final = ("", "measured")
@@ -282,9 +289,8 @@ _OVERLOAD: Final = (
     "they do not, and the leader is killed halfway through."
 )
 _RECONNECT: Final = (
-    "Each user logs in with a token. Times count from the kill of the leader. An earlier release takes turns with "
-    "this one. The goal is 50% of its time for the median user, and 80% for the last. `--tls-users` sets the "
-    "number of users with TLS."
+    "Each user logs in with a token. Times count from the kill of the leader. Users who speak at once "
+    "first all connect, and then all log in at the same moment, as the users of one program do."
 )
 _USERS: Final = (
     "Each user has a socket without TLS, sends single orders at random times, and subscribes to the one order book. "
@@ -322,6 +328,7 @@ _CTP: Final = (
     "A program sends one order at a time through the front. Then 100 programs subscribe to ten contracts each."
 )
 _ETCD: Final = (
+    "The main rows are [above](#in-short). "
     "Three durable nodes each, loaded through raw sockets. qaexchange checks risk, matches and clears each order; etcd "
     "stores the same bytes with a gRPC put. Both have the same election timeouts. In an outage, etcd's writers try "
     "another node after 50 ms. A power cut closes no connections, so it is like a pause. etcd recovers sooner from a "

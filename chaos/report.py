@@ -249,11 +249,12 @@ class Report:
             cells.append(" and ".join(sorted(seen.builds)) if seen else "")
             lines.append(f"| {' | '.join(cells)} |")
         lines += ["", "Seconds without an acknowledgement after a leader fault (goal, stretch goal):", ""]
-        lines += ["| leader fault | times | p50 | p99 | max | slowest in |", "|---|---|---|---|---|---|"]
+        lines += ["| leader fault | times | median | maximum | slowest in |", "|---|---|---|---|---|"]
         for kind in self.silences:
-            times = kind.words()
+            median, _, maximum = kind.words()  # a few outages have no 99th percentile
+            times = [median, maximum]
             if len(kind.seconds) == 1:
-                times = [_with_goal(kind.strictest), "", ""]
+                times = [_with_goal(kind.strictest), ""]
             cells = [kind.name, str(len(kind.seconds)), *times, self._slowest_scenario(kind)]
             lines.append(f"| {' | '.join(cells)} |")
         for one in self.runs:

@@ -50,6 +50,7 @@ class Job(msgspec.Struct, frozen=True):
     followers: list[int]
     check_history: bool = False
     authority: str = ""  # the CA file, if the nodes use TLS
+    sample_memory: bool = False
 
 
 class Sample(msgspec.Struct, kw_only=True):
@@ -60,7 +61,7 @@ class Sample(msgspec.Struct, kw_only=True):
     p50_ms: float
     p99_ms: float
     cpu_us: dict[str, float]  # CPU time per request: the leader, its matching thread, the average follower, the client
-    megabytes: float  # memory of the largest node with its child processes, at the end
+    megabytes: list[float]  # memory of the largest node with its child processes, in each second, if it was sampled
     counts: dict[str, int]  # requests, cancels, closes, fills, late cancels and errors, including the warm-up
     history_s: float | None = None  # time from the last response until SQL counted every fill
 
@@ -190,6 +191,16 @@ def cpu_used(job: Job) -> dict[str, float]:
     return used
 
 
+async def sample_memory(job: Job, end: float) -> list[float]:
+    """Measure the largest node every second. A single sample may or may not catch the child that writes a snapshot."""
+    samples = []
+    while True:
+        samples.append(await trio.to_thread.run_sync(max, map(tree_megabytes, [job.leader, *job.followers])))
+        if trio.current_time() + 1 >= end:
+            return samples
+        await trio.sleep(1)
+
+
 async def run(job: Job) -> Sample:
     counts: Counter[str] = Counter()
     async with AsyncExitStack() as stack:
@@ -204,9 +215,9 @@ async def run(job: Job) -> Sample:
                 nursery.start_soon(PATTERNS[job.pattern], meter, traders)
                 await trio.sleep_until(meter.start)
                 before = cpu_used(job)
+                megabytes = await sample_memory(job, meter.end) if job.sample_memory else []
                 await trio.sleep_until(meter.end)
                 after = cpu_used(job)
-            megabytes = max(map(tree_megabytes, [job.leader, *job.followers]))
             history_s = await wait_for_history(clients[0], counts) if job.check_history else None
             listeners.cancel_scope.cancel()
         for trader in traders:  # leave an empty book for the next job

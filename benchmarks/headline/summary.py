@@ -84,8 +84,9 @@ def figures(ours: Measurements, theirs: Measurements | None, release: str) -> It
             baseline = steadiness(theirs.samples[scenario][0].timeline) if theirs else None
             name = f"{title}: slowest {WINDOW_S} s"
             yield Figure(name, share, "of the mean", *STEADINESS_TARGET, False, "", release, baseline)
-        memory = each(scenario, lambda one: one.megabytes)
-        yield figure(f"{title}: memory of a node at the end", "MB", memory, "memory")
+        memory = each(scenario, lambda one: median(one.megabytes))
+        yield figure(f"{title}: memory of a node, median", "MB", memory, "memory")
+        yield figure(f"{title}: memory of a node, peak", "MB", each(scenario, lambda one: max(one.megabytes)))
         if all(side.samples[scenario][0].history_s for side in (ours, theirs or ours)):
             yield figure(f"{title}: SQL counts every trade after", "s", each(scenario, lambda one: one.history_s or 0))
         elif sample.history_s:

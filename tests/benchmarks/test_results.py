@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import random
 import re
 import tempfile
 from dataclasses import replace
@@ -36,7 +35,8 @@ def made(name: str, report: Report, others: float = 0.0) -> Run:
 def measured(timeline: list[int], p50_ms: float, reads: int = 2_500, **errors: int) -> Measurements:
     sample = Sample(
         per_second=sum(timeline) / len(timeline), timeline=timeline, p50_ms=p50_ms, p99_ms=9, cpu_us={"leader": 20},
-        megabytes=300, counts={"requests": 100, "cancels": 37, "closes": 23, "fills": 28, **errors}, history_s=1.5,
+        megabytes=[280, 450, 300],
+        counts={"requests": 100, "cancels": 37, "closes": 23, "fills": 28, **errors}, history_s=1.5,
     )  # fmt: skip
     return Measurements([0.05], [0.5], {scenario: [sample] for scenario in summary.TITLES}, [reads])
 
@@ -71,8 +71,9 @@ def test_the_page_has_the_same_headline_figures_without_a_release(tmp_path: Path
     pages = []
     for theirs in (None, measured([10_000] * 60, 2)):
         figures = list(summary.figures(measured([30_000] * 60, 1), theirs, "0.9.0"))
-        Results(tmp_path).save(made("headline", Report("", figures)))
-        pages.append((tmp_path / PAGE).read_text("utf-8"))
+        folder = tmp_path / str(len(pages))
+        Results(folder).save(made("headline", Report("", figures)))
+        pages.append((folder / PAGE).read_text("utf-8"))
     assert pages[0] == pages[1] and "| Single orders on 50 sockets | 30,000 per s |" in pages[0]
 
 
@@ -103,17 +104,17 @@ def test_a_ratio_to_etcd_is_the_median_and_range_of_all_runs_of_a_commit(tmp_pat
     results = Results(tmp_path)
     for text in (results.page(), *results.summaries().values()):
         assert "| 1.2 s | 0.4 s | 3.00 (2.00\N{EN DASH}6.00) |" in text
-    assert "range of 3 runs" in results.summaries()["README.md"]
+    assert "median of 3 runs" in results.summaries()["README.md"]
 
 
 def test_a_full_run_repeats_the_ratios_to_etcd_half_an_hour_apart() -> None:
     names = list(itertools.chain(*repeats.parts(list(BENCHMARKS))))
     assert set(names) == set(BENCHMARKS)
-    assert (names.count("hung_disk"), names.count("headline")) == (3, 1)
+    assert (names.count("hung_disk"), names.count("headline"), names.count("fix")) == (3, 3, 1)
     saved = hung_disk(1, 1)
     assert repeats.wait_s(saved, saved.began + timedelta(minutes=20)) == 612.3
     assert repeats.wait_s(saved, saved.began + timedelta(minutes=31)) == 0
-    assert repeats.wait_s(headline(), saved.began) == 0
+    assert repeats.wait_s(made("fix", Report("", [])), saved.began) == 0
 
 
 def test_a_resumed_run_measures_only_what_this_commit_lacks() -> None:
@@ -130,35 +131,22 @@ def section(page: str, title: str) -> str:
     return page.partition(f"\n## {title}\n")[2].partition("\n## ")[0]
 
 
-def listed_goals(page: str, title: str) -> list[int]:
-    goals = re.findall(r"^\| \[.* \| (\d+)(?:, or [^|]+)? \|$", section(page, title), re.MULTILINE)
-    return sorted(map(int, goals))
+def test_the_page_has_no_goals_but_marks_the_claims_that_we_miss() -> None:
+    page = Results().page()
+    assert "goal" not in page
+    assert "(**not reached**)" in page
 
 
-@pytest.mark.parametrize("seed", range(10))
-def test_the_page_lists_each_missed_goal_once_and_no_other(tmp_path: Path, seed: int) -> None:
-    rng = random.Random(seed)
+def test_the_batch_rate_is_the_median_and_range_of_its_runs_to_two_digits(tmp_path: Path) -> None:
+    for rate in (31_052, 21_759, 26_480):
+        figures = list(summary.figures(measured([rate] * 60, 1), None, ""))
+        Results(tmp_path).save(made("headline", Report("", figures)))
     results = Results(tmp_path)
-    large: list[int] = []
-    small: list[int] = []
-    goals = itertools.count(101)
-    for name, saved in Results().runs.items():
-        figures = []
-        for figure in saved.report.figures:
-            goal = next(goals)
-            misses = rng.random() < 0.3
-            share = rng.choice((0.19, 0.21))
-            sign = 1 if misses == figure.less_is_better else -1
-            figures.append(replace(figure, value=goal * (1 + sign * share), gate=goal, aim=None))
-            if misses:
-                (large if share > 0.2 else small).append(goal)
-        results.runs[name] = made(name, Report("", figures))
-    page = results.page()
-    assert listed_goals(page, "Large misses") == large
-    assert listed_goals(page, "Misses within the noise") == small
-    marked = re.findall(r"\*\*misses\*\* the goal of (\d+)", page)
-    assert marked
-    assert set(map(int, marked)) <= set(large)
+    for text in (results.page(), *results.summaries().values()):
+        assert "| 26,000 (22,000\N{EN DASH}31,000) " in text
+        assert "26,480" not in text
+    assert "memory of a node, median | 300 " in results.page()
+    assert "memory of a node, peak | 450 " in results.page()
 
 
 def test_the_page_opens_with_the_main_figures_and_says_at_which_load_orders_failed(tmp_path: Path) -> None:
@@ -168,10 +156,10 @@ def test_the_page_opens_with_the_main_figures_and_says_at_which_load_orders_fail
     failures = Figure("failed orders and lost sockets", 7, "", gate=0, less_is_better=True, note=load)
     results.runs["users"] = made("users", Report("", [failures]))
     page = results.page()
-    assert re.findall(r"^## (.+)", page, re.MULTILINE)[:2] == ["In short", "Large misses"]
+    assert re.findall(r"^## (.+)", page, re.MULTILINE)[0] == "In short"
     assert "28,000 per s" in section(page, "In short")
-    assert "| Failed orders and lost sockets | 7 | 0 |" in section(page, "Large misses")
-    assert load in section(page, "Large misses")
+    assert "| Failed orders and lost sockets | 7 |" in section(page, "Many users")
+    assert load in section(page, "In short")
 
 
 def test_the_manual_gets_each_clients_outage_with_and_without_a_balancer(tmp_path: Path) -> None:
