@@ -13,7 +13,7 @@ import time
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Sequence
-from functools import partial
+from functools import cached_property, partial
 from itertools import takewhile
 from typing import Final, NamedTuple
 
@@ -23,6 +23,7 @@ import polars as pl
 from storage import row_counts
 from storage.archive import File
 from storage.queries.dataframes import HistoryFrames, TableScan, tables_of
+from storage.queries.index_bars import index_bars
 from storage.queries.index_points import TRADE_COLUMNS, Index, Weights, main_on
 from storage.queries.query import BadQuery, Scope, Statement
 from storage.queries.segments import ANY, DAY, EMPTY, Segment, Span, within
@@ -160,7 +161,8 @@ class _Days:
             self._segments[day] += [
                 segment for statement, segment, days in self._imported if statement is reader and days.meets(span)
             ]
-        self._weights = {} if request.index is None else self._weights_of(request.index)
+        exact_days = [day for day in self.spans if day not in self.approximated]
+        self._weights = {} if request.index is None else self._weights_of(request.index, exact_days)
 
     def _find_segments(self, statement: Statement, runs_on: Callable[[int], bool]) -> None:
         history = self._history
@@ -178,13 +180,17 @@ class _Days:
                 elif runs_on(segment.day) and segment.day <= last_day:
                     self._segments[segment.day].append(segment)
 
-    def _weights_of(self, index: Index) -> dict[int, Weights]:
-        """Return the weights of the days that are not approximated. Only their settlements and the previous ones are
-        read, because a contract with open interest has a row at every settlement.
+    @cached_property
+    def _settlements(self) -> tuple[TableScan, Sequence[Segment]]:
+        assert self._request.index is not None
+        scan = TableScan("settlements", frozenset(self._request.index.contracts))
+        return scan, self._history.segments(scan)
+
+    def _weights_of(self, index: Index, days: Sequence[int]) -> dict[int, Weights]:
+        """Return the weights of some days. Only their settlements and the previous ones are read, because a contract
+        with open interest has a row at every settlement.
         """
-        days = [day for day in self.spans if day not in self.approximated]
-        scan = TableScan("settlements", frozenset(index.contracts))
-        segments = self._history.segments(scan)
+        scan, segments = self._settlements
         settled = sorted({segment.day for segment in segments})
         wanted = {*days, *(settled[place - 1] for day in days if (place := bisect_left(settled, day)))}
         (frame,) = self._history.read([(scan, [segment for segment in segments if segment.day in wanted])])
@@ -296,10 +302,18 @@ class _Days:
         (frame,) = self._history.read([(scan._replace(ordered=False), segments)])  # the SQL sorts bars by their time
         # The SQL may name the table twice, and would then read each file twice.
         bars = frame.filter(True, *(pl.col(name).is_in(values) for name, values in scan.keys.items())).collect()
-        rows = statement.run([bars.rechunk().lazy()]).sort(self._request.order).collect(engine="in-memory")
+        frame = self._combined(bars.rechunk().lazy(), days)
+        rows = statement.run([frame]).sort(self._request.order).collect(engine="in-memory")
         by_day = rows.partition_by(DAY, as_dict=True)
         empty = rows.clear()
         return {day: by_day.get((day,), empty) for day in days}
+
+    def _combined(self, bars: pl.LazyFrame, days: Sequence[int]) -> pl.LazyFrame:
+        """Turn the months' bars into those of the index, if the days are approximated."""
+        index = self._request.index
+        if index is None or days[0] not in self.approximated:
+            return bars
+        return index_bars(index, bars, self._weights_of(index, days))
 
     def _inputs(self, day: int) -> Hashable:
         """Identify all that a day's result depends on, other than its segments."""
@@ -329,7 +343,8 @@ class _Days:
                 (trades,) = self._history.read([(by_contract, own)])
                 frames.append(self._request.index.points(trades.filter(wanted), self._weights[day]))
             else:
-                frames.append(self._history.read([(scan, own)])[0].filter(wanted))
+                (frame,) = self._history.read([(scan, own)])
+                frames.append(self._combined(frame.filter(wanted), [day]))
         rows = statement.run(frames).collect()
         order = [name for name in self._request.order if name in rows]
         is_sorted = rows[order[0]].diff().gt(0).all()

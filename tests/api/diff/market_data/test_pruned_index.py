@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import random
-from collections import defaultdict
-from fractions import Fraction
-from typing import NamedTuple
 
 import pytest
 
 from api.diff.market_data import charts, history
+from api.queries.products import main_contracts
 from node.exchange.trading_day.calendar import day_number, day_of, moment
 from node.exchange.types import Role
 from node.history.archiver import Archiver
@@ -25,45 +23,17 @@ pytestmark = pytest.mark.integration
 
 STORED_PERIODS = {9: 3, 600: 300, DAY: DAY}  # of the bars from which each chart is approximated
 DURATIONS = (*STORED_PERIODS, WEEK)
-PICKS = {"open": lambda prices: prices[0], "high": max, "low": min, "close": lambda prices: prices[-1]}
-
-
-class Trade(NamedTuple):
-    day: int
-    time_ns: int
-    name: str
-    lots: int
-    price: int
-    interest: int
 
 
 def midnight(day):
     return moment(day_number(day), 0)
 
 
-def by_interval(trades, seconds):
-    groups = defaultdict(list)
-    for trade in trades:
-        start = trade.time_ns - trade.time_ns % (seconds * SECOND)
-        groups[midnight(trade.day) if seconds == DAY else start].append(trade)
-    return groups
-
-
-def mean_price(trades, pick):
-    months = [[trade for trade in trades if trade.name == name] for name in {trade.name for trade in trades}]
-    total = sum(pick([trade.price for trade in month]) * month[-1].interest for month in months)
-    return Fraction(total, sum(month[-1].interest for month in months))
-
-
-def check_approximation(bars, trades, seconds):
-    expected = by_interval(trades, seconds)
-    assert [bar["datetime"] for bar in bars] == list(expected)
-    for bar, own in zip(bars, expected.values(), strict=True):
-        assert bar["volume"] == sum(trade.lots for trade in own)
-        parts = by_interval(own, STORED_PERIODS[seconds]).values()
-        for field, pick in PICKS.items():
-            assert bar[field] % 10 == 0
-            assert abs(bar[field] - pick([mean_price(part, pick) for part in parts])) <= 5
+def check_approximation(bars, exact):
+    for bar, old in zip(bars, exact, strict=True):
+        assert bar | dict.fromkeys(("open", "high", "low")) == old | dict.fromkeys(("open", "high", "low"))
+        assert 69_500 <= bar["low"] <= min(bar["open"], bar["close"])
+        assert 70_500 >= bar["high"] >= max(bar["open"], bar["close"])
 
 
 def bars_by_id(watcher, name, seconds):
@@ -78,20 +48,17 @@ async def load(node, name):
 
 
 async def trade_for_days(market, rng, count):
-    machine = market.node.machine
-    trades = []
-    interest = defaultdict(int)
+    """Return the trading days. Each trade has its own short bars, and a month may be idle all day."""
+    days = []
     for _ in range(count):
-        names = [COPPER, FEB, MAR, *rng.choices((COPPER, FEB, MAR), k=rng.randrange(5))]
+        days.append(market.node.machine.trading_day)
+        main = main_contracts(market.node.machine)["SHFE.cu"]
+        names = [main, *rng.choices((COPPER, FEB, MAR), k=rng.randint(1, 6))]
         rng.shuffle(names)
         for name in names:
-            lots = rng.randint(1, 9)
-            price = rng.randrange(69_500, 70_500, 10)
-            await market.trade((name, lots, price))
-            interest[name] += lots
-            trades.append(Trade(machine.trading_day, machine.time_ns, name, lots, price, interest[name]))
+            await market.trade((name, rng.randint(1, 9), rng.randrange(69_500, 70_500, 10)))
         await market.end_day()
-    return trades
+    return days
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 8))])
@@ -103,8 +70,7 @@ async def test_pruned_days_are_approximated_from_bars(node, monkeypatch, seed):
     imported = past(COPPER, day_of(day_number(node.machine.trading_day) - 21), 68_000, 10)
     async with client(node, admin) as http:
         await data(http.post("/admin/market/history/bars", json=imported))
-    trades = await trade_for_days(market, rng, 8)
-    days = sorted({trade.day for trade in trades})
+    days = await trade_for_days(market, rng, 8)
     before = await load(node, INDEX)
     pool = node.context.queries
     await Archiver(pool._history, pool, keep_days=rng.randint(1, 5), archive_days=0).once()
@@ -119,8 +85,9 @@ async def test_pruned_days_are_approximated_from_bars(node, monkeypatch, seed):
             first = [bar for bar in old if bar["datetime"] < midnight(days[0])]
             kept = [bar for bar in old if bar["datetime"] >= midnight(days[count])]
             assert new[: len(first)] + new[-len(kept) :] == first + kept
-            pruned = [trade for trade in trades if trade.day < days[count]]
-            check_approximation(new[len(first) : -len(kept)], pruned, seconds)
+            check_approximation(new[len(first) :], old[len(first) :])
+            if seconds == 9:  # only one month trades in each bar
+                assert new == old
             # A node of 0.15.0 numbers only these bars, and may take over.
             assert max(after[seconds]) % history.IDS_PER_DAY == len(first + kept) - 1
         volumes = [bar["volume"] for bar in after[DAY].values()]
@@ -130,12 +97,12 @@ async def test_pruned_days_are_approximated_from_bars(node, monkeypatch, seed):
         before = after
 
 
-async def test_an_open_chart_keeps_its_ids_when_a_pruned_day_gains_bars(node, monkeypatch):
+async def test_an_open_chart_keeps_its_ids_when_a_day_is_pruned(node, monkeypatch):
     monkeypatch.setattr(charts, "LOADED_MIN", 1)
     market = await Copper.on(node)
     first_day = node.machine.trading_day
     await market.trade((COPPER, 9, 70_000))
-    await market.trade((FEB, 1, 70_000))  # only the approximation counts it, because the day has no weights
+    await market.trade((FEB, 1, 70_000))  # the index leaves it out, because the day has no weights
     await market.end_day()
     for lots in range(1, 6):
         await market.trade((COPPER, lots, 70_000))
