@@ -27,6 +27,7 @@ from node.market.candles import DAY, SECOND_NS
 
 LOADED_MIN: Final = 500  # minimum number of bars that a feed loads, so that later charts can reuse it
 INSTRUMENTS_MAX: Final = 10  # per chart
+ALIGNED_MAX: Final = 2 * HELD_MAX  # bars of each further instrument that a chart searches, back from its end
 BARS_PER_ROW: Final = 5  # sending this many encoded bars counts as one row of request cost (`api.limits.request_cost`)
 NO_BAR: Final = msgspec.Raw(
     b'{"datetime":0,"open":"-","high":"-","low":"-","close":"-","volume":0,"open_oi":0,"close_oi":0}'
@@ -34,6 +35,13 @@ NO_BAR: Final = msgspec.Raw(
 
 
 ChartFeed = BarsFeed | TickFeed | IndexBarsFeed | IndexTickFeed
+
+
+class _Timed(msgspec.Struct):
+    datetime: int
+
+
+_decode_time: Final = msgspec.json.Decoder(_Timed).decode
 
 
 class Chart:
@@ -76,7 +84,10 @@ class Chart:
         }
         self.held = False  # True while other charts of the same series are still loading
         self.feeds: list[ChartFeed] = []
-        self._older: dict[int, dict[int, msgspec.Raw]] = {}  # bars older than the feeds hold, by instrument index
+        self.granted: dict[str, int] = {}  # the rows that the quota has allowed each name; a reopening keeps them
+        self._older: dict[int, msgspec.Raw] = {}  # the first instrument's bars that its feed does not hold, by id
+        # The same for the other feeds: id and bar, by start time.
+        self._older_matches: dict[ChartFeed, dict[int, tuple[int, msgspec.Raw]]] = {}
         self._left = self._right = -1
         self._live = False  # True if the chart follows the latest bar
         self._last_sent_id = -1  # id of the first instrument's last bar sent to the client
@@ -93,6 +104,7 @@ class Chart:
         for name, instrument_id in zip(self._names, self._instruments, strict=True):
             feed = self._subscribe(instrument_id, self._continuous.get(name))
             self.feeds.append(feed)
+            self.granted[name] = feed.count
             self._subscriber.watch(self, feed)
         feeds = self.feeds
         for feed in feeds:
@@ -104,9 +116,9 @@ class Chart:
         await self._place(feeds[0])
         if self._live:
             self._left = max(0, feeds[0].series.last_id - self._width + 1)
-        if self._left < feeds[0].series.first_id:
-            for index, feed in enumerate(feeds):
-                self._older[index] = await self._load_older(feed)
+        self._older = await _load_older(feeds[0], self._left, self._width)
+        for feed in feeds[1:]:
+            self._older_matches[feed] = await self._load_matches(feeds[0], feed)
         shown = min(self._width, feeds[0].series.last_id + 1 - self._left)
         request_cost.count(
             max(0, shown) // BARS_PER_ROW + max(0, shown) * (len(feeds) - 1)
@@ -163,12 +175,15 @@ class Chart:
         return feed
 
     def _open(self, source: Continuous | None, feeds: Feeds, instrument_id: str, key: FeedKey) -> Feed:
-        shared, count = self._shared, max(self._width, LOADED_MIN)
+        shared = self._shared
         contract = self._contracts[instrument_id]
         payer = self._subscriber.payer
-        chart_quota.require(
-            shared.series, count, lambda feed: any(cast(Any, one).payer == payer for one in feed.subscribers)
-        )
+        count = self.granted.get(instrument_id if source is None else source.name)
+        if count is None:
+            count = max(self._width, LOADED_MIN)
+            chart_quota.require(
+                shared.series, count, lambda feed: any(cast(Any, one).payer == payer for one in feed.subscribers)
+            )
         feed: ChartFeed
         if source is not None and source.is_index:
             if self._seconds:
@@ -203,15 +218,27 @@ class Chart:
             return
         self._right = self._left + self._width - 1
 
-    async def _load_older(self, feed: ChartFeed) -> dict[int, msgspec.Raw]:
-        """Load from the history those bars of the chart that are older than the ones that `feed` keeps in memory."""
-        count = min(feed.series.first_id - self._left, self._width)
-        if count <= 0:
+    async def _load_matches(self, first: ChartFeed, other: ChartFeed) -> dict[int, tuple[int, msgspec.Raw]]:
+        """Load the bars of `other` that start with one of the chart's, and are not in memory. Raises ApiError."""
+        times = (self._start_of(first, number) for number in range(self._left, self._left + self._width))
+        starts = {start_ns for start_ns in times if start_ns is not None}
+        if not starts or other.series.begun_until(min(starts)) is not None:
             return {}
-        pruned = await feed.pruned_rows()
-        first = max(self._left, pruned)
-        items = await feed.page(first - pruned, max(0, self._left + count - first))
-        return {number + pruned: item for number, item in items.items()}
+        end_id = await _begun_until(other, max(starts))
+        first_id = max(await _begun_until(other, min(starts) - 1), end_id - ALIGNED_MAX)
+        matches = {}
+        for page_id in range(first_id, end_id, HELD_MAX):
+            page = await _load_older(other, page_id, min(HELD_MAX, end_id - page_id))
+            for number, item in page.items():
+                start_ns = _decode_time(item).datetime
+                if start_ns in starts:
+                    matches[start_ns] = number, item
+        return matches
+
+    def _start_of(self, first: ChartFeed, number: int) -> int | None:
+        if number in self._older:
+            return _decode_time(self._older[number]).datetime
+        return first.series.start_of(number)
 
     # Updates to the client
 
@@ -237,7 +264,7 @@ class Chart:
         if not self._ready:
             self._ready = True
             chart |= {"ready": True, "more_data": False, "state": self.pack}
-        rendered = {number: self._item(0, number) for number in range(begin, end + 1)}
+        rendered = {number: self._item(number) for number in range(begin, end + 1)}
         main: dict[str, Any] = {
             "last_id": last_id + offset,
             "data": {str(number + offset): item for number, item in rendered.items() if item is not None},
@@ -253,18 +280,19 @@ class Chart:
         self._last_sent_id = max(self._last_sent_id, end)
         self.patched_rows = sum(len(one["data"]) for one in series.values())
         self._older.clear()
+        self._older_matches.clear()
         charts = {self.asked.chart_id: chart}
         if not self._seconds:
             return {"ticks": series, "charts": charts}
         duration = str(self.asked.duration)
         return {"klines": {name: {duration: one} for name, one in series.items()}, "charts": charts}
 
-    def _item(self, place: int, number: int) -> msgspec.Raw | None:
-        series = self.feeds[place].series
+    def _item(self, number: int) -> msgspec.Raw | None:
+        series = self.feeds[0].series
         if series.last_id < 0:
             nothing = NO_BAR if self._seconds else NO_TICK
             return nothing if number == 0 else None
-        return series.at(number) or self._older.get(place, {}).get(number)
+        return series.at(number) or self._older.get(number)
 
     def _align(
         self, feed: ChartFeed, begin: int, end: int, first_offset: int, offset: int
@@ -273,17 +301,31 @@ class Chart:
 
         Return the mapping between their bar ids, and the matching bars.
         """
-        first, other = self.feeds[0].series, feed.series
+        other = feed.series
+        older = self._older_matches.get(feed, {})
         binding: dict[str, int] = {}
         data: dict[str, msgspec.Raw] = {}
         for number in range(max(begin - 1, self._left), end + 1):
-            start_ns = first.start_of(number)
+            start_ns = self._start_of(self.feeds[0], number)
             found = other.begun_at(start_ns) if start_ns is not None else None
             item = other.at(found) if found is not None else None
+            if start_ns in older:
+                found, item = older[start_ns]
             if found is not None and item is not None:
                 binding[str(number + first_offset)] = found + offset
                 data[str(found + offset)] = item
         return binding, {"last_id": max(other.last_id, 0) + offset, "data": data}
+
+
+async def _load_older(feed: ChartFeed, first_id: int, count: int) -> dict[int, msgspec.Raw]:
+    """Load those of `count` bars from `first_id` on that are older than the ones in memory. Raises ApiError."""
+    end_id = min(feed.series.first_id, first_id + count)
+    if end_id <= first_id:
+        return {}
+    pruned = await feed.pruned_rows()
+    first_id = max(first_id, pruned)
+    items = await feed.page(first_id - pruned, max(0, end_id - first_id))
+    return {number + pruned: item for number, item in items.items()}
 
 
 async def _begun_until(feed: ChartFeed, moment_ns: int) -> int:

@@ -193,6 +193,7 @@ class Market:
         for chart in [chart for chart in self._charts.values() if chart.outdated]:
             with suppress(ApiError):  # another of its products has ended, so the chart gets no more bars
                 self.set_chart(chart.pack)
+                self._charts[chart.asked.chart_id].granted = chart.granted
         self._shared.scheduler.push_soon(self._client)
 
     def _open(self, feeds: Feeds, instrument_id: str, key: FeedKey) -> Feed:
@@ -252,6 +253,8 @@ class Market:
                 with self._shared.meter(self.payer):
                     await chart.open()
             except ApiError as error:
+                if any(feed.refusal for feed in chart.feeds):
+                    self._release(chart)  # or every later chart of that series would get the same error
                 self._client.notify_error(error.body, "图表")
                 return
             if chart.closed:
