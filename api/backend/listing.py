@@ -12,7 +12,9 @@ from node.exchange.codes import CONTINUOUS
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.contracts.listing import ENDED
 from node.exchange.machine import Machine
-from node.exchange.trading_day.calendar import DAY_MAX, DAY_SECONDS, Calendar, day_number, moment
+from node.exchange.markets.history_import import DAILY
+from node.exchange.trading_day.calendar import DAY_SECONDS, Calendar, day_number, moment
+from node.generator.past_month import first_traded_day, past_month
 
 
 def catalogue(machine: Machine) -> Catalogue:
@@ -32,11 +34,15 @@ def product(machine: Machine, key: str) -> Product | None:
     if not listed:
         return None
     names = [one.instrument_id for one in contracts]
-    records = [machine.imports.contracts.get(name) for name in names]
-    traded = [record.first_day for record in records if record is not None and record.first_day]
-    return Product(
-        machine.trading_day, names, listed, past_main_contracts(machine, contracts), min(traded, default=DAY_MAX)
-    )
+    rolls = past_main_contracts(machine, contracts)
+    first_day = first_traded_day(machine, contracts)
+    early = [name for name in names if _was_imported_while_open(machine, name, first_day)]
+    return Product(machine.trading_day, names, listed, rolls, first_day, past_month(machine, rolls, first_day), early)
+
+
+def _was_imported_while_open(machine: Machine, instrument_id: str, day: int) -> bool:
+    record = machine.imports.contracts.get(instrument_id)
+    return record is not None and not record.periods.get(day, DAILY) & DAILY  # an open day takes no daily bar
 
 
 def import_version(machine: Machine, instrument_ids: list[str] | None) -> int:

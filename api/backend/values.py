@@ -129,6 +129,8 @@ class Product(msgspec.Struct, frozen=True, gc=False):
     listed: list[str]
     rolls: list[tuple[int, str]]  # (trading day, the main contract after it), oldest first; the first day is 0
     own_history_day: int = 0  # the first trading day on which a contract traded here; DAY_MAX if none has
+    past_month: str = ""  # supplies the generated past of the index and the main series
+    early_months: list[str] = []  # have imported bars for the part of `own_history_day` before their first trade
 
 
 class BookUpdate(msgspec.Struct, frozen=True, gc=False):

@@ -9,19 +9,24 @@ from typing import Final, NamedTuple
 
 from node.exchange.commands import ImportBars, ImportTicks
 from node.exchange.contracts.instruments import Instrument
+from node.exchange.contracts.main_contracts import rolls
+from node.exchange.markets.history_import import PERIODS
 from node.exchange.state import State
-from node.exchange.trading_day.calendar import day_number, is_weekday, moment
+from node.exchange.trading_day.calendar import DAY_SECONDS, SECOND_NS, day_number, is_weekday, moment
 from node.generator import history
 from node.generator.families import Family
 from node.generator.market import Start
 from node.generator.months import Listing, Months, was_created_by_hand
+from node.generator.past_month import first_traded_day, past_month
 from node.generator.profile import Profile, of_month, of_product
 from node.generator.term_structure import opening_ticks
+from node.recordings.bar_paths import merged
 from node.recordings.imports import bar_commands, tick_commands
-from node.recordings.model import Contract
+from node.recordings.model import Bar, Contract
 from node.terms.products import shipped
 
 CONTRACTS_MAX: Final = 60  # only this many contracts get a history (about 5,000 bars each) without a request
+HOUR_NS: Final = 3_600 * SECOND_NS
 CLOSE_S: Final = 15 * 3_600
 
 
@@ -36,6 +41,7 @@ class Backfill(NamedTuple):
     breakout: bool = False  # ignored; callers of 0.10.0 pass it
     today: history.TradingDay | None = None  # the part of the open day that has passed, unless it has bars already
     family: Family | None = None
+    first_trade_ns: int | None = None  # no intraday bar may end later
 
     def today_commands(self) -> list[ImportBars]:
         """Return the commands that import the open day's bars so far. They must precede the contract's first trade."""
@@ -61,6 +67,8 @@ class Backfill(NamedTuple):
             if one is not None:
                 made.append(one)
             yield None
+        if made:
+            yield from self._whole_bars(*made[0])
         for period, days in groupby(made, itemgetter(0)):
             yield from bar_commands(self.contract, period, [(day, bars) for _, day, bars in days], simulated=True)
         if made:
@@ -68,6 +76,21 @@ class Backfill(NamedTuple):
             ticks = history.ticks(bars, finest)
             yield None
             yield from tick_commands(self.contract, day, ticks, simulated=True)
+
+    def _whole_bars(self, period: int, day: int, bars: list[Bar]) -> Iterator[ImportBars]:
+        """Yield the newest day's longer bars, without those whose interval the first real bar also covers.
+
+        An import derives every longer period that its day lacks, so the longest must come first.
+        """
+        end_ns = self.first_trade_ns
+        if end_ns is None or bars[-1].start_ns < end_ns - end_ns % HOUR_NS:
+            return
+        for seconds in reversed(PERIODS[PERIODS.index(period) + 1 :]):
+            longer = merged(bars, seconds, day)
+            if seconds != DAY_SECONDS:
+                longer = [bar for bar in longer if bar.start_ns + seconds * SECOND_NS <= end_ns]
+            if longer:
+                yield from bar_commands(self.contract, seconds, [(day, longer)], simulated=True)
 
 
 def due(state: State, now_ns: int, skipped: Collection[str] = (), listing: Listing | None = None) -> list[Backfill]:
@@ -111,9 +134,17 @@ def requested(
     trade, which is `start` if this node made it, and never after the start of its first real bar.
     """
     day = _first_day(state, instrument) or state.trading_day
+    has_begun = instrument.played is not None
+    if is_past_month(state, instrument):
+        months = months._replace(ranks=months.ranks | {instrument.instrument_id: 0})  # it was the busiest then
+        product_day = first_traded_day(state, _siblings(state, instrument))
+        if product_day < day:  # the product's series have real bars from that day on
+            day = product_day
+            start = None
+        has_begun = has_begun or day < state.trading_day or instrument not in months.listed
     if start is not None and was_created_by_hand(instrument):
         start = start._replace(price_ticks=instrument.terms.pre_settlement_ticks)  # not that of the one it replaced
-    elif start is None and instrument.played is None:
+    elif start is None and not has_begun:
         start = Start(now_ns, _opening_ticks(state, months, instrument))
     elif start is None:  # unless a day was settled early, its first trade came after the previous weekday's close
         before = next(number for number in count(day_number(day) - 1, -1) if is_weekday(number))
@@ -121,6 +152,16 @@ def requested(
     if first_bar_ns is not None:
         start = start._replace(time_ns=min(start.time_ns, first_bar_ns))
     return _until(state, months, instrument, day, start)
+
+
+def is_past_month(state: State, instrument: Instrument) -> bool:
+    """Return True if a product's index and main series show this contract's past, which it gets even after expiry."""
+    contracts = _siblings(state, instrument)
+    return instrument.instrument_id == past_month(state, rolls(contracts), first_traded_day(state, contracts))
+
+
+def _siblings(state: State, instrument: Instrument) -> list[Instrument]:
+    return [one for one in state.instruments.values() if one.product_key == instrument.product_key]
 
 
 def _until(state: State, months: Months, instrument: Instrument, first_day: int, start: Start) -> Backfill:
@@ -133,6 +174,7 @@ def _until(state: State, months: Months, instrument: Instrument, first_day: int,
         start.price_ticks,
         f"{settings.seed}/{months.product}/history",
         family=None if member is None else Family(f"{settings.seed}/{member.family}/history", member.correlation),
+        first_trade_ns=start.time_ns,
     )
 
 

@@ -44,6 +44,7 @@ from node.exchange.commands import (
     SetGenerator,
 )
 from node.exchange.contracts.instruments import Instrument
+from node.exchange.contracts.listing import ENDED
 from node.exchange.events import CommandRejected
 from node.exchange.machine import Machine
 from node.exchange.markets import generator, pauses, snapshot_orders
@@ -293,7 +294,10 @@ class MarketGenerator:
         machine, market = self._machine, self._playing()
         instrument = machine.instruments[instrument_id]
         months = market and market.listing.products.get(generator.product_of(instrument))
-        if not (market and months and months.on_demand and instrument in months.listed):
+        if not (market and months and months.on_demand):
+            return None
+        is_ended_past_month = instrument.status in ENDED and backfill.is_past_month(machine, instrument)
+        if not (instrument in months.listed or is_ended_past_month):
             return None
         if instrument_id in self._backfilled or machine.imports.has(instrument_id):
             return None

@@ -5,12 +5,14 @@ index over all its contracts. This module resolves those names and builds the SQ
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 from api.backend.interface import Backend
 from api.backend.queries import ProductOf
 from api.backend.values import Product
 from api.queries.history_pages import text
+from node.exchange.trading_day.calendar import DAY_MAX
 
 MAIN_PREFIX: Final = "KQ.m@"
 INDEX_PREFIX: Final = "KQ.i@"
@@ -34,6 +36,11 @@ class Continuous(NamedTuple):
     def main(self) -> str:
         """The instrument id of the product's current main (most active) contract, which supplies today's bars."""
         return self.product.rolls[-1][1]
+
+    @property
+    def past_month(self) -> str:
+        """The only contract whose generated past the series shows."""
+        return self.product.past_month or self.product.rolls[0][1]
 
     @property
     def instrument_ids(self) -> list[str]:
@@ -80,6 +87,16 @@ def main_of_day(source: Continuous) -> str:
     return f"CASE {cases} ELSE {text(first)} END" if later else text(first)
 
 
+def _main_of_row(source: Continuous) -> str:
+    """Return an SQL expression like `main_of_day`, which takes generated rows from one month only."""
+    rolls = source.product.rolls
+    if len(rolls) == 1:
+        return main_of_day(source)
+    last_day = next((day for (_, name), (day, _) in pairwise(rolls) if name == source.past_month), DAY_MAX)
+    generated = f"CASE WHEN trading_day <= {last_day} THEN {text(source.past_month)} ELSE '' END"
+    return f"CASE WHEN imported = 'SIMULATED' THEN {generated} ELSE {main_of_day(source)} END"
+
+
 def rolls_of(source: Source) -> list[tuple[int, str]]:
     """Return the contracts whose rows `rows_of` selects, each with the day after which it takes over."""
     return [(0, source)] if isinstance(source, str) else list(source.product.rolls)
@@ -97,6 +114,6 @@ def rows_of(source: Source, table: str, condition: str = "") -> str:
     # The CASE is selected as a column, so that the table's filter stays simple enough for the query to skip files.
     mains = one_of(name for _, name in source.product.rolls)
     return (
-        f"(SELECT *, {main_of_day(source)} AS main FROM {table} WHERE {mains}{also}) AS spliced "  # noqa: S608
+        f"(SELECT *, {_main_of_row(source)} AS main FROM {table} WHERE {mains}{also}) AS spliced "  # noqa: S608
         "WHERE instrument_id = main"
     )

@@ -57,7 +57,7 @@ class Part(NamedTuple):
 
 async def read_part(backend: Backend, source: Source, sql: str, **request: Any) -> Part:
     """Read a part of a series. The keywords are those of `storage.queries.series.SeriesRequest`. Raises ApiError."""
-    charted = source.main if isinstance(source, Continuous) else source
+    charted = source.past_month if isinstance(source, Continuous) else source
     answer = await backend.do(MarketRows(sql, request_cost.payer(), charted, request))
     pruned_days = sum(midnight(last) // (DAY * SECOND_NS) for _, last in answer.pruned.values())
     # Releases before 0.16.0 lack the approximated bars. The later ids must agree, or they would fall at a failover.
@@ -114,7 +114,7 @@ async def _read_bars(backend: Backend, source: Source, windows: BarWindows, **re
             f"FROM (SELECT *, newest AS place, {_window(windows, 'begun')} AS bar FROM days) AS parts GROUP BY bar"
         )
     if isinstance(source, Continuous) and source.is_index:
-        await backend.do(PrepareChart(source.main))  # the SQL depends on whether there is imported history
+        await backend.do(PrepareChart(source.past_month))  # the SQL depends on whether there is imported history
         request["index"] = index.definition(backend, source)
         if period:
             bars = _grouped(windows, index.approximate_bars(backend, source, period), _PARTS)
@@ -238,7 +238,7 @@ async def select(backend: Backend, sql: str, source: Source = "") -> list[dict[s
     """Run a SELECT after this node's history has caught up, and return the rows. `source` is that of the chart that
     they are for. Raises ApiError.
     """
-    charted = source.main if isinstance(source, Continuous) else source
+    charted = source.past_month if isinstance(source, Continuous) else source
     return await rows_of(await backend.do(MarketRows(sql, request_cost.payer(), charted)))
 
 

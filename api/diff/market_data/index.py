@@ -125,14 +125,23 @@ def imported_bars(backend: Backend, source: Continuous, period: int) -> str:
     """Return an SQL SELECT that computes a product's index bars from the imported bars of its contracts, for the days
     before the product was first traded on this exchange.
     """
-    return _mean_bars(
-        backend, source, period, f"imported IS NOT NULL AND trading_day < {source.product.own_history_day}"
-    )
+    return _mean_bars(backend, source, period, _is_past(source))
 
 
 def approximate_bars(backend: Backend, source: Continuous, period: int) -> str:
-    """Return an SQL SELECT like that of `imported_bars`, which also uses the exchange's own bars."""
-    return _mean_bars(backend, source, period, f"imported IS NULL OR trading_day < {source.product.own_history_day}")
+    """Return an SQL SELECT like that of `imported_bars`, which also uses the exchange's own bars. In a chart's query,
+    `storage.queries.index_bars` has already combined those.
+    """
+    return _mean_bars(backend, source, period, f"imported IS NULL OR ({_is_past(source)})")
+
+
+def _is_past(source: Continuous) -> str:
+    """Return an SQL condition for the imported bars that an index uses."""
+    product = source.product
+    days = f"trading_day < {product.own_history_day}"
+    if product.early_months:
+        days += f" OR (trading_day = {product.own_history_day} AND {one_of(product.early_months)})"
+    return f"imported IS NOT NULL AND (imported = 'RECORDED' OR {one_of([source.past_month])}) AND ({days})"
 
 
 def _mean_bars(backend: Backend, source: Continuous, period: int, condition: str) -> str:
