@@ -1,7 +1,9 @@
 """A template trades alike with and without restarts. `test_vnpy.py` runs this file with vn.py installed."""
 
 import pytest
+from vnpy_ctastrategy import CtaTemplate
 
+from tests.e2e.test_restart_habits import Habits, compare_habits
 from tests.e2e.test_strategy_restarts import SEEDS, compare_runs
 
 TEMPLATE = """
@@ -35,3 +37,28 @@ def test_a_template_that_rebuilds_its_state(tmp_path, seed):
     file = tmp_path / "channel.py"
     file.write_text(TEMPLATE)
     compare_runs(file, seed, instruments=["rb"], period="1d", adjust="difference")
+
+
+class Pyramid(Habits, CtaTemplate):
+    parameters = ("lots", "edition")
+
+    def on_init(self):
+        pass
+
+    def enter(self, entry, price):
+        sign = self.notes.sign
+        send = self.buy if sign > 0 else self.short
+        if entry == "stop":
+            send(price - 5 * sign, self.lots, stop=True)
+        else:
+            send(price + 5 * sign, self.lots)
+
+    def protect(self, price):
+        send = self.sell if self.notes.sign > 0 else self.cover
+        send(price, self.lots, stop=True)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_restarts_and_edits_change_no_fill(tmp_path, monkeypatch, seed):
+    monkeypatch.setattr("vnpy.trader.utility.TEMP_DIR", tmp_path)
+    compare_habits(Pyramid, seed)
