@@ -69,6 +69,10 @@ class Feed:
         """Handle an applied log entry that changed the instrument's order book."""
         raise NotImplementedError
 
+    def must_deliver(self, message: Broadcast) -> bool:
+        """Return True if even a slow subscriber must get a message, because no later state replaces it."""
+        return not self.skips_slow
+
     def redefined(self) -> None:
         """Handle a change of the instrument's contract terms, or the start of a new trading day."""
 
@@ -90,7 +94,7 @@ class Feed:
             self.fanout.post(self, message)
             return
         for subscriber in tuple(self.subscribers):
-            if subscriber.congested and self.skips_slow:
+            if subscriber.congested and not self.must_deliver(message):
                 subscriber.left_out(self)
             else:
                 subscriber.send(message)

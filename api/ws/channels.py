@@ -1,6 +1,6 @@
 """The market data feeds of `/ws`. Each message is built once for all subscribers, and sent by `api.sockets.fanout`.
 
-Trades are never skipped, so a slow client is disconnected when its queue fills. On the other channels, a slow client
+Trades and closed bars are never skipped, so a slow client is disconnected when its queue fills. Of other messages, it
 gets the latest state once it has caught up.
 
 A book's `seq` counts the applied entries that touched it, and is the same on every node. A delta's `prev_seq` is the
@@ -191,6 +191,9 @@ class BarFeed(KlineFeed):
     def _day_ns(self) -> int:
         day = self.backend.ask(TradingDay())
         return daily_start_ns(day) if day else 0
+
+    def must_deliver(self, message: Broadcast) -> bool:
+        return any(bar.closed or bar.corrected for bar in message.messages)
 
     def is_old(self, bar: Bar) -> bool:
         if self.period == DAY:

@@ -120,7 +120,7 @@ class Tick(market.Tick, tag_field="type", tag="tick"):
 
 
 class LastPrice(market.LastPrice, tag_field="type", tag="last_price"):
-    """The last traded price and the day's volume."""
+    """The last traded price and the day's volume. After a settlement, they are the settlement price and 0."""
 
 
 class Kline(market.Kline, tag_field="type", tag="kline"):

@@ -210,11 +210,16 @@ class Subscriptions:
         self._read_to = end
         sources = self._find_sources() if self._sources is None else self._sources
         if self.congested:
-            skipped = {feed: None for feed, _ in fanout.messages(sources, start, end) if feed.skips_slow}
-            for feed in skipped:
-                self.left_out(feed)
-            sources = sources.difference(skipped)
-        if frames := fanout.frames(sources, start, end, connection.codec):
+            kept = []
+            for feed, message in fanout.messages(sources, start, end):
+                if feed.must_deliver(message):
+                    kept.append(message.frames(connection.codec))
+                else:
+                    self.left_out(feed)
+            frames = b"".join(kept)
+        else:
+            frames = fanout.frames(sources, start, end, connection.codec)
+        if frames:
             connection.outbox.write(frames)
 
     @property
@@ -256,6 +261,7 @@ class Subscriptions:
         """
         while self._left_out or self._unopened:
             await self._connection.outbox.drained()
+            self._market.klines.publish_closed()  # or an open bar could overtake them
             self._flush()
             if self._unopened:  # even if others wait, because a slow client may never catch up with those
                 self._left_out |= {self._open(*at): None for at in list(islice(self._unopened, INITIAL_STATES_MAX))}

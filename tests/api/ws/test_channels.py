@@ -251,3 +251,20 @@ async def test_a_second_subscriber_gets_no_bar_that_closed_before_it(node, monke
         await trade(node, 70_020)
         assert (await first.hear("kline"))["closed"]
         assert (await second.hear("kline"))["open"] == 70_020
+
+
+async def test_a_slow_subscriber_gets_every_closed_bar(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    alice, _ = await node.add_trader("alice")
+    async with Trader.connect(node, alice) as reader:
+        await reader.ask(type="subscribe", channels=["kline"], instruments=[COPPER], period="3s")
+        monkeypatch.setattr(subscriptions.Subscriptions, "congested", True)
+        for volume in (1, 2, 3):
+            await trade(node, 70_010, volume)
+            node.clock.offset_ns += 4 * 10**9
+        await node.apply(AdvanceClock())
+        closed = []
+        while len(closed) < 3:
+            bar = await reader.hear("kline")
+            if bar["closed"]:
+                closed.append(bar["volume"])
+        assert closed == [1, 2, 3]
