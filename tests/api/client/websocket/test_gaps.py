@@ -1,12 +1,16 @@
-"""A feed of events either fills a gap or counts it in `dropped`."""
+"""A reconnect hides nothing: a feed fills its gap or counts it in `dropped`, and a socket keeps its user."""
 
 from unittest.mock import Mock
 
 import pytest
+import trio
 
+from qaexchange import TrioClient, Unauthenticated
 from qaexchange.websocket import wire
+from qaexchange.websocket.link import LinkLost
+from qaexchange.websocket.reconnect import ReconnectingSocket
 from qaexchange.websocket.subscriptions import Connection, Subscriptions
-from tests.api.exchange import COPPER
+from tests.api.exchange import COPPER, PASSWORD, client
 
 
 class Line:
@@ -82,3 +86,30 @@ def test_a_request_that_was_lost_with_its_connection_is_not_waited_for():
     line.sent.clear()
     line.subscriptions.add_book(COPPER, 5)  # another task's request makes the node send too few levels
     assert [fields["depth"] for fields in line.sent] == [20]
+
+
+@pytest.mark.parametrize("uses_key", [False, True])
+async def test_a_socket_ends_rather_than_change_its_user(node, uses_key):
+    await node.raise_rules()
+    await node.add_trader("alice")
+    bob, _ = await node.add_trader("bob")
+    async with client(node, bob) as http:
+        key = (await http.post("/api/auth/keys", json={"name": "bot", "scopes": ["read"]})).json()["data"]["key"]
+    async with TrioClient([node.url], timeout_s=100) as shared:
+        await shared.login("alice", PASSWORD)
+        async with shared.open_socket() as socket:
+            if uses_key:
+                shared.use_token(key)
+            else:
+                await shared.login("bob", PASSWORD)
+            for session in list(node.hub.sockets):
+                session.broken()
+            with trio.fail_after(30), pytest.raises(Unauthenticated, match="one client for each user"):
+                await anext(socket.events)
+
+
+def test_an_invalid_message_is_logged(caplog):
+    socket = Mock(decoder=wire.MessageDecoder(events=True))
+    with pytest.raises(LinkLost):
+        ReconnectingSocket._decode(socket, b"{")
+    assert "invalid message" in caplog.text

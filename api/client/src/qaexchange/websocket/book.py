@@ -82,7 +82,8 @@ class BookMirror:
     async def changed(self) -> None:
         """Wait until the book changes or is closed.
 
-        Loop with `while not book.closed`, because a closed book never changes again.
+        Loop with `while not book.closed`, because a closed book never changes again. Earlier changes do not count, so
+        after any other `await`, wait only if `seq` is still the one that you have handled.
         """
         forks.refuse_inherited(self._generation)
         self._warn_if_closed()

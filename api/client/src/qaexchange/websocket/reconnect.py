@@ -108,6 +108,8 @@ class ReconnectingSocket:
         self._accepted: Claims | None = None  # of the token that the node holds for this connection
         self._offered: Claims | None = None  # of the token that was last sent to replace it
         self._next_offer_at = 0.0
+        self._user_id: str | None = None  # whose socket this is, from its first connection on
+        self._username: str | None = None  # known only after a login by name
         self._failures = 0  # consecutive failed connections
         self._identity = ""  # of the exchange of the last connection
         self._lost: LinkLost | None = None  # the reason for abandoning the current connection
@@ -259,6 +261,10 @@ class ReconnectingSocket:
         if self._client.session.token is None:
             raise LinkLost("not logged in", CLOSE_UNAUTHENTICATED)
         self._accepted = self._client.session.access.claims
+        credentials = self._client.session._credentials
+        username = credentials[0] if credentials else None
+        if self._accepted is not None:  # before `auth`, which would set the other user's cancel on disconnect
+            self._check_user(self._accepted.sub, username)
         link.send(
             wire.message(
                 "auth",
@@ -280,6 +286,9 @@ class ReconnectingSocket:
                         if isinstance(error, errors.Unauthenticated):
                             raise LinkLost(body.message, CLOSE_UNAUTHENTICATED)
                         raise error  # logging in again would not help
+                    self._check_user(message.user_id, username)  # only the node knows the user of an API key
+                    self._user_id = message.user_id
+                    self._username = username
                     link.traces, link.request_ids, link.packed = message.traces, message.request_ids, message.packed
                     self._note_leader(url, message)
                     if self.settings.events and not self.events.accept_identity(message.exchange_identity):
@@ -290,6 +299,16 @@ class ReconnectingSocket:
                     raise self._follow(message)
                 if isinstance(message, wire.Failure) and message.error is not None:
                     raise LinkLost(message.error.message)  # for example, a leader without a quorum
+
+    def _check_user(self, user_id: str | None, username: str | None) -> None:
+        """Raise Unauthenticated if the client's user has changed. On a new exchange, a name can have another id."""
+        if self._user_id in (None, user_id) or (username is not None and username == self._username):
+            return
+        raise errors.Unauthenticated(
+            f"this socket belongs to user {self._user_id}, but its client has since logged in as {user_id}; "
+            "use one client for each user",
+            asked="authenticate on the trading socket",
+        )
 
     def _note_leader(self, url: str, response: wire.AuthResponse) -> None:
         self._route.note_identity(url, response.exchange_identity)
