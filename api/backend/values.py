@@ -234,6 +234,7 @@ class LoginResult(msgspec.Struct, frozen=True, gc=False):
     caller: Caller
     account_id: str
     banks: list[tuple[str, str]]  # id and name of each bank available for transfers
+    aliases: tuple[str, ...] = ()  # what else a request may call the account
 
 
 class Holding(PositionChange, frozen=True, gc=False):

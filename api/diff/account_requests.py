@@ -37,6 +37,7 @@ class AccountRequests:
         self._backend = backend
         self._caller = trader.caller
         self._account_id = trader.account_id
+        self._aliases = trader.aliases
         self._key = key
         self._client = client
         self._address = address
@@ -151,7 +152,7 @@ class AccountRequests:
         """Place a conditional order. Raises ApiError."""
         authorize(self._backend, self._caller, actions.USE_CONDITIONALS, "DIFF insert_condition_order")
         check_user(self._key, pack.user_id)
-        check_account(self._key, self._account_id, pack.account_id)
+        check_account(self._key, self._account_id, pack.account_id, aliases=self._aliases)
         order = place(self._backend, self._account_id, pack)
         self._do(
             backend_queries.PlaceConditional(self._caller, self._address, order), "条件单被拒绝", self.conditionals
@@ -161,7 +162,7 @@ class AccountRequests:
         """Cancel a conditional order in the background. Raises Malformed if no such order is pending."""
         authorize(self._backend, self._caller, actions.USE_CONDITIONALS, "DIFF cancel_condition_order")
         check_user(self._key, pack.user_id)
-        check_account(self._key, self._account_id, pack.account_id)
+        check_account(self._key, self._account_id, pack.account_id, aliases=self._aliases)
         kept = self._backend.ask(ConditionalsOf(self._account_id, pack.order_id))
         if not kept:
             raise malformed(f"order_id {pack.order_id!r} 不是未触发的条件单")

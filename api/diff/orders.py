@@ -68,6 +68,7 @@ class Orders:
         self._backend = services.backend
         self._caller = trader.caller
         self._account_id = trader.account_id
+        self._aliases = trader.aliases
         self._broken = broken
         self._key = key
         self._tell = tell
@@ -82,7 +83,7 @@ class Orders:
         try:
             authorize(self._backend, self._caller, actions.PLACE_ORDER, "DIFF insert_order")
             check_user(self._key, pack.user_id)
-            check_account(self._key, self._account_id, pack.account_id)
+            check_account(self._key, self._account_id, pack.account_id, aliases=self._aliases)
             self._services.rates.orders.take(self._caller.user_id)
             order = submission(self._account_id, self._backend.ask(ResolveInstrument(_instrument_id(pack))), pack)
             refusal = self._submit(order, partial(self._placed, pack))
@@ -117,7 +118,7 @@ class Orders:
         try:
             authorize(self._backend, self._caller, actions.CANCEL_ORDER, "DIFF cancel_order")
             check_user(self._key, pack.user_id)
-            check_account(self._key, self._account_id, pack.account_id)
+            check_account(self._key, self._account_id, pack.account_id, aliases=self._aliases)
             self._services.rates.cancels.take(self._caller.user_id)
         except ApiError as error:
             self._cancelled(error.body)
@@ -237,9 +238,11 @@ def check_user(key: str, user_id: str) -> None:
         raise Forbidden(zh=f"user_id {user_id!r} 与已登录的用户 {key!r} 不符")
 
 
-def check_account(key: str, account_id: str, named: object, field: str = "account_id") -> None:
-    """Raise Malformed if a request names an account by anything but the login's `account_id` or its name, `key`."""
-    if named and named not in (account_id, key):
+def check_account(
+    key: str, account_id: str, named: object, field: str = "account_id", aliases: tuple[str, ...] = ()
+) -> None:
+    """Raise Malformed if a request names an account by anything but the login's `account_id`, `key` or `aliases`."""
+    if named and named not in (account_id, key, *aliases):
         raise malformed(
             f"{field} {str(named)[:TEXT_MAX]!r} 不是已登录的账户 {account_id}；使用其他账户请以“用户名/账户号”登录"
         )

@@ -103,6 +103,19 @@ async def test_a_tifi_request_for_another_account_is_rejected(node):
     assert len(node.machine.accounts[first].live) == 1
 
 
+async def test_a_request_may_name_the_logins_account_in_other_ways(node):
+    alice, first = await node.add_trader("alice")
+    bob, _ = await node.add_trader("bob")
+    async with client(node, alice) as http:
+        second = (await data(http.post("/api/account/open", json={"account_name": "second"})))["account_id"]
+    async with Client.trader(node, f"alice/{first}") as diff:
+        for number, name in enumerate(("alice's account", alice, "alice", "second", second, bob, "bob")):
+            await diff.insert(str(number), account_id=name)
+            status = await diff.until(lambda number=number: diff.mine("orders", str(number), "status"))
+            assert status == ("ALIVE" if number < 3 else "FINISHED"), name
+    assert len(node.machine.accounts[first].live) == 3
+
+
 def test_the_route_map_names_only_routes_that_exist():
     page = (Path(__file__).parents[3] / "docs/qaexchange-rs.md").read_text("utf-8")
     rows = re.findall(r"^\| `/api.*\|(.*)\|$", page, re.MULTILINE)
