@@ -256,7 +256,7 @@ class LocalBackend:
         return None if events is None else PrivateEvents(query.after + 1, events)
 
     def _named(self, query: backend_queries.ResolveInstrument) -> Contract:
-        instrument_id = queries_state.instrument(self._machine, query.name).instrument_id
+        instrument_id = queries_state.instrument(self._machine, query.name, ended_codes=False).instrument_id
         return self._context.hub.market.contracts.of(instrument_id)
 
     def _listed(self, query: backend_queries.Listed) -> dict[str, Contract]:

@@ -40,7 +40,7 @@ def command_for(
     """
     contracts = queries_state.product_contracts(machine, name)
     if not contracts:
-        return make(queries_state.instrument(machine, name))
+        return make(queries_state.instrument(machine, name, ended_codes=False))
     if first is not None and (original := first_attempt(first, contracts, make)) is not None:
         return original
     main = queries_state.instrument(machine, name)

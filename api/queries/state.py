@@ -64,17 +64,17 @@ def product(machine: Machine, code: str) -> list[Instrument]:
     raise Refused(rejects.INSTRUMENT_NOT_FOUND, f"product {code!r} {problem}", zh=code)
 
 
-def instrument(machine: Machine, instrument_id: str) -> Instrument:
+def instrument(machine: Machine, instrument_id: str, *, ended_codes: bool = True) -> Instrument:
     """Find an instrument by its id (`SHFE.cu2701`), its code (`cu2701`) or its product (`cu`).
 
-    A product means its main (most active) contract. Letter case does not matter where the name is unambiguous. Raises
-    Refused (404).
+    A product means its main (most active) contract. Letter case does not matter where the name is unambiguous. With
+    `ended_codes`, a name that means nothing else may be the code of an ended contract. Raises Refused (404).
     """
     found = machine.resolve(instrument_id)
     if found is not None:
         return found
     requested = instrument_id.casefold()
-    named = (machine.instruments[name] for name in INDEX.of(machine).names.get(requested, ()))
+    named = [machine.instruments[name] for name in INDEX.of(machine).names.get(requested, ())]
     candidates = [one for one in named if one.instrument_id.casefold() == requested or one.status not in ENDED]
     if len(candidates) == 1:
         return candidates[0]
@@ -84,6 +84,10 @@ def instrument(machine: Machine, instrument_id: str) -> Instrument:
         names = list(dict.fromkeys(one.product_key for one in contracts if one.status not in ENDED))
         if len(names) == 1 and (main := products.main_contract(contracts)) is not None:
             return main
+    if ended_codes and not names:
+        if len(named) == 1:
+            return named[0]
+        names = [one.instrument_id for one in named]
     problem = f"may be {' or '.join(names)}" if names else "is not listed"
     raise Refused(rejects.INSTRUMENT_NOT_FOUND, f"instrument_id {instrument_id!r} {problem}", zh=instrument_id)
 
@@ -94,7 +98,7 @@ def contract(machine: Machine, instrument_id: str) -> Instrument:
     Use this for administrative changes, which have no idempotency key: a retried "delist cu" would also delist the next
     month's contract.
     """
-    found = instrument(machine, instrument_id)
+    found = instrument(machine, instrument_id, ended_codes=False)
     if product_contracts(machine, instrument_id):
         detail = f"instrument_id {instrument_id!r} is a product; name one contract, such as {found.instrument_id}"
         raise Refused(

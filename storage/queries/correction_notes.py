@@ -1,4 +1,4 @@
-"""Tells a user that a query read a table with corrections, which its stored rows do not show.
+"""Tells a user that a query read a table whose rows can mislead, mostly because they do not show corrections.
 
 The notes depend only on `market_corrections`, which is public, so they reveal nothing about other users' accounts.
 """
@@ -35,3 +35,10 @@ def correction_notes(history: HistoryFrames) -> list[str]:
         if kind == _KINDS[scan.name] and scan.days.first <= day <= scan.days.last
     }
     return sorted(notes)
+
+
+def origin_notes(history: HistoryFrames, request: bytes) -> list[str]:
+    """Return a note if the finished query names the audit trail's `origin`, which is not always just an address."""
+    if any(scan.name == "audit" for scan in history.scans) and b"origin" in request.lower():
+        return ["audit: the origin of a request with an API key is 'ADDRESS key KEY_ID', not just the address"]
+    return []

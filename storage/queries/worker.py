@@ -27,7 +27,7 @@ from storage.errors import DamagedHistory, StorageError
 from storage.history import BY_NAME, TRADES
 from storage.keys import tail_of
 from storage.queries import jobs, pages, query, series
-from storage.queries.correction_notes import correction_notes
+from storage.queries.correction_notes import correction_notes, origin_notes
 from storage.queries.dataframes import HistoryFrames, MemoryRows, Source, TooLarge
 from storage.queries.decoding import Row, to_frame
 from storage.queries.frame_cache import FrameCache
@@ -99,7 +99,9 @@ class JobRunner:
                 request = query.parse(job.request)
                 frame, truncated = query.run(request, history, scope, job.rows_max)
                 keep_last = request.keep == "Last"
-            corrected = correction_notes(history) if job.notes_corrections else []
+            cautions = []
+            if job.notes_corrections:
+                cautions = correction_notes(history) + origin_notes(history, job.request)
             body, shown = _BODIES[job.form](frame, job.bytes_max)
             while keep_last and shown < frame.height:  # drop rows that do not fit from the start instead
                 frame, truncated = frame.tail(shown), True
@@ -128,7 +130,7 @@ class JobRunner:
                 truncated=truncated or shown < frame.height,
                 total=total,
                 approximated=history.omissions.approximated,
-                notes=[*history.names.notes, *history.omissions.notes, *corrected],
+                notes=[*history.names.notes, *history.omissions.notes, *cautions],
                 pruned=history.omissions.pruned,
                 withheld=history.omissions.withheld,
             ),

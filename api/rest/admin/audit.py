@@ -50,7 +50,7 @@ def _market_subjects(machine: Machine, code: str) -> list[str]:
         products = dict.fromkeys(contract.product_key for contract in contracts)
         return [*products, *(contract.instrument_id for contract in contracts)]
     try:
-        contract = queries_state.contract(machine, code)
+        contract = queries_state.instrument(machine, code)
     except Refused:
         return []
     return [contract.instrument_id, contract.product_key]

@@ -36,9 +36,7 @@ async def _listed(call: Call, accounts: list[Account]) -> Result:
 
 
 def _have_left_memory(call: Call, accounts: list[Account]) -> bool:
-    """Return True if all the accounts are closed, and one of them may have lost trades from memory for that reason."""
-    if not all(account.closed for account in accounts):
-        return False
+    """Return True if one of the accounts may have lost trades from memory because it is closed."""
     return any(call.context.tape.has_shortened_account(account.account_id) for account in accounts)
 
 

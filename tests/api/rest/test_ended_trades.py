@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from node.exchange.commands import CloseAccount, PlaceOrder, SettleDay, Withdraw
+from node.exchange.commands import CloseAccount, OpenAccount, PlaceOrder, SettleDay, Withdraw
 from node.exchange.types import Role
-from tests.api.exchange import client, copper
+from tests.api.exchange import client, copper, order
 from tests.api.rest.admin.test_settlement import data_of
 from tests.api.rest.admin.test_trade_corrections import BUST, newest_exchange
 
@@ -35,6 +35,7 @@ async def test_the_lists_are_the_same_after_expiry_and_closing(tmp_path):
             await node.apply(SettleDay(node.machine.trading_day))
             assert len(node.context.tape.public(LAST, 1_000)) == 20
             assert [await data_of(http, path) for path in paths] == before
+            assert [await data_of(http, path.replace("SHFE.", "")) for path in paths] == before
 
             own = await data_of(http, f"/api/trades/account/{hers}")
             await node.apply(Withdraw(hers, node.machine.accounts[hers].pre_balance), CloseAccount(hers))
@@ -44,3 +45,19 @@ async def test_the_lists_are_the_same_after_expiry_and_closing(tmp_path):
             assert stored["total"] == own["total"] == 46
             for trade, earlier in zip(stored["trades"], own["trades"], strict=True):
                 assert trade == trade | earlier
+            await node.apply(OpenAccount(alice, "next round", 0))
+            assert (await data_of(http, f"/api/trades/user/{alice}"))["total"] == 46
+
+
+async def test_a_code_names_an_expired_contract_unless_a_live_one_has_it(tmp_path):
+    code = LAST.partition(".")[2]
+    async with newest_exchange(tmp_path) as cluster:
+        node = await cluster.leader()
+        alice, account = await node.add_trader("alice")
+        day = node.machine.trading_day
+        await node.apply(copper(instrument_id=LAST, expiry_day=day), SettleDay(day))
+        async with client(node, alice) as http:
+            assert (await data_of(http, f"/api/market/instrument/{code}"))["instrument_id"] == LAST
+            assert (await http.post("/api/order/submit", json=order(account, instrument_id=code))).status_code == 404
+            await node.apply(copper(instrument_id=f"INE.{code}", expiry_day=0))
+            assert (await data_of(http, f"/api/market/instrument/{code}"))["instrument_id"] == f"INE.{code}"

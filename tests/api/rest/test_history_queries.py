@@ -292,3 +292,14 @@ async def test_a_query_too_long_for_a_url_can_be_exported_by_post(node: Node) ->
     async with TrioClient([node.url], timeout_s=100) as program:
         await program.login("alice", PASSWORD)
         assert (await program.export_query(sql(select))).decode("utf-8-sig").split() == ["client_order_id", "铜7"]
+
+
+@pytest.mark.integration
+async def test_a_query_of_the_audit_trails_origin_gets_a_note(node: Node) -> None:
+    admin, _ = await node.add_trader("root", role=Role.ADMIN, cash=0)
+    alice, _ = await node.add_trader("alice")
+    await node.apply(SetRoles(alice, int(Role.ANALYST), by=admin, origin="127.0.0.1 key K1"))
+    found = await ask(node, admin, sql("SELECT COUNT(*) FROM audit WHERE origin LIKE '127.0.0.1 %'"))
+    assert found["data"] == [[1]]
+    assert "API key" in found["notes"][0]
+    assert (await ask(node, admin, sql("SELECT * FROM audit")))["notes"] == []
