@@ -94,9 +94,9 @@ def test_no_tracked_file_names_a_registry_host_or_a_path_of_a_machine() -> None:
     assert found == []
 
 
-def test_only_the_ci_script_refers_to_a_folder_beside_the_checkout() -> None:
+def test_nothing_refers_to_a_folder_beside_the_checkout() -> None:
     found = run("git", "grep", "-lE", r"\.\./shared([^-a-z]|$)|\bshared/(data|design|spec|cases|findings)")
-    assert found.stdout.split() == [".ci/run"]
+    assert found.stdout.split() == []
 
 
 def test_top_level_has_only_the_expected_entries() -> None:

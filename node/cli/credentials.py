@@ -13,9 +13,11 @@ import hashlib
 import os
 import ssl
 import sys
+import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
+from getpass import GetPassWarning
 from pathlib import Path
 from typing import Final
 
@@ -33,6 +35,7 @@ from qaexchange import (
     ClientError,
     ServerError,
     SyncClient,
+    TrioClient,
     Unauthenticated,
     Unavailable,
 )
@@ -136,6 +139,14 @@ def use_saved(client: SyncClient, config: ClusterConfig, kept: SavedLogin) -> No
     client.use_token(kept.token)
 
 
+def trio_client_like(client: SyncClient) -> TrioClient:
+    """Return an async client with the same nodes and login, which saves its renewed tokens in the same way."""
+    other = TrioClient(client.route.urls, ssl_context=client.ssl_context)
+    other.session.access.on_renewal = client.session.access.on_renewal
+    other.use_token(client.token or "")
+    return other
+
+
 def _save_renewal(config: ClusterConfig, token: str) -> None:
     """Save a renewed token, unless the user has logged out or in again since this command began."""
     with suppress(SecretsError, OSError):  # a read-only home must not fail the order that caused the renewal
@@ -176,7 +187,8 @@ def ask_code(what: str = "two-factor code") -> str:
 
 def ask_password(what: str, *, new: bool = False) -> str:
     """Read a password from the next line of piped input, or prompt for it (twice if `new`)."""
-    return _piped() or str(typer.prompt(what, hide_input=True, confirmation_prompt=new, err=True))
+    with warnings.catch_warnings(action="ignore", category=GetPassWarning):  # there is no terminal and no input
+        return _piped() or str(typer.prompt(what, hide_input=True, confirmation_prompt=new, err=True))
 
 
 def _piped() -> str:
@@ -248,5 +260,9 @@ def _error_message(error: ClientError, config: ClusterConfig | None, user: str |
             return f"{message}; ${TOKEN} is not valid for this cluster, or has expired"
         return f"{message}; run `qaexchange login`"
     if isinstance(error, Unavailable) and config is not None and chosen_url() is None:
-        return f"{message}. {explain(fetch_overview(config))}"
+        overview = fetch_overview(config)
+        message = f"{message}. {explain(overview)}"
+        if not overview.views and all(node.api.is_loopback for node in config.nodes):
+            message += ". If the exchange is not running, start it with `qaexchange up`"
+        return message
     return f"{message}; request {error.request_id}" if isinstance(error, ServerError) else message

@@ -39,7 +39,7 @@ def run_program(
     logs.configure("ctp", "WARNING")
     with credentials.connected(path, user=user) as client:
         settings = FrontSettings(strict, secrets.token_hex(16), _choose_account(client, account))
-        open_client = _with_same_login(client)
+        open_client = partial(credentials.trio_client_like, client)
     return trio.run(_run_program, open_client, settings, program)
 
 
@@ -64,7 +64,7 @@ def serve(path: Path | None, user: str | None, host: str, port: int, *, strict: 
     logs.configure("ctp", "WARNING")
     with credentials.connected(path, user=user) as client:
         client.me()  # an expired login is reported now, rather than to the first program
-        open_client = _with_same_login(client)
+        open_client = partial(credentials.trio_client_like, client)
     open_files.raise_to(FILES_NEEDED)
     try:
         trio.run(_serve, open_client, FrontSettings(strict, alias=loopback_alias), host, port)
@@ -112,16 +112,6 @@ def _is_in_foreground() -> bool:
             return os.tcgetpgrp(terminal.fileno()) == os.getpgrp()
     except OSError:
         return False
-
-
-def _with_same_login(client: SyncClient) -> Callable[[], TrioClient]:
-    def copy(urls: Sequence[str], token: str | None) -> TrioClient:
-        other = TrioClient(urls, ssl_context=client.ssl_context)
-        other.session.access.on_renewal = client.session.access.on_renewal
-        other.use_token(token or "")
-        return other
-
-    return partial(copy, client.route.urls, client.token)
 
 
 def _choose_account(client: SyncClient, wanted: str | None) -> str:

@@ -15,10 +15,11 @@ from rich.console import Group, RenderableType
 from rich.live import Live
 from rich.text import Text
 
+from node.cli.credentials import trio_client_like
 from node.cli.output import format_value
 from node.console.screen import console, print_json
 from node.console.tables import Columns
-from qaexchange import Orderbook, SyncClient, TrioClient
+from qaexchange import Orderbook, SyncClient
 from qaexchange.codec import encode
 
 REFRESH_S: Final = 0.1
@@ -54,23 +55,19 @@ class LiveBook:
         trio.run(self._follow, as_json)
 
     async def _follow(self, as_json: bool) -> None:
-        known = self.client
-        async with TrioClient(known.route.urls, ssl_context=known.ssl_context) as client:
-            client.session.access.on_renewal = known.session.access.on_renewal
-            client.use_token(known.token or "")
-            async with client.open_socket() as socket:
-                subscribed_depth = next(depth for depth in DEPTHS if depth >= self.depth)
-                mirror = await socket.subscribe_orderbook(self.instrument_id, depth=subscribed_depth)
-                with _screen(as_json) as show:
-                    while not mirror.closed:
-                        seen = mirror.snapshots + mirror.deltas
-                        if mirror.ready:
-                            show(self._cut(mirror.book))
-                        await trio.sleep(REFRESH_S)
-                        if mirror.snapshots + mirror.deltas == seen and not mirror.closed:
-                            await mirror.changed()
-                if mirror.error is not None:
-                    raise mirror.error
+        async with trio_client_like(self.client) as client, client.open_socket() as socket:
+            subscribed_depth = next(depth for depth in DEPTHS if depth >= self.depth)
+            mirror = await socket.subscribe_orderbook(self.instrument_id, depth=subscribed_depth)
+            with _screen(as_json) as show:
+                while not mirror.closed:
+                    seen = mirror.snapshots + mirror.deltas
+                    if mirror.ready:
+                        show(self._cut(mirror.book))
+                    await trio.sleep(REFRESH_S)
+                    if mirror.snapshots + mirror.deltas == seen and not mirror.closed:
+                        await mirror.changed()
+            if mirror.error is not None:
+                raise mirror.error
 
     def _cut(self, book: Orderbook) -> Orderbook:
         return msgspec.structs.replace(book, bids=book.bids[: self.depth], asks=book.asks[: self.depth])

@@ -10,6 +10,7 @@ import msgspec
 import trio
 import typer
 
+from node.cli.credentials import trio_client_like
 from node.cli.output import format_value
 from node.cli.subcommands import subcommand
 from node.console.screen import print_json, say
@@ -21,7 +22,6 @@ from qaexchange import (
     SyncClient,
     TradeEvent,
     TradingSocket,
-    TrioClient,
 )
 from qaexchange.codec import encode
 from qaexchange.websocket.wire import TradesEvent
@@ -61,13 +61,12 @@ class Watch:
         trio.run(self._follow, as_json)
 
     async def _follow(self, as_json: bool) -> None:
-        async with TrioClient(self.client.route.urls, ssl_context=self.client.ssl_context) as client:
-            client.use_token(self.client.token or "")
-            async with client.open_socket(SocketSettings(events=self.instrument_id is None)) as socket:
-                if self.instrument_id is None:
-                    await print_events(socket, as_json=as_json)
-                else:
-                    await print_trades(socket, self.instrument_id, as_json=as_json)
+        settings = SocketSettings(events=self.instrument_id is None)
+        async with trio_client_like(self.client) as client, client.open_socket(settings) as socket:
+            if self.instrument_id is None:
+                await print_events(socket, as_json=as_json)
+            else:
+                await print_trades(socket, self.instrument_id, as_json=as_json)
 
 
 async def print_events(socket: TradingSocket, *, as_json: bool) -> None:
