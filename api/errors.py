@@ -217,6 +217,12 @@ _FIELD_PROBLEMS: Final = (
 )
 
 
+def chinese_detail(message: str) -> str:
+    """Return a Chinese text on the field that an English error names, or an empty string."""
+    named = (text.format(found[1]) for pattern, text in _FIELD_PROBLEMS if (found := pattern.search(message)))
+    return next(named, "")
+
+
 class Malformed(ApiError):
     """The error for a request that cannot be parsed.
 
@@ -224,8 +230,7 @@ class Malformed(ApiError):
     """
 
     def __init__(self, message: str, *, zh: str = "") -> None:
-        named = (text.format(found[1]) for pattern, text in _FIELD_PROBLEMS if (found := pattern.search(message)))
-        super().__init__(BAD_REQUEST, message, zh=zh or next(named, ""))
+        super().__init__(BAD_REQUEST, message, zh=zh or chinese_detail(message))
 
 
 class Unauthenticated(ApiError):

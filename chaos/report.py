@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 import os
+import statistics
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass
@@ -172,10 +173,11 @@ class Outages:
             judged = {"this": self.strictest}
         else:
             median, p99, maximum = self.figures.values()
+            median = msgspec.structs.replace(median, value=statistics.median(self.seconds))
+            if p99.value == maximum.value and p99.gate is not None:  # then its stricter goal applies
+                maximum = p99
             text = f"median {median.value:.2f} s, maximum {maximum.value:.2f} s, of {len(self.seconds)} faults"
             judged = {"the median": median, "the maximum": maximum}
-            if grade(maximum) != "over":
-                judged["the 99th percentile"] = p99
         missed = [
             f"{name} exceeds the goal of {figure.gate:g} s"
             for name, figure in judged.items()

@@ -15,7 +15,7 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from msgspec import Meta
 
-from api.errors import Malformed
+from api.errors import Malformed, chinese_detail
 from api.schemas import coercion as coercion_schemas
 from api.schemas import wrong_fields
 from node.exchange.types import MONEY_SCALE, TEXT_MAX
@@ -468,7 +468,8 @@ class BodyReader:
         except (msgspec.DecodeError, ValueError) as error:
             if texts := wrong_fields.describe(self.kind, plain):
                 english, chinese = texts
-                raise Malformed(f"{error}; {english}", zh=chinese) from None
+                first = chinese_detail(str(error))
+                raise Malformed(f"{error}; {english}", zh=f"{first}。{chinese}" if first else chinese) from None
             raise Malformed(str(error)) from None
         except RecursionError:
             raise Malformed("JSON is nested too deeply", zh="嵌套层数过多") from None

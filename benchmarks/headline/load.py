@@ -48,9 +48,8 @@ class Job(msgspec.Struct, frozen=True):
     urls: list[str]
     leader: int  # process id
     followers: list[int]
-    check_history: bool = False
+    check_history: bool = False  # also sample the nodes' memory
     authority: str = ""  # the CA file, if the nodes use TLS
-    sample_memory: bool = False
 
 
 class Sample(msgspec.Struct, kw_only=True):
@@ -215,7 +214,7 @@ async def run(job: Job) -> Sample:
                 nursery.start_soon(PATTERNS[job.pattern], meter, traders)
                 await trio.sleep_until(meter.start)
                 before = cpu_used(job)
-                megabytes = await sample_memory(job, meter.end) if job.sample_memory else []
+                megabytes = await sample_memory(job, meter.end) if job.check_history else []
                 await trio.sleep_until(meter.end)
                 after = cpu_used(job)
             history_s = await wait_for_history(clients[0], counts) if job.check_history else None

@@ -115,7 +115,7 @@ async def load(cluster: LocalCluster, client: Build, pattern: Pattern, seconds: 
     urls = [node.api_url for node in (cluster.config.node(leader.node), *followers)]
     pids = [cluster.pid(node.name) for node in followers]
     authority = client_tls.authority(cluster.config) if cluster.config.tls.clients == "tls" else ""
-    job = Job(pattern, seconds, urls, cluster.pid(leader.node), pids, history, str(authority), sample_memory=history)
+    job = Job(pattern, seconds, urls, cluster.pid(leader.node), pids, history, str(authority))
     command = [sys.executable, "-P", "-m", "benchmarks.headline.load", msgspec.json.encode(job).decode()]
     with trio.fail_after(seconds + SETUP_S):
         done = await trio.run_process(command, env=client.environ, capture_stdout=True)

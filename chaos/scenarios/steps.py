@@ -37,6 +37,11 @@ ON_A_NODE: Final = ("kill", "pause", "isolate")
 NODES: Final = ("leader", "follower", "n1", "n2", "n3")
 # Saved runs name a fault after its mechanism. The terminal uses the names above.
 FAULT_NAMES: Final = {
+    "lost request": "drop-request",
+    "lost reply": "drop-reply",
+    "lost cancel": "drop-cancel",
+    "late reply": "delay-reply",
+    "silent connection": "silence",
     "SIGKILL": "kill",
     "SIGSTOP": "pause",
     "held connections": "isolate",

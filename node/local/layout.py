@@ -51,12 +51,14 @@ class Layout:
 
     def text(self) -> str:
         """Return the shipped file with these nodes and ports, and with all its comments."""
+        text = config_default.path().read_text("utf-8")
+        if self == Layout():
+            return text  # in a clone, its user may have edited the nodes
         tables = [
             f'[[nodes]]\nname = "n{number}"\nraft = "{LOOPBACK}:710{number}"\napi = "{LOOPBACK}:810{number}"\n\n'
             for number in range(2, (self.nodes or SHIPPED_NODES) + 1)
         ]
         shift = (self.port or SHIPPED_PORT) - SHIPPED_PORT
-        text = config_default.path().read_text("utf-8")
         text = text.replace(NODE_COUNTS[SHIPPED_NODES], self.size, 1)
         text = _LATER_NODES.sub("".join(tables), text)
         return _SHIPPED_PORTS.sub(lambda port: str(int(port[0]) + shift), text)
@@ -70,9 +72,14 @@ class Layout:
         if target.exists():
             return False
         text = self.text()
+        nodes = tomllib.loads(text)["nodes"]
+        if self.nodes not in (None, len(nodes)) or self.port not in (None, Address(nodes[0]["api"]).port - 1):
+            raise ConfigError(
+                f"--nodes and --port need the shipped [[nodes]] in {config_default.path()}; undo your edit"
+            )
         if self.port is not None:
             _require_free(self.port, "the exchange's address")
-        for node in tomllib.loads(text)["nodes"]:
+        for node in nodes:
             _require_free(Address(node["api"]).port, f"the API of {node['name']}")
             _require_free(Address(node["raft"]).port, f"the Raft connections of {node['name']}")
         return config_default.write(target, text)

@@ -67,10 +67,10 @@ def test_the_need_for_root_comes_before_any_missing_tool(module, monkeypatch):
     [
         ([0.31], "0.31 s"),
         ([1.09], "1.09 s; this exceeds the goal of 0.5 s, which does not fail the run"),
-        ([0.1, 0.2, 0.9], "median 0.20 s, maximum 0.90 s, of 3 faults"),
+        ([0.1, 0.7], "median 0.40 s, maximum 0.70 s, of 2 faults"),
         (
             [0.1, 0.2, 2],
-            "median 0.20 s, maximum 2.00 s, of 3 faults; the maximum exceeds the goal of 1.5 s, which does not fail "
+            "median 0.20 s, maximum 2.00 s, of 3 faults; the maximum exceeds the goal of 1 s, which does not fail "
             "the run",
         ),
     ],

@@ -37,6 +37,7 @@ def test_the_readme_and_the_guides_work_in_order(tmp_path, qaexchange):
         follow_readme(reader, page("README.md"))
         assert "was killed, and restarts" in screen.read_text("utf-8")
         answers = "".join(reader.run("http", "guide", steps_in(page("docs/http.md"))))
+        assert '"price":' not in steps_in(page("docs/http.md"))[0].commands, "it must fill at any price"
         assert answers.count('"success":true') == 10, answers
         assert all(text in answers for text in ('"Filled"', '"repeated":true', '"max_volume"')), answers
         reader.run("administration", "day", steps_in(page("docs/administration.md")))
@@ -62,6 +63,7 @@ def follow_readme(reader, readme):
     buy, close, change, kill = map(Step, re.findall(r"```sh\n(.*?)```", first_steps, re.DOTALL))
     (bought,) = reader.run("readme", "buy", [buy])
     assert "Filled" in bought
+    assert "--market" in buy.commands and 'price_type="MARKET"' in first_steps, "they must fill at any price"
 
     terminal = reader.folder / "watch.txt"
     terminal.touch()

@@ -68,7 +68,10 @@ def test_a_file_named_by_the_environment_is_not_written(
     assert list(directory.iterdir()) == []
 
 
-def test_unwritable_directory_is_reported(directory: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_unwritable_directory_is_reported(
+    directory: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("node.local.layout._require_free", lambda *_: None)  # a developer's own `up` may be running
     directory.rmdir()
     assert main(["up"]) == 2
     assert "cluster.toml: cannot be written: No such file or directory" in capsys.readouterr().err
