@@ -44,6 +44,7 @@ def contest_body(contest: Contest, user_id: str) -> dict[str, Any]:
         "account_id": None if own is None else own.account.account_id,
         "provisional": contest.provisional,
         "halts_market": contest.halts_market,
+        "entrant_name": None if own is None else own.name,
     }
 
 

@@ -158,8 +158,9 @@ def _checked(header: Header | None, columns: Mapping[str, Column]) -> Header:
         if len(places) > 1:
             first, second = (shortened(header.record.cells[at]) for at in places[:2])
             raise Unreadable(
-                f"the columns {first!r} and {second!r} are both {name}; remove one of them",
-                f"“{first}”和“{second}”是同一列，请删除其中一列",
+                f"the columns {first!r} and {second!r} are both {name}; remove one of them, "
+                "or put two lists below each other",
+                f"“{first}”和“{second}”含义相同，请删除其中一列；如果是并排的两张表，请改为上下排列",
                 header.record.line,
             )
     return header

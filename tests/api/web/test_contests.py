@@ -202,7 +202,9 @@ def test_a_class_from_roster_to_result(open_page: OpenPage, market: Market, tool
     expect(page.get_by_role("cell", name="Round 2")).to_have_count(2)
     expect(page.get_by_role("cell", name="no trade")).to_have_count(2)
     student.get_by_role("link", name="Funds", exact=True).click()
-    expect(student.locator("h1")).to_contain_text(call(admin, "GET", ENTRANTS)["entrants"][0]["account_id"])
+    expect(student.locator("h1")).to_contain_text("Finance 101")  # an earlier round's account would show its id
+    expect(student.locator("header .user summary")).to_have_text("张伟")
+    expect(student.get_by_role("link", name="Cluster")).to_have_count(0)
     expect(student.get_by_role("button", name="Withdraw")).to_have_count(0)
     expect(student.locator("header select")).to_have_count(0)  # the old account is not offered
 

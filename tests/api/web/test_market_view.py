@@ -95,7 +95,7 @@ def test_the_console_sends_the_scenario_that_it_shows(open_page: OpenPage, marke
     page.get_by_role("combobox", name="Product").select_option("DCE.m")
     page.get_by_label("Price change in %").fill("-1.1")
     page.get_by_role("button", name="Start scenario").click()
-    expect(page.get_by_role("row", name="DCE.m")).to_contain_text("Trend -1.10%")
+    expect(page.get_by_role("row", name="Soybean meal (m)")).to_contain_text("Trend -1.10%")
     products = call(admin, "GET", "/admin/generator")["products"]
     assert [(one["product"], one["scenario"]["change"]) for one in products if one["scenario"]] == [("DCE.m", -0.011)]
     page.get_by_role("button", name="End scenario").click()

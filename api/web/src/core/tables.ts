@@ -42,13 +42,15 @@ export function describe({ line, column, value, message, message_zh }: TableProb
 /** Convert full-width digits and signs to ASCII, and trim whitespace. A Chinese keyboard types 。 for a point. */
 export const normalize = (text: string): string => text.normalize('NFKC').replaceAll('。', '.').trim()
 
-/** Parse 70,000.5, 70.000,5 or 70000,5. Return undefined if the text is not a number. */
+/** Parse 70,000.5, 70.000,5, 70000,5 or 7万. Return undefined if the text is not a number. */
 export function parseNumber(text: string): number | undefined {
   let digits = normalize(text).replace(/[\s']/g, '')
+  const exponent = digits.endsWith('万') ? 'e4' : ''
+  digits = digits.replace(/万$/, '')
   const [comma, point] = [digits.lastIndexOf(','), digits.lastIndexOf('.')]
   if (comma >= 0 && point >= 0)
     digits = comma > point ? digits.replaceAll('.', '').replace(',', '.') : digits.replaceAll(',', '')
   else if (comma >= 0)
     digits = /^-?\d{1,3}(,\d{3})+$/.test(digits) ? digits.replaceAll(',', '') : digits.replace(',', '.')
-  return /^-?\d+(\.\d+)?$/.test(digits) ? Number(digits) : undefined
+  return /^-?\d+(\.\d+)?$/.test(digits) ? Number(digits + exponent) : undefined
 }

@@ -6,8 +6,9 @@ import { formatTime, money, percent, trend, signed } from '../core/format'
 import { remarkText } from '../core/remarks'
 import { call, newId } from '../core/session'
 import { account, accounts, funds, me, selectAccount, reload } from '../core/state'
+import { confirmWithdrawal } from '../core/withdrawals'
 import { language, t, type Word } from '../core/words'
-import { ownContests } from '../parts/ContestBar'
+import { accountTitle, ownContests } from '../parts/ContestBar'
 import { Form, type Values } from '../parts/Form'
 import { Page, Pairs, Panel } from '../parts/Layout'
 import { List, type Column } from '../parts/List'
@@ -48,7 +49,9 @@ export default function Account() {
     (path: string) =>
     async ({ amount, direction, ...others }: Values) => {
       if (Number(amount) <= 0) throw new Error(t('amountNotPositive'))
-      const moved = await call<{ balance: number | null }>('POST', `/api/account/${path}`, {
+      if (path === 'withdraw' || direction === 'bank_out')
+        confirmWithdrawal(Number(amount), await call('GET', `/api/account/${id}`))
+      const moved = await call<{ balance: number | null; warning?: string }>('POST', `/api/account/${path}`, {
         ...others,
         account_id: id,
         amount: direction === 'bank_out' ? -Number(amount) : amount,
@@ -56,6 +59,7 @@ export default function Account() {
       })
       refetch()
       await reload()
+      if (moved.warning) return t('overQuota')
       return moved.balance === null ? undefined : `${t('balance')}: ${money(moved.balance)}`
     }
   const open = async (values: Values) => {
@@ -72,7 +76,7 @@ export default function Account() {
   const movable = id && !ownContests.value?.some((one) => one.account_id === id) // a contest account's capital is fixed
   const amount = { name: 'amount', label: 'amount', type: 'number' } as const
   return (
-    <Page title="funds" about={id}>
+    <Page title="funds" about={accountTitle(id)}>
       {now && (
         <Pairs
           of={[

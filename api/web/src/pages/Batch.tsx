@@ -8,6 +8,7 @@ import { base64, describe } from '../core/tables'
 import type { Terms } from '../core/trading'
 import { orderStatus } from '../core/trading'
 import { orderSide, t } from '../core/words'
+import { accountTitle } from '../parts/ContestBar'
 import { Page } from '../parts/Layout'
 import { List } from '../parts/List'
 
@@ -100,7 +101,7 @@ export default function Batch() {
     return `${t('sent')}: ${success_count}; ${t('rejected')}: ${failed_count}`
   }, false)
   return (
-    <Page title="batch" about={id}>
+    <Page title="batch" about={accountTitle(id)}>
       <p class="dim">{t('aboutBatch')}</p>
       <textarea
         class="sql"

@@ -3,6 +3,7 @@ import { filter, route } from '../core/route'
 import { account } from '../core/state'
 import { t } from '../core/words'
 import { Conditionals } from '../parts/Conditionals'
+import { accountTitle } from '../parts/ContestBar'
 import { Choice, Page } from '../parts/Layout'
 
 const STATES = ['PENDING', 'TRIGGERED', 'CANCELLED', 'EXPIRED', 'FAILED'] as const
@@ -12,7 +13,7 @@ export default function Conditional() {
   return (
     <Page
       title="conditional"
-      about={account.value?.account_id}
+      about={accountTitle(account.value?.account_id)}
       tools={
         <Choice
           label="status"

@@ -5,6 +5,7 @@ import { integer, money, percent } from '../core/format'
 import { hasEnded } from '../core/products'
 import { account, instruments, lastPrice } from '../core/state'
 import { t, type Word } from '../core/words'
+import { accountTitle } from '../parts/ContestBar'
 import { Page, Pairs, Panel } from '../parts/Layout'
 import { List } from '../parts/List'
 import { InstrumentLink } from '../parts/AccountTables'
@@ -48,7 +49,7 @@ export default function Costs() {
   const charging = listed.filter((one) => one.order_fees.length)
   const due = (one: Instrument) => fees?.order_fees.find((row) => row.instrument_id === one.instrument_id)
   return (
-    <Page title="costs" about={id}>
+    <Page title="costs" about={accountTitle(id)}>
       <Pairs
         of={[
           ['feesToday', money(fees?.today_commission)],

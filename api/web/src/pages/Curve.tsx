@@ -5,6 +5,7 @@ import { money, percent, trend, signed } from '../core/format'
 import { href } from '../core/route'
 import { account } from '../core/state'
 import { t } from '../core/words'
+import { accountTitle } from '../parts/ContestBar'
 import { Page, Pairs, Loading } from '../parts/Layout'
 import { EquityLine, Line } from '../parts/Line'
 import { List } from '../parts/List'
@@ -32,7 +33,8 @@ export default function Curve() {
   const drawdown = drawdowns(points)
   const days = points.map((one, i) => ({ ...one, drawdown: drawdown[i]! })).reverse()
   return (
-    <Page title="curve" about={id}>
+    <Page title="curve" about={accountTitle(id)}>
+      <p class="dim">{t('aboutCurve')}</p>
       {points.length === 0 && <p class="empty">{t('noSettledDay')}</p>}
       {points.length > 0 && (
         <>

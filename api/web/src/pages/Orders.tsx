@@ -4,6 +4,7 @@ import { useDebouncedChange, usePages } from '../core/queries'
 import { filter, route } from '../core/route'
 import { account, orders } from '../core/state'
 import { t } from '../core/words'
+import { accountTitle } from '../parts/ContestBar'
 import { Choice, Page } from '../parts/Layout'
 import { CancelAll, ORDERS, Orders } from '../parts/AccountTables'
 import { ExportAll } from '../parts/ExportAll'
@@ -18,7 +19,7 @@ export default function AllOrders() {
   return (
     <Page
       title="orders"
-      about={id}
+      about={accountTitle(id)}
       tools={
         <span class="tools">
           <Choice

@@ -4,6 +4,7 @@ import { money, signed, trend } from '../core/format'
 import { useDebouncedChange, useQuery } from '../core/queries'
 import { account, heldPositions, priceIn } from '../core/state'
 import { t } from '../core/words'
+import { accountTitle } from '../parts/ContestBar'
 import { Page, Panel } from '../parts/Layout'
 import { List, type Column } from '../parts/List'
 import { CloseAll, Positions } from '../parts/AccountTables'
@@ -49,7 +50,7 @@ function Lots({ id }: { id: string }) {
 
 export default function AllPositions() {
   return (
-    <Page title="positions" about={account.value?.account_id} tools={<CloseAll />}>
+    <Page title="positions" about={accountTitle(account.value?.account_id)} tools={<CloseAll />}>
       <Positions rows={heldPositions.value} small={false} />
       {account.value && heldPositions.value.length > 0 && <Lots id={account.value.account_id} />}
     </Page>

@@ -8,6 +8,7 @@ import { select, type Row } from '../core/history'
 import { save } from '../core/session'
 import { account, me, priceIn } from '../core/state'
 import { orderSide, t, type Word } from '../core/words'
+import { accountTitle } from '../parts/ContestBar'
 import { Choice, Page, Pairs, Panel, Loading } from '../parts/Layout'
 import { List, type Column } from '../parts/List'
 import { Paper } from '../parts/Paper'
@@ -57,7 +58,7 @@ export default function Statements({ path }: { path: string[] }) {
   return (
     <Page
       title="statements"
-      about={id}
+      about={accountTitle(id)}
       tools={
         <span class="tools">
           <select aria-label={t('tradingDay')} value={day} onChange={(e) => go('statements', e.currentTarget.value)}>

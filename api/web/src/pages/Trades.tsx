@@ -3,6 +3,7 @@ import type { Trade, TradeStatistics } from '../core/api'
 import { useDebouncedChange, useQuery, usePages } from '../core/queries'
 import { money, percent, trend, signed, integer } from '../core/format'
 import { account, trades } from '../core/state'
+import { accountTitle } from '../parts/ContestBar'
 import { Page, Pairs } from '../parts/Layout'
 import { List } from '../parts/List'
 import { TRADES } from '../parts/AccountTables'
@@ -21,7 +22,7 @@ export default function AllTrades() {
   return (
     <Page
       title="trades"
-      about={id}
+      about={accountTitle(id)}
       tools={
         <ExportAll path={`/api/trades/account/${id}?past=true`} part="trades" name={`trades-${id}`} columns={TRADES} />
       }

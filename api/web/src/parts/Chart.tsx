@@ -1,12 +1,19 @@
 /** Candle chart with paged history, a live current bar, indicators and drawings. This module also brings the intraday chart. */
-import { dispose, init, registerIndicator, registerOverlay, type Chart as KLineChart } from 'klinecharts'
+import {
+  dispose,
+  init,
+  registerIndicator,
+  registerOverlay,
+  type Chart as KLineChart,
+  type FormatDateParams,
+} from 'klinecharts'
 import type { ComponentChildren, RefObject } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { Instrument, Trade } from '../core/api'
 import { priceLabels } from '../core/axis'
 import { barFeed, PAGE, type Candle } from '../core/bars'
 import { drawings, type Drawings } from '../core/drawings'
-import { decimals, integer, price } from '../core/format'
+import { decimals, formatTime, integer, price } from '../core/format'
 import type { Indicator, Length, Period } from '../core/periods'
 import { language, t } from '../core/words'
 import type { Scale } from './OrderLines'
@@ -54,6 +61,32 @@ registerOverlay<{ text: string; buys: boolean; color: string }>({
         ]
       : [],
 })
+
+// A line before the first bar of each date. Bars of different days join without a gap.
+registerOverlay({
+  name: 'dates',
+  totalStep: 2,
+  createPointFigures: ({ chart, xAxis, bounding }) => {
+    const bars = chart.getDataList()
+    const dateOf = (at: number) => formatTime(bars[at]!.timestamp * 1e6, 'day')
+    const { from, to } = chart.getVisibleRange()
+    const lines = []
+    for (let at = Math.max(1, from); at < Math.min(to, bars.length); at++) {
+      if (dateOf(at) === dateOf(at - 1)) continue
+      const x = xAxis!.convertToPixel(at) - chart.getBarSpace().halfBar
+      lines.push({ coordinates: [0, bounding.height].map((y) => ({ x, y })) })
+    }
+    return { type: 'line', ignoreEvent: true, attrs: lines, styles: { color: colour('--dim'), style: 'dashed' } }
+  },
+})
+
+/** Write a bar's time in Shanghai. Within a day, the library's labels would have no date. */
+function barTime({ timestamp, template, type }: FormatDateParams): string {
+  const moment = formatTime(timestamp * 1e6, 'moment')
+  if (!template.includes('HH')) return moment.slice(0, 10)
+  const time = template.includes('ss') ? moment : moment.slice(0, 16)
+  return type === 'xAxis' ? time.slice(5) : time
+}
 
 export function colour(name: string): string {
   return getComputedStyle(document.documentElement).getPropertyValue(name).trim()
@@ -132,7 +165,7 @@ export function Chart(props: Props) {
       styles: styles(),
       hotkey: { enabled: false },
       thousandsSeparator: { sign: '' }, // as in the order book
-      formatter: { formatBigNumber: (value) => integer(Number(value)) },
+      formatter: { formatBigNumber: (value) => integer(Number(value)), formatDate: barTime },
     })!)
     chart.getDom()!.tabIndex = -1 // the library's value of 1 would put it first in the tab order
     chart.setStyles(withPageFont(chart.getStyles()))
@@ -190,6 +223,8 @@ export function Chart(props: Props) {
       points: [{ value: 0 }],
       extendData: (now: Scale) => setScale((old) => (JSON.stringify(old) === JSON.stringify(now) ? old : now)),
     })
+    if (['second', 'minute'].includes(length[0]))
+      chart.createOverlay({ name: 'dates', lock: true, points: [{ value: 0 }] })
     const size = new ResizeObserver(() => chart.resize())
     size.observe(place)
     const themeObserver = new MutationObserver(() => chart.setStyles(styles())) // a canvas does not follow CSS

@@ -13,6 +13,10 @@ const EVERY_MS = 3_000
 /** The contests in which the user is entered, newest first. Undefined until they are loaded. */
 export const ownContests = signal<Contest[] | undefined>(undefined)
 
+/** Name one of the user's accounts. A student knows the class, and not the account's id. */
+export const accountTitle = (id: string | undefined): string | undefined =>
+  ownContests.value?.find((one) => one.account_id === id)?.name ?? id
+
 export function ContestBar() {
   const own = ownContests.value ?? []
   const { data, refetch } = useQuery<{ contests: Contest[] }>('/api/contests', own.length ? EVERY_MS : 0)
@@ -30,10 +34,11 @@ export function ContestBar() {
     if (data) refetch()
   }, [held]) // a new account may belong to a contest
   useEffect(() => {
-    const newest = own.find((one) => one.status !== 'finished')?.account_id
-    if (newest && sessionStorage.getItem('contestAccount') !== newest) {
-      sessionStorage.setItem('contestAccount', newest)
-      selectAccount(newest)
+    const unfinished = own.filter((one) => one.status !== 'finished')
+    const current = (unfinished.find((one) => one.status === 'open') ?? unfinished[0])?.account_id
+    if (current && sessionStorage.getItem('contestAccount') !== current) {
+      sessionStorage.setItem('contestAccount', current)
+      selectAccount(current)
     }
     if (!entered && !sessionStorage.getItem('contestAccount')) return
     // The exchange still reports on the accounts of past rounds while it closes them, but no longer lists them.

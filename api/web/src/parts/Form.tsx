@@ -11,6 +11,7 @@ export interface Field {
   options?: readonly (readonly [value: string, text: string])[]
   value?: string | number | boolean | null
   optional?: boolean
+  unit?: string // shown after the label
   hint?: string
   complete?: string // HTML autocomplete token
   focus?: boolean // focus the field when it appears
@@ -112,6 +113,7 @@ function Entry({ field, invalid }: { field: Field; invalid: boolean }) {
     <label>
       <span>
         {t(field.label)}
+        {field.unit && ` (${field.unit})`}
         {field.optional && value === undefined && <small> {t('optional')}</small>}
       </span>
       {input}

@@ -6,11 +6,13 @@ import { lastResult } from '../core/results'
 
 export function Page({
   title,
+  heading,
   about,
   tools,
   children,
 }: {
   title: Word
+  heading?: string // shown instead of the title
   about?: string | undefined
   tools?: ComponentChildren
   children: ComponentChildren
@@ -22,7 +24,7 @@ export function Page({
     <div class="page">
       <div class="head">
         <h1>
-          {t(title)}
+          {heading ?? t(title)}
           {about && <small> {about}</small>}
         </h1>
         {tools}

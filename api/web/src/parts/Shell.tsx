@@ -134,6 +134,8 @@ export function Shell({ children }: { children: ComponentChildren }) {
     </a>
   )
   const adminPages = ADMIN.filter(([, , ...permissions]) => hasPermission(...permissions))
+  const isStudent = !!ownContests.value?.length && !adminPages.length
+  const tabs = TRADE.filter(([path]) => !isStudent || path !== 'cluster')
   const banner = announcements.value.find(
     (one) => (one.priority === 'urgent' || one.priority === 'high') && !dismissed.value.includes(one.announcement_id),
   )
@@ -154,9 +156,11 @@ export function Shell({ children }: { children: ComponentChildren }) {
           qaexchange
         </a>
         <nav aria-label={t('pages')}>
-          {TRADE.filter(
-            ([path]) => token.value || path === 'cluster' || (visiting.value && ['market', 'trade'].includes(path)),
-          ).map(tab)}
+          {tabs
+            .filter(
+              ([path]) => token.value || path === 'cluster' || (visiting.value && ['market', 'trade'].includes(path)),
+            )
+            .map(tab)}
           {!!ownContests.value?.length && tab(['contest', 'contest'])}
           <details class="menu">
             <summary>
@@ -164,7 +168,7 @@ export function Shell({ children }: { children: ComponentChildren }) {
               {t('moreMenu')}
             </summary>
             <div onClick={closeMenu}>
-              <div class="phone-only">{token.value ? TRADE.filter(isFolded).map(entry) : <Appearance />}</div>
+              <div class="phone-only">{token.value ? tabs.filter(isFolded).map(entry) : <Appearance />}</div>
               {MORE.filter(([path]) => token.value || path === 'words').map(entry)}
             </div>
           </details>
@@ -187,7 +191,9 @@ export function Shell({ children }: { children: ComponentChildren }) {
           >
             {accounts.value.map((one) => (
               <option key={one.account_id} value={one.account_id}>
-                {one.account_name} · {one.account_id}
+                {ownContests.value?.some((contest) => contest.account_id === one.account_id)
+                  ? one.account_name
+                  : `${one.account_name} · ${one.account_id}`}
               </option>
             ))}
           </select>
@@ -205,7 +211,7 @@ export function Shell({ children }: { children: ComponentChildren }) {
         {token.value && <Bell />}
         {token.value && (
           <details class="menu right user">
-            <summary>{me.value?.username}</summary>
+            <summary>{(isStudent && ownContests.value?.[0]?.entrant_name) || me.value?.username}</summary>
             <div>
               <Appearance />
               <a href="#/me" onClick={closeMenu}>

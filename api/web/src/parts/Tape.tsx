@@ -51,6 +51,12 @@ export function nature({ interest, volume, direction }: Row): string {
   return interest > 0 ? `${taker}开` : interest < 0 ? `${other}平` : `${taker}换`
 }
 
+/** Return a row's date, unless the row above it has the same. */
+export function dateAbove(row: Print, newer: Print | undefined): string | undefined {
+  const date = formatTime(row.trade_time_ns, 'day')
+  return date === formatTime(newer?.trade_time_ns, 'day') ? undefined : date
+}
+
 /** The terminal subscribes to the instrument's ticks and bars. */
 export function Tape({ instrument, tick }: { instrument: string; tick: number }) {
   const [rows, show] = useState<Row[]>([])
@@ -107,8 +113,12 @@ export function Tape({ instrument, tick }: { instrument: string; tick: number })
         {chinese && <small>{t('offset')}</small>}
       </p>
       <ol>
-        {rows.map((one) => (
-          <li key={one.trade_id} class={one.direction === 'BUY' ? 'up' : 'down'}>
+        {rows.map((one, at) => (
+          <li
+            key={one.trade_id}
+            data-date={dateAbove(one, rows[at - 1])}
+            class={one.direction === 'BUY' ? 'up' : 'down'}
+          >
             <time>{formatTime(one.trade_time_ns)}</time>
             <b>{price(one.price, tick)}</b>
             <span>{one.volume}</span>

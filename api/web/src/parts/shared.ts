@@ -4,8 +4,10 @@
  */
 import '../core/axis'
 import '../core/bars'
+import '../core/periods'
 import '../core/remarks'
 import '../core/watchlist'
+import '../core/withdrawals'
 import '../pages/Statements'
 import './AccountTables'
 import './Conditionals'

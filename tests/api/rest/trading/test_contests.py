@@ -256,6 +256,14 @@ async def test_a_second_roster_warns_before_it_renames_or_doubles_a_student(node
         assert all("0240301 张三" in one[key] for one in read["warnings"] for key in ("message", "message_zh"))
 
 
+async def test_the_risk_list_can_show_one_class(node: Node, root: str) -> None:
+    await open_cup(node, root)
+    entrants = (await ask(node, root, "GET", f"{CUP}/entrants"))["entrants"]
+    listed = await ask(node, root, "GET", "/admin/risk/accounts?contest_id=K1")
+    assert [row["username"] for row in listed["accounts"]] == [one["username"] for one in entrants]
+    assert 0 < listed["total"] < len(node.machine.accounts)
+
+
 async def test_a_roster_tells_new_users_from_existing_ones(node: Node, root: str) -> None:
     await open_cup(node, root)
     await node.add_trader("010")

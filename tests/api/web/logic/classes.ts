@@ -2,9 +2,11 @@ import './browser'
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { instruments, mainContracts } from '../../../../api/web/src/core/state'
-import { contestInstruments } from '../../../../api/web/src/pages/admin/contestInstruments'
+import { parseNumber } from '../../../../api/web/src/core/tables'
+import { contestInstruments, editableName } from '../../../../api/web/src/pages/admin/contestInstruments'
 import { axisValues } from '../../../../api/web/src/parts/Line'
 import { defaultInstrument } from '../../../../api/web/src/parts/Shell'
+import { dateAbove } from '../../../../api/web/src/parts/Tape'
 
 function contract(instrument_id: string, name: string, status = 'active'): any {
   const [exchange_id, product] = instrument_id.split(/[.\d]/)
@@ -25,6 +27,24 @@ test('the contest form reads codes in any case, and names', () => {
   assert.deepEqual(read('RB ta，螺纹钢、RB2705; iron ore'), ['SHFE.rb', 'CZCE.TA', 'SHFE.rb', 'SHFE.rb2705', 'DCE.i'])
   assert.deepEqual(read('i, zz, SHFE.rb2610'), ['i', 'zz', 'SHFE.rb2610'])
   assert.deepEqual(read(' '), [])
+})
+
+test('the contest form shows names that it reads back', () => {
+  instruments.value = new Map(ALL.map((month) => [month.instrument_id, month]))
+  const ids = ['SHFE.rb', 'DCE.i2701', 'SHFE.rb2610', 'SHFE.zz']
+  const shown = ids.map((id) => editableName(id, ALL))
+  assert.deepEqual(shown, ['Rebar', 'Iron ore 2701', 'SHFE.rb2610', 'SHFE.zz'])
+  assert.deepEqual(contestInstruments(shown.join(', '), ALL), ids)
+})
+
+test('amounts can be given in 万', () => {
+  assert.deepEqual(['50万', '1.13 万', '万', '5万5'].map(parseNumber), [500_000, 11_300, undefined, undefined])
+})
+
+test('the tape names each date in Shanghai once', () => {
+  const times = ['02-02T10:00', '02-02T00:30', '01-05T10:08']
+  const rows: any[] = times.map((time) => ({ trade_time_ns: Date.parse(`2027-${time}+08:00`) * 1e6 }))
+  assert.deepEqual(rows.map((row, at) => dateAbove(row, rows[at - 1])), ['2027-02-02', undefined, '2027-01-05'])
 })
 
 test('the terminal reopens at the main contract after an expiry', () => {

@@ -45,6 +45,22 @@ for (const [name, fail, message] of [
     assert.equal(shown.at(-1), '')
   })
 
+test("a term's report chooses its period by the time in lessons", async (t) => {
+  const starts = [1, 15, 29].map((day) => day * 86_400) // three lessons of two hours
+  const seconds = { '1d': 86_400, '60m': 3_600, '15m': 900, '5m': 300, '1m': 60 }
+  const barsOf = (length: number) =>
+    starts.flatMap((start) => Array.from({ length: Math.ceil(7_200 / length) }, (_, at) => [(start + at * length) * 1e9]))
+  t.mock.method(globalThis, 'fetch', async (url: string) => {
+    const period = new URL(url).searchParams.get('period')
+    const trades = [{ instrument_id: COPPER, trade_time_ns: (starts[0]! + 5) * 1e9 }]
+    const data = period ? { columns: ['timestamp'], data: barsOf(seconds[period]) } : { trades }
+    return Response.json({ success: true, data })
+  })
+  instruments.value = new Map([[COPPER, { instrument_id: COPPER } as any]])
+  const report = await reportLoader(String(30 * 86_400e9), () => {}).load({ account_id: 'A1' } as any)
+  assert.equal(report.charts[0]!.period, '5m')
+})
+
 test('reports are in order of student number, and then of name', () => {
   const entrants: any[] = [['张伟', ''], ['Bo', '10'], ['李娜', null], ['Cy', '9']].map(([name, student_number]) => ({ name, student_number }))
   assert.deepEqual(entrants.sort(byStudentNumber).map((entrant) => entrant.name), ['Cy', 'Bo', '李娜', '张伟'])

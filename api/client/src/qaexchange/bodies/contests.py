@@ -30,6 +30,7 @@ class Contest(msgspec.Struct, kw_only=True):
     receipt: Receipt | None = None
     provisional: bool = False  # the round has finished, and its result can still be corrected
     halts_market: bool = False  # it is paused, and keeps its instruments suspended; false below rules level 13
+    entrant_name: str | None = None  # the caller's name on the roster
 
 
 class Contests(msgspec.Struct):

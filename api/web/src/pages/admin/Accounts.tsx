@@ -4,6 +4,7 @@ import { useQuery } from '../../core/queries'
 import { money, percent } from '../../core/format'
 import { filter, go, href, route } from '../../core/route'
 import { call, newId } from '../../core/session'
+import { confirmWithdrawal } from '../../core/withdrawals'
 import { t, type Word } from '../../core/words'
 import { Form, type Values } from '../../parts/Form'
 import { Choice, Page, Pairs, Panel, Loading } from '../../parts/Layout'
@@ -91,6 +92,11 @@ function One({ id }: { id: string }) {
     }
   const funds = (path: string) => (values: Values) =>
     send('POST', path, { account_id: id, request_id: values.request_id ?? newId() })(values)
+  const withdraw = async (values: Values) => {
+    const { account_info } = await call<{ account_info: AccountRow }>('GET', `/admin/accounts/${id}`)
+    confirmWithdrawal(Number(values.amount), account_info)
+    return funds('/admin/withdraw')(values)
+  }
   const view = route.value.query.get('view') ?? 'positions'
   const views = [
     ['positions', t('positions')],
@@ -141,7 +147,7 @@ function One({ id }: { id: string }) {
             <Form action="deposit" send={funds('/admin/deposit')} fields={[...moves]} />
           </Panel>
           <Panel title="withdraw">
-            <Form action="withdraw" send={funds('/admin/withdraw')} fields={[...moves]} />
+            <Form action="withdraw" send={withdraw} fields={[...moves]} />
           </Panel>
           {frozen ? (
             <Panel title="unfreeze">

@@ -20,7 +20,7 @@ import { Projector } from '../contests/Projector'
 import { Report } from '../contests/Report'
 import { openMarket, settle, useInstruments } from './marketControl'
 import { changedValues } from './changedValues'
-import { contestInstruments } from './contestInstruments'
+import { contestInstruments, editableName } from './contestInstruments'
 
 const DEFAULT_CAPITAL = '1,000,000'
 
@@ -38,7 +38,7 @@ function changeable(contest?: Contest): Field[] {
       label: 'contestInstruments',
       optional: true,
       hint: t('instrumentsHint'),
-      value: contest?.instruments.join(', '),
+      value: contest?.instruments.map((id) => editableName(id, allInstruments.value.values())).join(', '),
     },
     {
       name: 'start',
@@ -98,24 +98,27 @@ function All() {
       )}
       <Panel title="newContest">
         <p class="dim">{t('aboutContests')}</p>
-        <Form
-          action="createContest"
-          send={create}
-          fields={[
-            { name: 'name', label: 'contestName' },
-            { name: 'capital', label: 'startingCapital', type: 'number', value: DEFAULT_CAPITAL },
-            {
-              name: 'scoring',
-              label: 'scoring',
-              type: 'select',
-              options: [
-                ['return', t('scoring_return')],
-                ['return_over_drawdown', t('scoring_return_over_drawdown')],
-              ],
-            },
-            ...changeable(),
-          ]}
-        />
+        <div class="new-contest">
+          <Form
+            action="createContest"
+            wide
+            send={create}
+            fields={[
+              { name: 'name', label: 'contestName' },
+              { name: 'capital', label: 'startingCapital', type: 'number', value: DEFAULT_CAPITAL },
+              {
+                name: 'scoring',
+                label: 'scoring',
+                type: 'select',
+                options: [
+                  ['return', t('scoring_return')],
+                  ['return_over_drawdown', t('scoring_return_over_drawdown')],
+                ],
+              },
+              ...changeable(),
+            ]}
+          />
+        </div>
       </Panel>
     </Page>
   )
@@ -151,7 +154,11 @@ function One({ id }: { id: string }) {
     ['settings', t('contestSettings')],
   ] as const
   return (
-    <Page title="contest" about={contest.name} tools={<Controls contest={contest} others={others} changed={refetch} />}>
+    <Page
+      title="contest"
+      heading={contest.name}
+      tools={<Controls contest={contest} others={others} changed={refetch} />}
+    >
       <ContestTerms contest={contest} />
       {demo && contest.status === 'pending' && <p class="high">{t('selfFundingIsOn')}</p>}
       {sharing.length > 0 && <p class="dim">{t('haltAffects', namesOf(sharing))}</p>}
@@ -247,22 +254,22 @@ function Controls({ contest, others, changed }: { contest: Contest; others: Cont
         </button>
       )}
       {running && (
-        <button type="button" onClick={settleDay}>
+        <button type="button" class="irreversible" onClick={settleDay}>
           {t('settleDay')}
         </button>
       )}
       {running && (
-        <button type="button" onClick={send('finish', t('confirmFinish', round))}>
+        <button type="button" class="irreversible" onClick={send('finish', t('confirmFinish', round))}>
           {t('finishContest')}
         </button>
       )}
       {contest.provisional && (
-        <button type="button" onClick={send('finalize', t('confirmFinalize', round))}>
+        <button type="button" class="irreversible" onClick={send('finalize', t('confirmFinalize', round))}>
           {t('finalizeContest')}
         </button>
       )}
       {status !== 'pending' && (
-        <button type="button" onClick={send('reset', t('confirmNewRound', round))}>
+        <button type="button" class="irreversible" onClick={send('reset', t('confirmNewRound', round))}>
           {t('newRound')}
         </button>
       )}

@@ -1,5 +1,5 @@
 /** Risk administration: risk levels, alerts, liquidations and the insurance fund. */
-import type { Alert, FundPage, Liquidation, MarginSummary, RiskParameters, RiskRow } from '../../core/api'
+import type { Alert, Contest, FundPage, Liquidation, MarginSummary, RiskParameters, RiskRow } from '../../core/api'
 import { useQuery, useChannel } from '../../core/queries'
 import { formatTime, money, percent, trend, signed } from '../../core/format'
 import { remarkText } from '../../core/remarks'
@@ -8,7 +8,7 @@ import { call, newId } from '../../core/session'
 import { t, type Word } from '../../core/words'
 import { Form, type Values } from '../../parts/Form'
 import { Choice, Page, Pairs, Panel } from '../../parts/Layout'
-import { List } from '../../parts/List'
+import { List, type Column } from '../../parts/List'
 import { useChangeConfirmation } from '../../parts/Previews'
 import { runAction } from '../../core/results'
 import { changedValues } from './changedValues'
@@ -29,10 +29,18 @@ const NAMES = {
   release_percent: 'releaseLevel',
 } as const
 
+/** Name an account's owner. The user name, usually a student number, tells namesakes apart. */
+function ownerOf({ owner_name, username }: RiskRow): string {
+  if (!username || username === owner_name) return owner_name ?? ''
+  return `${owner_name} (${username})`
+}
+
 export default function Risk() {
   const level = route.value.query.get('level') ?? ''
+  const contest = route.value.query.get('contest') ?? ''
+  const contests = useQuery<{ contests: Contest[] }>('/api/contests').data?.contests ?? []
   const { data: accounts, error } = useQuery<{ accounts: RiskRow[]; total: number }>(
-    `/admin/risk/accounts?page_size=200${level && `&risk_level=${level}`}`,
+    `/admin/risk/accounts?page_size=200&riskiest_first=true&contest_id=${encodeURIComponent(contest)}${level && `&risk_level=${level}`}`,
     1_000,
   )
   const { data: sums } = useQuery<MarginSummary>('/admin/risk/margin-summary', 1_000)
@@ -47,11 +55,16 @@ export default function Risk() {
   const { data: rules, refetch } = useQuery<RiskParameters>('/admin/risk/parameters')
   const { data: fund, refetch: refetchFund } = useQuery<FundPage>('/admin/risk/fund', 5_000)
   const [dialog, confirmChange] = useChangeConfirmation(NAMES)
-  const owners = new Map(accounts?.accounts.map((row) => [row.account_id, row.owner_name]))
-  const withOwner = (id: string) => `${id} ${owners.get(id) ?? ''}`.trim()
+  const owners = new Map(accounts?.accounts.map((row) => [row.account_id, ownerOf(row)]))
+  const withOwner = (id: string) => `${owners.get(id) ?? ''} ${id}`.trim()
+  const contestColumn: Column<RiskRow> = {
+    title: 'contest',
+    of: (row) => contests.find((one) => one.contest_id === row.contest_id)?.name,
+    rank: 2,
+  }
   const account = (id: string) => (
     <>
-      <a href={href('admin', 'accounts', id)}>{id}</a> {owners.get(id)}
+      {owners.get(id)} <a href={href('admin', 'accounts', id)}>{id}</a>
     </>
   )
   return (
@@ -83,6 +96,22 @@ export default function Risk() {
         rows={accounts?.accounts}
         total={accounts?.total ?? 0}
         error={error}
+        tools={
+          contests.length > 0 && (
+            <select
+              aria-label={t('contest')}
+              value={contest}
+              onChange={(e) => filter('contest', e.currentTarget.value)}
+            >
+              <option value="">{t('allAccounts')}</option>
+              {contests.map((one) => (
+                <option key={one.contest_id} value={one.contest_id}>
+                  {one.name}
+                </option>
+              ))}
+            </select>
+          )
+        }
         id={(one) => one.account_id}
         actions={(one) =>
           one.liquidating && (
@@ -91,6 +120,7 @@ export default function Risk() {
         }
         columns={[
           { title: 'account', of: (o) => withOwner(o.account_id), show: (o) => account(o.account_id) },
+          ...(contests.length ? [contestColumn] : []),
           {
             title: 'riskRatio',
             of: (o) => o.risk_ratio,
@@ -153,7 +183,7 @@ export default function Risk() {
             <Form
               action="update"
               fields={PERCENTS.map(
-                (name) => ({ name, label: NAMES[name], type: 'number', value: rules[name], hint: '%' }) as const,
+                (name) => ({ name, label: NAMES[name], type: 'number', value: rules[name], unit: '%' }) as const,
               )}
               send={async (values: Values) => {
                 const changes = changedValues(values, rules)

@@ -3,6 +3,7 @@ import { useEffect, useLayoutEffect, useState } from 'preact/hooks'
 import type { Settlement as Settled, SettlementPrices, TradingDay } from '../../core/api'
 import { useQuery } from '../../core/queries'
 import { money, price, trend, signed } from '../../core/format'
+import { nameOfId, placeOfId } from '../../core/productNames'
 import { call } from '../../core/session'
 import { parseNumber } from '../../core/tables'
 import { tickOf } from '../../parts/AccountTables'
@@ -91,11 +92,12 @@ export default function Settlement() {
       <output role="status">{message}</output>
       <List
         name="prices"
-        rows={now?.prices}
+        rows={now?.prices.toSorted((a, b) => placeOfId(a.instrument_id) - placeOfId(b.instrument_id))}
         error={error}
         id={(one) => one.instrument_id}
         columns={[
           { title: 'instrument', of: (o) => o.instrument_id, tone: (o) => (o.needed ? 'wrong' : '') },
+          { title: 'name', of: (o) => nameOfId(o.instrument_id), rank: 3 },
           { title: 'openInterest', of: (o) => o.open_interest },
           {
             title: 'computedPrice',

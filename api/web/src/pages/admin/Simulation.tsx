@@ -2,6 +2,7 @@
 import { useState } from 'preact/hooks'
 import type { GeneratedProduct, GeneratorStatus } from '../../core/api'
 import { formatTime, integer, percent, signed } from '../../core/format'
+import { groupOfId, nameOfId, placeOfId } from '../../core/productNames'
 import { useQuery } from '../../core/queries'
 import { runAction } from '../../core/results'
 import { call } from '../../core/session'
@@ -27,8 +28,10 @@ function describe({ scenario }: GeneratedProduct): string {
   return `${t(`scenario_${kind}` as Word)} ${size} · ${end_ns ? `${t('until')} ${formatTime(end_ns)}` : t('untilSettlement')}`
 }
 
+const nameAndCode = ({ product }: GeneratedProduct) => `${nameOfId(product)} (${product.split('.').at(-1)})`
+
 const COLUMNS: Column<GeneratedProduct>[] = [
-  { title: 'generatedProduct', of: (o) => o.product },
+  { title: 'generatedProduct', of: nameAndCode },
   { title: 'scenario', of: describe },
   {
     title: 'minuteVolatility',
@@ -44,6 +47,7 @@ export default function Simulation() {
   const { data, error, refetch } = useQuery<GeneratorStatus>('/admin/generator', 2_000)
   const [kind, setKind] = useState<Kind>('trend')
   const [chosen, choose] = useState<string>()
+  const products = data?.products.toSorted((a, b) => placeOfId(a.product) - placeOfId(b.product)) ?? []
   const product = chosen ?? data?.products[0]?.product
   const post = async (action: string, body?: object) => {
     await call('POST', `/admin/generator/${action}`, body)
@@ -106,7 +110,7 @@ export default function Simulation() {
                     optional: true,
                     value: product,
                     changed: choose,
-                    options: [...data.products.map((one) => [one.product, one.product] as const), ['', t('all')]],
+                    options: [...products.map((one) => [one.product, nameAndCode(one)] as const), ['', t('all')]],
                   },
                   ...(size
                     ? [size, MINUTES]
@@ -122,7 +126,7 @@ export default function Simulation() {
                 <Pairs
                   of={[
                     ['name', played.name],
-                    ['instruments', played.instruments.join(', ')],
+                    ['instruments', played.instruments.map(nameOfId).join(', ')],
                     ['recordingStart', formatTime(played.start_ns, 'moment')],
                     ['recordingEnd', formatTime(played.end_ns, 'moment')],
                     ['reachedSpeed', played.reached_speed && `${played.reached_speed}×`],
@@ -141,7 +145,8 @@ export default function Simulation() {
       {data?.running && (
         <List
           name="products"
-          rows={data.products}
+          rows={products}
+          group={(one) => groupOfId(one.product)}
           columns={COLUMNS}
           id={(one) => one.product}
           small

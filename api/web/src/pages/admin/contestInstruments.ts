@@ -1,5 +1,6 @@
 /** The contest form accepts the names that the search box knows, such as RB, ta or 螺纹钢. */
 import type { Instrument } from '../../core/api'
+import { nameOfId } from '../../core/productNames'
 import { hasEnded, knownNames } from '../../core/products'
 
 /** Return the id of the contract or product that a text names, or undefined unless there is exactly one. */
@@ -14,6 +15,12 @@ function idOf(text: string, listed: Instrument[]): string | undefined {
     }
   }
   return ids.size === 1 ? [...ids][0] : undefined
+}
+
+/** Return the name that the form shows for an id, or the id itself if the form would not read that name back. */
+export function editableName(id: string, all: Iterable<Instrument>): string {
+  const name = nameOfId(id)
+  return contestInstruments(name, all).join() === id ? name : id
 }
 
 /** Split a typed list into ids. An unknown or ambiguous word stays as it is, for the exchange to judge. */

@@ -1,6 +1,7 @@
 /** An entrant's view of a contest: its terms and its leaderboard. */
 import type { Contest as Terms, Instrument } from '../../core/api'
 import { formatTime, money } from '../../core/format'
+import { nameOfId } from '../../core/productNames'
 import { go, href, route } from '../../core/route'
 import { t, type Word } from '../../core/words'
 import { ownContests } from '../../parts/ContestBar'
@@ -34,7 +35,7 @@ export function ContestTerms({ contest }: { contest: Terms }) {
         ['entrants', contest.entrants],
         ['contestCapital', money(contest.capital)],
         ['scoring', t(`scoring_${contest.scoring}` as Word)],
-        ['instruments', contest.instruments.join(', ') || t('allInstruments')],
+        ['instruments', contest.instruments.map(nameOfId).join(', ') || t('allInstruments'), 'long'],
         ...time('startsAt', contest.start_ns),
         ...time('endsAt', contest.end_ns),
       ]}
@@ -44,7 +45,8 @@ export function ContestTerms({ contest }: { contest: Terms }) {
 
 export default function Contest({ path }: { path: string[] }) {
   const all = ownContests.value
-  const contest = all?.find((one) => one.contest_id === path[0]) ?? all?.[0]
+  const contest =
+    all?.find((one) => one.contest_id === path[0]) ?? all?.find((one) => one.status === 'open') ?? all?.[0]
   if (!all || !contest)
     return (
       <Page title="contest">
@@ -74,7 +76,7 @@ export default function Contest({ path }: { path: string[] }) {
     </span>
   )
   return (
-    <Page title="contest" about={contest.name} tools={tools}>
+    <Page title="contest" heading={contest.name} tools={tools}>
       <ContestTerms contest={contest} />
       <Leaderboard contest={contest} organiser={false} />
     </Page>

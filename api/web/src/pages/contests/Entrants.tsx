@@ -101,7 +101,7 @@ export function Entrants({ contest, changed }: { contest: Contest; changed: () =
                 </button>
               )}
               {!finished && (
-                <button type="button" class="quiet" onClick={() => remove(one)}>
+                <button type="button" class="irreversible" onClick={() => remove(one)}>
                   {t('removeEntrant')}
                 </button>
               )}

@@ -4,7 +4,9 @@ import type { Trade } from '../../core/api'
 import { priceLabels } from '../../core/axis'
 import type { Candle } from '../../core/bars'
 import { formatTime, price } from '../../core/format'
-import { t } from '../../core/words'
+import { PERIOD_NAMES_ZH } from '../../core/periods'
+import { instrumentName } from '../../core/products'
+import { inLanguage, t } from '../../core/words'
 import type { ChartData } from './reportData'
 
 // In pixels
@@ -52,7 +54,10 @@ export function TradeChart({ chart }: { chart: ChartData }) {
   return (
     <section class="panel">
       <h2>
-        {id} <small class="dim">{t('aboutTradeMarks', chart.period)}</small>
+        {id} {instrumentName(chart.instrument)}{' '}
+        <small class="dim">
+          {t('aboutTradeMarks', inLanguage([PERIOD_NAMES_ZH[chart.period].replace('线', ''), chart.period]))}
+        </small>
       </h2>
       <div ref={box} class="trade-chart">
         {!bars.length ? <p class="empty">{t('noBars')}</p> : width > 0 && <Plot {...{ chart, bars, width }} />}
@@ -89,7 +94,7 @@ function Plot({ chart, bars, width }: { chart: ChartData; bars: Candle[]; width:
   const every = Math.ceil(TIME_LABEL / step)
   const timeOf = ({ timestamp }: Candle) => {
     const moment = formatTime(timestamp * 1e6, 'moment')
-    return chart.period === '1d' ? moment.slice(0, 10) : chart.period === '3s' ? moment.slice(11) : moment.slice(5, 16)
+    return chart.period === '1d' ? moment.slice(0, 10) : chart.period === '3s' ? moment.slice(5) : moment.slice(5, 16)
   }
   return (
     <svg viewBox={`0 0 ${width} ${HEIGHT + TIME_AXIS}`} role="img" aria-label={`${t('chart')} ${instrument_id}`}>

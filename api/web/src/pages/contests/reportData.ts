@@ -93,6 +93,23 @@ export function reportLoader(until: string | null, waiting: (message: string) =>
     return bars
   }
 
+  /** Choose the shortest period whose bars fit. Between lessons there are no bars, so the calendar time is only a start. */
+  async function chartOf(instrument: Instrument, trades: Trade[], end_ms: number): Promise<ChartData> {
+    const first_ms = trades[0]!.trade_time_ns / 1e6
+    const span_s = (end_ms - first_ms) / 1_000
+    const longest = PERIODS.find(([, seconds]) => span_s <= seconds * BARS_MAX) ?? PERIODS.at(-1)!
+    let chart: ChartData | undefined
+    for (const [period, seconds] of PERIODS.slice(0, PERIODS.indexOf(longest) + 1).reverse()) {
+      const bars = await barsOf(instrument, period, end_ms)
+      const later = bars.peek().filter((bar) => bar.timestamp > first_ms).length
+      const hasFirstTrade = later < bars.peek().length
+      if (chart && (later > BARS_MAX || !hasFirstTrade)) break
+      chart = { instrument, period, from_ms: first_ms - BARS_BEFORE * seconds * 1_000, bars, trades }
+      if (later * seconds > span_s / 2) break // the market was mostly open
+    }
+    return chart!
+  }
+
   async function load(standing: Standing): Promise<ReportData> {
     const account_id = standing.account_id!
     end_ns ??= (await get<{ state_time_ns: string }>('/api/time?big_integers=text')).state_time_ns // a recording has its own dates
@@ -106,10 +123,7 @@ export function reportLoader(until: string | null, waiting: (message: string) =>
     for (const id of new Set(valid.map((trade) => trade.instrument_id))) {
       const instrument = instruments.peek().get(id) ?? (await get<Instrument>(instrumentPath(id)))
       const own = valid.filter((trade) => trade.instrument_id === id)
-      const first_ms = own[0]!.trade_time_ns / 1e6
-      const [period, seconds] = PERIODS.find(([, s]) => end_ms - first_ms <= s * 1_000 * BARS_MAX) ?? PERIODS.at(-1)!
-      const from_ms = first_ms - BARS_BEFORE * seconds * 1_000
-      charts.push({ instrument, period, from_ms, bars: await barsOf(instrument, period, end_ms), trades: own })
+      charts.push(await chartOf(instrument, own, end_ms))
     }
     waiting('')
     return { standing, statistics, trades, total, charts, end_ms }
