@@ -10,7 +10,9 @@ The leader then gives the exchange a new identity, much as PostgreSQL starts a t
 those of another exchange. Each machine may have a store of its own, so the leader also asks what its followers found.
 
 If the history that the exchange has left keeps growing, it was not abandoned: a copy of the exchange runs, and its
-retention deletes the earlier backups. Nodes report that until they restart.
+retention deletes the earlier backups. Nodes report that until they restart. An idle copy may write nothing more before
+it deletes them, so it also counts if the other history was written after this node had found its own in the store.
+Only a VM that resumes a snapshot with memory looks the same.
 """
 
 from __future__ import annotations
@@ -50,6 +52,10 @@ RENEW_INTERVAL_S: Final = 600.0  # so that a node with a wrong state cannot fill
 NO_OPS_MAX: Final = 1_000  # consecutive entries without commands that a search passes
 HASHES_SHOWN: Final = 4
 RUNBOOK: Final = "chaos/runbooks/rollback.md"
+COPY_RUNS: Final = (
+    "a copy of this exchange has written to the store as {exchange}, and may delete the earlier backups. Stop the "
+    f"copy, then restart this node; see {RUNBOOK}"
+)
 
 
 @dataclass(slots=True)
@@ -62,6 +68,7 @@ class _Comparison:
     unreached_since: float = math.inf  # while this node was caught up
     diverged_at: int = 0  # a stored entry that is proven to be of another history
     follows_divergence: bool = False  # the previous identity ended that way
+    matched_ns: float = math.inf  # when this node first found only its own history in the store
     hashes: deque[HashAt] = field(default_factory=lambda: deque(maxlen=HASHES_SHOWN))
 
 
@@ -149,10 +156,7 @@ class DivergenceCheck:
             left.is_listed = True
             left.end_ns = max(left.end_ns, newest_ns)
         elif newest_ns > left.end_ns:
-            self._copy_problem = (
-                f"a copy of this exchange still writes to the store as {left.id}, and may delete the earlier backups. "
-                f"Stop the copy, then restart this node; see {RUNBOOK}"
-            )
+            self._copy_problem = COPY_RUNS.format(exchange=left.id)
 
     def hash_at(self, index: int) -> str:
         """Return this node's state hash after an applied entry, or an empty string if it is no longer known."""
@@ -242,7 +246,9 @@ class DivergenceCheck:
             if stored not in unreached:
                 self.publish(stored.index, self.hash_at(stored.index))
                 if self._differs(stored):
-                    self._diverged(found, stored.index)
+                    self._diverged(found, stored.index, stored.time_ns)
+        if checkpoints and self._agrees(found):
+            found.matched_ns = min(found.matched_ns, self._replica.time_ns())
 
     def _differs(self, stored: Checkpoint) -> bool:
         """Return whether this node has applied another entry than the stored one, as far as it can tell."""
@@ -269,7 +275,10 @@ class DivergenceCheck:
                     return time_ns
         return None
 
-    def _diverged(self, found: _Comparison, index: int) -> None:
+    def _diverged(self, found: _Comparison, index: int, time_ns: int = 0) -> None:
+        """Record that a stored entry is of another history. `time_ns` is its time, if this node has read it."""
+        if time_ns > found.matched_ns:
+            self._copy_problem = COPY_RUNS.format(exchange=found.exchange.id)
         if not found.diverged_at:
             found.diverged_at = index
             self._count_failure()
@@ -288,7 +297,8 @@ class DivergenceCheck:
         with suppress(ConsensusError):  # the next look, or the next leader, tries again
             # The store was read first, so the barrier covers every entry that this history has stored.
             if stored_index and stored_index > await self._replica.read_barrier():
-                self._diverged(found, stored_index)
+                time_ns = next((one.time_ns for one in found.unreached if one.index == stored_index), 0)
+                self._diverged(found, stored_index, time_ns)
             if found.diverged_at and self._machine.rules.renews_identity:
                 await self._renew(found)
 
