@@ -150,7 +150,7 @@ async def statement_as_text(call: Call) -> Result:
 
     Each of its tables lists at most 2,000 rows.
     """
-    view_all = P.EXECUTE_SETTLEMENT if call.principal.may(P.EXECUTE_SETTLEMENT) else P.VIEW_ALL_ORDERS
+    view_all = P.VIEW_SETTLEMENT_HISTORY if call.principal.may(P.VIEW_SETTLEMENT_HISTORY) else P.VIEW_ALL_ORDERS
     found = call.principal.account_of(call.context.machine, call.path["account_id"], view_all)
     settled = await _settled(call, found)
     details = await statement_details.of_day(call.context, found.account_id, settled.trading_day)

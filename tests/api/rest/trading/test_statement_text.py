@@ -180,3 +180,6 @@ async def test_settlement_staff_may_read_any_statement(node, office, role, statu
     clerk, _ = await node.add_trader("clerk", cash=0, role=role)
     async with client(node, clerk) as http:
         assert (await http.get(f"/api/account/{office.hers}/statement/{day}/text")).status_code == status
+        key = (await data(http.post("/api/auth/keys", json={"name": "statements", "scopes": ["read"]})))["key"]
+        http.headers["Authorization"] = f"Bearer {key}"
+        assert (await http.get(f"/api/account/{office.hers}/statement/{day}/text")).status_code == status
