@@ -18,4 +18,6 @@ class Declared(NamedTuple):
     shows: Shows = Shows.AFTER_UPGRADE
 
 
-DECLARED: list[Declared] = []
+DECLARED: list[Declared] = [
+    Declared("*/withdraw_quota", "The withdrawal quota of an account with positions is lower", Shows.AT_ONCE),
+]
