@@ -12,7 +12,6 @@ from api.backend.interface import Backend
 from api.backend.queries import ProductOf
 from api.backend.values import Product
 from api.queries.history_pages import text
-from node.exchange.trading_day.calendar import DAY_MAX
 
 MAIN_PREFIX: Final = "KQ.m@"
 INDEX_PREFIX: Final = "KQ.i@"
@@ -92,8 +91,10 @@ def _main_of_row(source: Continuous) -> str:
     rolls = source.product.rolls
     if len(rolls) == 1:
         return main_of_day(source)
-    last_day = next((day for (_, name), (day, _) in pairwise(rolls) if name == source.past_month), DAY_MAX)
-    generated = f"CASE WHEN trading_day <= {last_day} THEN {text(source.past_month)} ELSE '' END"
+    last_day = next((day for (_, name), (day, _) in pairwise(rolls) if name == source.past_month), None)
+    generated = text(source.past_month)
+    if last_day is not None:
+        generated = f"CASE WHEN trading_day <= {last_day} THEN {generated} ELSE '' END"
     return f"CASE WHEN imported = 'SIMULATED' THEN {generated} ELSE {main_of_day(source)} END"
 
 
