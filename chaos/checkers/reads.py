@@ -15,6 +15,7 @@ from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import ExpiryClosed, TradeExecuted
 from node.exchange.execution.orders import Order
 from node.exchange.funds.ledger import Account
+from node.exchange.levels.rules import FOURTEEN
 from node.exchange.machine import Machine
 from node.exchange.queries import account_figures, position_figures
 from node.exchange.types import (
@@ -77,7 +78,15 @@ def _order(action: str, asked: Shown, machine: Machine) -> Order | int:
 
 def of_account(shown: Shown, account: Account) -> str:
     figures = {name: money(value) for name, value in account_figures(account)._asdict().items()}
+    if _has_former_quota(shown, account):
+        del figures["withdraw_quota"]
     return mismatches(shown, {"account_id": account.account_id, "user_id": account.user.user_id, **figures})
+
+
+def _has_former_quota(shown: Shown, account: Account) -> bool:
+    """Return True if a release before 0.17.0 may have answered, and the quota is its whole withdrawable amount."""
+    is_early_level = any(position.instrument.rules.level < FOURTEEN.level for position in account.positions.values())
+    return is_early_level and shown.get("withdraw_quota") == money(account.withdrawable())
 
 
 def of_order(shown: Shown, order: Order) -> str:

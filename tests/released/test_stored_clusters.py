@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +12,17 @@ from node.exchange.levels.rules import NEWEST
 from tests.released import stored_cluster
 
 pytestmark = pytest.mark.integration
+
+
+def correct_quotas(value: Any) -> None:
+    """Apply the one corrected result: since 0.17.0, a withdrawal quota leaves the risk ratio below 95%."""
+    if not isinstance(value, dict):
+        return
+    if "withdraw_quota" in value and value["margin"]:
+        fen = math.floor((value["balance"] - value["margin"] / 0.95) * 100)
+        value["withdraw_quota"] = min(value["withdraw_quota"], max(0, fen) / 100)
+    for part in value.values():
+        correct_quotas(part)
 
 
 @pytest.mark.timeout(1800)
@@ -24,6 +36,7 @@ def test_data_of_0_1_0_returns_the_same_responses_before_and_after_the_upgrade(
     accounts, orders, positions, statements and history must not change.
     """
     expected = stored_cluster.expected()
+    correct_quotas(expected)
     passwords = expected.pop("passwords")
     query, upgraded = stored_cluster.responses, []
 
