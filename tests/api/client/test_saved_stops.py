@@ -170,6 +170,21 @@ def test_an_identical_stop_for_lots_that_this_run_has_opened_stays(market, entry
     assert restored(market) == [(2, 90), (2, 90)]
 
 
+def test_an_identical_stop_for_the_fill_of_a_killed_runs_entry_stays(market):
+    def on_fill(self, _):
+        self.submit_stop(NAME, "SELL", "CLOSE", 2, 90)
+
+    market.run(placing(on_start=ENTRIES["order"]), Market.kill)
+    market.run(placing(on_fill=on_fill), 100, lambda _: market.fill("O0", 2), 90)
+    assert market.lots == 0
+
+
+def test_a_killed_runs_resting_entry_does_not_double_an_identical_stop(market):
+    market.run(placing(on_start=ENTRIES["order"]), lambda _: market.fill("O0", 1), Market.kill)
+    market.run(placing((2, 90)), 100)
+    assert restored(market) == [(2, 90)]
+
+
 def test_another_runs_entry_does_not_count_as_held(market):
     market.run(placing(on_start=ENTRIES["order"]), Market.kill, parameters={"risk": 2})
     market.run(placing((2, 80)))
@@ -269,6 +284,44 @@ def test_a_restart_across_a_roll_shifts_the_stop_by_the_gap(monkeypatch):
     market.run(placing(on_start=lambda self: self.submit_stop("ru", "SELL", "CLOSE", 2, 90)), trade="ru")
     market.main = "SHFE.ru2109"
     assert restored(market, trade="ru") == [(2, 120)]
+
+
+class TwoMonths(Market):
+    """Keeps a position for each month, and fills every order at once."""
+
+    def submit(self, new):
+        order = Client.submit(self, new)
+        self.fill(order.order_id, new.volume)
+        order.instrument_id = self.traded[0].instrument_id = new.instrument_id
+        return order
+
+    def positions(self, account_id):
+        positions = []
+        for month in sorted({NAME, self.main}):
+            part = Market()
+            part.traded = [trade for trade in self.traded if trade.instrument_id == month]
+            (position,) = part.positions(account_id)
+            position.instrument_id = month
+            positions.append(position)
+        return positions
+
+
+@pytest.mark.parametrize("target", [None, 2])
+def test_a_roll_does_not_double_an_identical_stop(monkeypatch, target):
+    def protect(self):
+        self.submit_stop("ru", "SELL", "CLOSE", 1, 90)
+
+    def on_fill(self, fill):
+        if fill.offset == "OPEN":
+            protect(self)
+
+    monkeypatch.setattr(live.Live, "bars_before", lambda *_: [Body(start_ns=0, close=100)])
+    market = TwoMonths()
+    market.run(placing(on_start=protect), trade="ru")
+    market.main = "SHFE.ru2109"
+    market.run(placing(on_start=lambda self: self.target("ru", target), on_fill=on_fill), 100, 100, trade="ru")
+    assert [position.volume_long for position in market.positions("A1")] == [0, 2]
+    assert restored(market, trade="ru") == [(1, 90)]
 
 
 @pytest.mark.parametrize(("volume", "ask", "left"), [(0, 105, 2), (0, None, 2), (0, 90, 0), (1, 105, 0)])

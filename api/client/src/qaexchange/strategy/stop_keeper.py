@@ -187,6 +187,7 @@ class StopKeeper:
             side, change = _change_of(trade)
             self._lots[side] += change
             lots_after[trade.trade_id, trade.order_id] = self._lots[side]
+            self._trimmer.note_trade(trade)
             if is_expiry(trade.trade_id):  # a roll may open those lots again
                 continue
             if self._trimmer.restored and side[0] in self._trader.watches and not self._held(side):

@@ -15,6 +15,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
+from qaexchange import models
 from qaexchange.strategy.records import Order
 from qaexchange.strategy.stop_file import SavedStop
 from qaexchange.strategy.stop_owner import Side, StopOwner, describe, side_of, sign_of
@@ -33,7 +34,7 @@ class StopTrimmer:
         self._owner = owner
         self._held = held
         self.restored: list[Order] = []
-        self._entries: list[Order] = []  # this run's opening orders at the last call of `trim`
+        self._entries: list[Order] = []  # the strategy's opening orders at the last call of `trim`
         self._added_to: set[Order] = set()  # the restored stops on whose side this run has opened lots
         self._known: set[object] = set()  # the keys of the new stops at the last call of `trim`
         self._replaced = Counter[str]()  # by rule 1; a stop that is cancelled and placed again replaces no second one
@@ -61,17 +62,24 @@ class StopTrimmer:
         target = self._trader.watches[name].target or 0
         return max(0, sign_of(side) * target - self._held(side))
 
-    def _new_entries(self, side: Side) -> list[Order]:
-        """Return the live entries that this run has sent. A roll adds no lots, so its order is none."""
+    def _live_entries(self, side: Side) -> list[Order]:
+        """Return the strategy's live entries, including a target's. A roll adds no lots, so its order is none."""
         name, _ = side
-        entries = [order for order in self._opening_orders(side) if order not in self._host.inherited]
+        entries = self._opening_orders(side)
         pursuing = self._trader.watches[name].order
         if pursuing and pursuing.offset == "OPEN" and self._lots_to_target(side):
             entries.append(pursuing)
         return entries
 
     def _is_opening(self, side: Side) -> bool:
-        return bool(self._new_entries(side) or self._owner.opening_lots(side) or self._lots_to_target(side))
+        """An earlier run's entry counts only when it fills, because a stop that came with it has been restored."""
+        has_sent_entry = any(order not in self._host.inherited for order in self._live_entries(side))
+        return bool(has_sent_entry or self._owner.opening_lots(side) or self._lots_to_target(side))
+
+    def note_trade(self, trade: models.Trade) -> None:
+        """Exempt a side's restored stops from rule 1 when one of the strategy's entries fills."""
+        if trade.offset == "OPEN" and any(order.order_id == trade.order_id for order in self._entries):
+            self._added_to.update(stop for stop in self.restored if side_of(stop) == side_of(trade))
 
     # Trimming
 
@@ -83,12 +91,10 @@ class StopTrimmer:
             if stop.reason == "by_client":
                 self.log_drop(stop, "the strategy has cancelled it")
         self.restored = [stop for stop in self.restored if stop.alive]
-        opened = {side_of(order) for order in self._entries if order.filled_volume}
-        self._added_to.update(stop for stop in self.restored if side_of(stop) in opened)
         self._entries = []
         known: set[object] = set()
         for side in dict.fromkeys(map(side_of, self.restored)):
-            self._entries += self._new_entries(side)
+            self._entries += self._live_entries(side)
             self.drop_if_flat(side)
             _, new = self._stops(side)
             known.update(new)
