@@ -128,6 +128,33 @@ def test_a_stop_for_half_of_the_lots_does_not_double():
     assert run(market, 90, 85, first=guard_one)[-1] == market.lots == 1
 
 
+def test_a_stop_that_is_placed_again_beside_an_opening_stop_closes_no_manual_lots():
+    def guard_and_add(template):
+        guard(template)
+        template.buy(200, 2, stop=True)
+
+    market = Market()
+    run(market, first=guard_and_add)
+    market.buy(5)
+    assert run(market, 90, 85, first=guard_and_add)[-1] == 0
+    assert market.lots == 5
+
+
+def test_an_edit_warns_of_a_saved_variable_that_hides_it(capsys):
+    def on_init(template):
+        template.level = 50 + template.risk
+
+    members = {"name": "dip", "parameters": ["risk"], "variables": ["level", "risk"], "level": 0, "on_init": on_init}
+    seen = []
+    market = Market()
+    run(market, first=lambda template: setattr(template, "level", 60), risk=1, **members)
+    run(market, risk=1, **members)
+    assert "edited" not in capsys.readouterr().out
+    run(market, first=lambda template: seen.append((template.level, template.risk)), risk=2, **members)
+    assert seen == [(60, 2)]
+    assert "level is 60 instead of 52" in capsys.readouterr().out
+
+
 def test_a_name_keeps_pos_and_stops_through_an_edit():
     market = Market()
     run(market, Market.kill, first=guard, parameters=["risk"], risk=1)

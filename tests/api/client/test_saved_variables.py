@@ -67,6 +67,14 @@ def test_a_kill_keeps_the_variables_of_the_start_and_of_the_last_callback(traili
     assert saved(tmp_path) == {"pos": 2, "highest": 120}
 
 
+def test_a_saved_variable_does_not_undo_the_edit_of_a_parameter_with_its_name(trailing, tmp_path):
+    trailing.variables.append("risk")
+    market = Market()
+    market.run(trailing, 120, name="fast")
+    market.run(trailing, name="fast", parameters={"risk": 2})
+    assert saved(tmp_path) == {"pos": 2, "highest": 120, "risk": 2}
+
+
 @pytest.mark.parametrize(("is_flat", "warnings"), [(False, 1), (True, 0)])
 def test_a_start_warns_if_a_nonzero_pos_comes_from_the_account(trailing, is_flat, warnings, capsys):
     market = Market()

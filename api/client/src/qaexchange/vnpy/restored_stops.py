@@ -14,6 +14,7 @@ from qaexchange.strategy import Order
 from qaexchange.strategy.host import Trigger, Watch
 from qaexchange.strategy.stop_file import SavedStop
 from qaexchange.strategy.stop_owner import Side, StopOwner, sign_of
+from qaexchange.strategy.stops import has_reached
 from qaexchange.vnpy.legs import Adapter, Leg
 from qaexchange.vnpy.orders import SentOrder
 from qaexchange.vnpy.translation import DIRECTIONS
@@ -82,7 +83,7 @@ class TemplateStops(StopOwner):
         end_restored(self._trader.watches[stop.instrument_id], stop, reason)
 
     def _fire(self, stop: Order) -> None:
-        """Close at most the template's lots that no other stop is closing."""
+        """Close at most the template's lots that no other stop is closing, or is about to close at this tick."""
         assert stop.price is not None
         leg = self._adapter.legs[stop.instrument_id]
         if leg.counted != leg.watch.position:
@@ -90,6 +91,7 @@ class TemplateStops(StopOwner):
         self.remove(stop, "triggered")
         direction = Direction.LONG if stop.direction == "BUY" else Direction.SHORT
         closing = sum(lots for sent, lots in _triggered(leg) if sent.direction is direction)
+        closing += _due_lots(leg, 1 if direction is Direction.LONG else -1)
         lots = self.own_lots((stop.instrument_id, stop.direction), stop.volume + closing) - closing
         if lots > 0:
             price = leg.scale.shown(stop.price) if leg.scale else stop.price
@@ -112,6 +114,17 @@ def _split(trigger: Trigger, leg: Leg) -> tuple[int, int]:
         return 0, lots
     closing = max(0, min(lots, -trigger.sign * round(leg.pos)))
     return closing, lots - closing
+
+
+def _due_lots(leg: Leg, sign: int) -> int:
+    """Return the lots that the template's new stops in one direction have yet to close at the current tick."""
+    lots = 0
+    for trigger in leg.watch.triggers.values():
+        is_new = not isinstance(trigger.stop, Order)
+        if is_new and trigger.sign == sign and has_reached(leg.watch.tick, trigger):
+            closing, _ = _split(trigger, leg)
+            lots += closing
+    return lots
 
 
 def _triggered(leg: Leg) -> Iterator[tuple[SentOrder, int]]:

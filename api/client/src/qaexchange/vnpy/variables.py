@@ -36,6 +36,8 @@ class Variables:
         self._unnamed_path: Path | None = None  # which this run has taken over; the first save deletes it
         self._written = ""  # the last save, without its time
         self._is_failing = False
+        self._parameters: dict[str, Any] = {}  # as the run was started
+        self._edited: list[str] = []  # the parameters that had other values at the last save
         self.saved: dict[str, Any] = {}  # the values to restore, after `load`
         self.missed_lots = Counter[Leg]()  # to add to the saved `pos`: the template's fills since the save
         self._start = Bookmark(0)
@@ -46,6 +48,7 @@ class Variables:
         if not isinstance(host, Live):
             return
         self._start = host.reader.bookmark
+        self._parameters = _storable(self._template.get_parameters())
         self._path = path = self._path_for(host, host.marks.name)
         if host.marks.takes_over_unnamed and not path.exists():
             path = self._path_for(host, "")
@@ -79,6 +82,23 @@ class Variables:
                         f"position of {former.position} in {former.month}; resume its run, or close it by hand"
                     )
 
+    def warn_of_hidden_edit(self) -> None:
+        """After `on_init`, name the variables that it may have computed from an edited parameter in vain."""
+        if not self._edited:
+            return
+        names = [name for name in self.saved if name not in ("pos", "pos_data", "target_data")]
+        computed = _storable({name: getattr(self._template, name, None) for name in names})
+        defaults = _storable({name: getattr(type(self._template), name, None) for name in names})
+        replaced = []
+        for name, value in computed.items():
+            if value not in (defaults.get(name), self.saved[name]):
+                replaced.append(f"{name} is {self.saved[name]!r:.40} instead of {value!r:.40}")
+        if replaced:
+            self._trader.log(
+                f"warning: you have edited {', '.join(self._edited)}, but the saved variables replace the results of "
+                f"on_init: {', '.join(replaced)}. If only on_init computes one of them, remove it from `variables`"
+            )
+
     def _read(self, host: Live, path: Path, lots_of: Callable[[dict[str, Any], Leg], float]) -> None:
         template, legs, trader = self._template, self._legs, self._trader
         try:
@@ -87,6 +107,7 @@ class Variables:
             states = msgspec.convert(saved.get("legs") or [saved], list[_SavedLeg])  # 0.12.0 had no list
             found = [(leg, state, float(lots_of(values, leg))) for leg, state in zip(legs, states, strict=True)]
             bookmark = msgspec.convert(saved.get("bookmark", {"time_ns": saved["time_ns"]}), Bookmark)  # from 0.16.0
+            earlier = dict(saved.get("parameters", self._parameters))  # from 0.17.0
         except FileNotFoundError:
             return
         except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
@@ -97,6 +118,9 @@ class Variables:
             trader.log(f"ignoring {path}, which does not fit the account's position or the market's time")
             return
         self.saved = {key: value for key, value in values.items() if key in template.variables and value is not None}
+        self._edited = [name for name, value in self._parameters.items() if repr(earlier.get(name)) != repr(value)]
+        for name in self._edited:
+            self.saved.pop(name, None)  # a parameter may be a variable too
         for leg, state, lots in found:
             leg.held_in = state.contract if lots else leg.held_in
             leg.scale, leg.scaled_ns = state.scale, state.scaled_ns
@@ -138,6 +162,7 @@ class Variables:
             "legs": msgspec.to_builtins(
                 [_SavedLeg(one.holding_month(), one.scale, one.scaled_ns) for one in self._legs]
             ),
+            "parameters": self._parameters,
             "variables": _storable({name: getattr(self._template, name, None) for name in names}),
         }
         content = json.dumps(saved)
