@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import pytest
+import trio
 
 from node.exchange.commands import CloseAccount, OpenAccount, PlaceOrder, SettleDay, Withdraw
 from node.exchange.types import Role
+from qaexchange import NotFound, SyncClient
+from qaexchange.strategy import Strategy
+from qaexchange.strategy.live import Live
 from tests.api.exchange import client, copper, order
 from tests.api.rest.admin.test_settlement import data_of
 from tests.api.rest.admin.test_trade_corrections import BUST, newest_exchange
@@ -59,5 +63,11 @@ async def test_a_code_names_an_expired_contract_unless_a_live_one_has_it(tmp_pat
         async with client(node, alice) as http:
             assert (await data_of(http, f"/api/market/instrument/{code}"))["instrument_id"] == LAST
             assert (await http.post("/api/order/submit", json=order(account, instrument_id=code))).status_code == 404
+            strategy = Strategy()
+            strategy.instruments = [code]
+            with SyncClient([node.url]) as program:
+                program.use_token(node.token(alice))
+                with pytest.raises(NotFound, match="is expired"):
+                    await trio.to_thread.run_sync(Live, strategy, program, account)
             await node.apply(copper(instrument_id=f"INE.{code}", expiry_day=0))
             assert (await data_of(http, f"/api/market/instrument/{code}"))["instrument_id"] == f"INE.{code}"

@@ -140,6 +140,14 @@ def _as(kind: type[T], body: object) -> T:
     return msgspec.convert(body, kind, from_attributes=True)
 
 
+def _named_contract(name: str, found: models.Instrument) -> Contract:
+    """Raise NotFound for the short name of an ended contract, as an order does. The run would wait for ever."""
+    if name.casefold() != found.instrument_id.casefold() and found.status in ("expired", "delisted"):
+        problem = f"{name!r} is {found.status}; name a listed contract or a product"
+        raise errors.NotFound(problem, code=1007, name="INSTRUMENT_NOT_FOUND")
+    return _as(Contract, found)
+
+
 def _bars(instrument_id: str, rows: Sequence[Row]) -> list[Bar]:
     traded = (row for row in rows if row["volume"])
     return [_as(Bar, row | {"instrument_id": instrument_id, "start_ns": row["timestamp"]}) for row in traded]
@@ -187,7 +195,7 @@ class Live:
             names = playback.instruments
         if not names:
             raise StrategyError("name a contract with --trade, or in the strategy's `instruments`")
-        contracts = {name: _as(Contract, self._ask(client.instrument, name)) for name in names}
+        contracts = {name: _named_contract(name, self._ask(client.instrument, name)) for name in names}
         self._trader = Trader(strategy, self, contracts, roll=roll)
         months = [name for name, watch in self._trader.watches.items() if watch.named]
         self.marks = Marks(kind.__name__, parameters or {}, [*months, *self._trader.products], name)
