@@ -60,7 +60,7 @@ class Client:
     def instrument(self, name: str) -> Body:
         return Body(
             instrument_id=name, product="ru", price_tick=5, volume_multiple=10, volume_max=9, phase="continuous",
-            open=None, pre_close=None, pre_settlement=None, lower_limit=None, upper_limit=None,
+            open=None, pre_close=None, pre_settlement=None, lower_limit=None, upper_limit=None, status="active",
         )  # fmt: skip
 
     def market_session(self) -> Body:
