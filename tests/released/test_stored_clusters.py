@@ -16,6 +16,9 @@ pytestmark = pytest.mark.integration
 
 def correct_quotas(value: Any) -> None:
     """Apply the one corrected result: since 0.17.0, a withdrawal quota leaves the risk ratio below 95%."""
+    if isinstance(value, list):
+        for part in value:
+            correct_quotas(part)
     if not isinstance(value, dict):
         return
     if "withdraw_quota" in value and value["margin"]:

@@ -47,7 +47,7 @@ def test_an_administrator_runs_and_settles_a_day(open_page: OpenPage, market: Ma
     expect(page.get_by_role("alert")).to_have_text(f"Save or clear the typed prices first: {COPPER}")
     assert call(buyer, "GET", "/api/market/session")["trading_day"] == day
     page.get_by_label(f"Price {COPPER}").press("Enter")
-    expect(page.locator("tbody tr", has_text=COPPER).locator("td").nth(3)).to_have_text("70010")
+    expect(page.locator("tbody tr", has_text=COPPER).locator("td").nth(4)).to_have_text("70010")
     page.get_by_role("button", name="Settle the day").click()
     expect(page.locator("section", has_text="Settled days").locator("tbody tr")).to_contain_text([day])
     statement = open_page(f"statements/{day}", buyer)
