@@ -140,6 +140,15 @@ def test_a_stop_that_is_placed_again_beside_an_opening_stop_closes_no_manual_lot
     assert market.lots == 5
 
 
+@pytest.mark.parametrize(("closes", "warnings"), [(1, 0), (3, 1)])
+def test_a_run_warns_once_if_a_template_closes_more_than_its_pos(closes, warnings, capsys):
+    market = Market()
+    run(market)
+    market.buy(5)
+    run(market, 90, first=lambda template: [guard(template) for _ in range(closes)])
+    assert capsys.readouterr().out.count("although its pos was 0") == warnings
+
+
 def test_an_edit_warns_of_a_saved_variable_that_hides_it(capsys):
     def on_init(template):
         template.level = 50 + template.risk

@@ -18,12 +18,13 @@ def test_each_name_keeps_its_own_stops_through_an_edit(capsys):
     assert restored(market, name="../慢 线", parameters=EDITED) == [(1, 80)]
 
 
-def test_only_a_names_first_start_with_the_same_parameters_takes_over():
+def test_only_a_names_first_start_with_the_same_parameters_takes_over(capsys):
     market = Market()
     market.run(placing(), name="used")
     market.run(placing((2, 90)))
     assert restored(market, name="used") == []
     assert restored(market, name="edited", parameters=EDITED) == []
+    assert "Do not reuse edited" in capsys.readouterr().out
     assert restored(market, name="new") == [(2, 90)]
     assert restored(market) == restored(market, name="second") == []
     assert restored(market, name="new", parameters=EDITED) == [(2, 90)]

@@ -185,6 +185,25 @@ def test_a_killed_runs_resting_entry_does_not_double_an_identical_stop(market):
     assert restored(market) == [(2, 90)]
 
 
+@pytest.mark.parametrize(("entry", "price", "warns"), [("stop", 90, True), (None, 80, True), ("stop", 80, False)])
+def test_a_run_warns_if_two_stops_may_be_for_the_same_lots(market, entry, price, warns, capsys):
+    def on_start(self):
+        self.submit_stop(NAME, "SELL", "CLOSE", 2, price)
+        if entry:
+            ENTRIES[entry](self)
+
+    market.buy(5)
+    market.run(placing(on_start=on_start))
+    assert ("warning: keeping both" in capsys.readouterr().out) == warns
+
+
+def test_a_start_warns_once_if_the_lots_of_a_restored_stop_may_have_been_closed(market, capsys):
+    market.buy(5)
+    market.sell(2)
+    assert restored(market) == restored(market) == [(2, 90)]
+    assert capsys.readouterr().out.count(f"warning: the account has closed 2 long in {NAME}") == 1
+
+
 def test_another_runs_entry_does_not_count_as_held(market):
     market.run(placing(on_start=ENTRIES["order"]), Market.kill, parameters={"risk": 2})
     market.run(placing((2, 80)))

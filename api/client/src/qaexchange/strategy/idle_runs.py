@@ -12,7 +12,7 @@ from pathlib import Path
 
 from qaexchange.strategy.marks import Marks
 from qaexchange.strategy.stop_file import Saved
-from qaexchange.strategy.stop_owner import Side, describe, side_of, sign_of
+from qaexchange.strategy.stop_owner import Side, describe, describe_lots, side_of
 
 
 def saved_lots(saved: Saved) -> Counter[Side]:
@@ -27,10 +27,7 @@ def saved_lots(saved: Saved) -> Counter[Side]:
 
 def warning(path: Path, saved: Saved, held: Mapping[Side, int], marks: Marks) -> str:
     """Describe an idle run to the run that has `marks`."""
-    positions = []
-    for side, lots in held.items():
-        month, _ = side
-        positions.append(f"{lots} {'long' if sign_of(side) > 0 else 'short'} in {month}")
+    positions = [describe_lots(side, lots) for side, lots in held.items()]
     stops = [describe(stop) for stop in saved.stops if side_of(stop) in held]
     return (
         f"warning: an idle run of this class has left {', '.join(positions)} (stops: {', '.join(stops) or 'none'}). "
@@ -51,4 +48,7 @@ def _remedy(saved: Saved, marks: Marks) -> str:
     advice = "To resume it, start it with its parameters and instruments"
     if options:
         advice = f"It had other parameters; to resume it, start it with{options}"
-    return f"{advice}. Add a new --name then, so that later edits keep its lots and stops"
+    advice += ". Add a new --name then, so that later edits keep its lots and stops"
+    if marks.name:
+        advice += f". Do not reuse {shlex.quote(marks.name)}, because only a name's first start takes over a run"
+    return advice

@@ -14,7 +14,7 @@ from qaexchange.strategy import idle_runs
 from qaexchange.strategy.products import product_key
 from qaexchange.strategy.records import Order, is_expiry
 from qaexchange.strategy.stop_file import Saved, SavedStop, StopFile
-from qaexchange.strategy.stop_owner import Side, StopOwner, describe, side_of, sign_of
+from qaexchange.strategy.stop_owner import Side, StopOwner, describe, describe_lots, side_of, sign_of
 from qaexchange.strategy.stop_trimmer import StopTrimmer
 from qaexchange.strategy.trader import Trader
 
@@ -83,6 +83,7 @@ class StopKeeper:
     def _restore_all(self, stops: Sequence[SavedStop], trades: Sequence[models.Trade]) -> None:
         emptied = self._emptied_sides(trades)
         fired = self._fired_lots(stops, trades)
+        closed = _closed_lots(trades) - fired
         for saved in stops:
             if saved.product and saved.product not in self._trader.products:
                 self._follow(saved.product)
@@ -102,6 +103,8 @@ class StopKeeper:
             else:
                 stop.volume -= traded
                 self._place(stop, saved)
+                if side in closed and stop in self._trimmer.restored:
+                    self._warn_of_closed(side, closed.pop(side))
 
     def _follow(self, product: str) -> None:
         """Watch the main contract of a product, of which the strategy's `instruments` name only a month."""
@@ -159,6 +162,12 @@ class StopKeeper:
                 "that fill. The strategy gets no callback for it, so check that those lots have a stop"
             )
 
+    def _warn_of_closed(self, side: Side, lots: int) -> None:
+        self._trader.log(
+            f"warning: the account has closed {describe_lots(side, lots)} while this run was down. "
+            "If those lots were this run's, its restored stops may now close manual lots or another run's"
+        )
+
     def _warn_of_idle_runs(self) -> None:
         for path, saved in self._file.siblings():
             held = idle_runs.saved_lots(saved) & self._lots
@@ -202,6 +211,14 @@ class StopKeeper:
 
     def trim(self) -> None:
         self._trimmer.trim()
+
+
+def _closed_lots(trades: Iterable[models.Trade]) -> Counter[Side]:
+    closed = Counter[Side]()
+    for trade in trades:
+        if trade.offset != "OPEN":
+            closed[side_of(trade)] += trade.volume
+    return closed
 
 
 def _change_of(trade: models.Trade) -> tuple[Side, int]:

@@ -31,6 +31,11 @@ def describe(stop: Order | SavedStop) -> str:
     return f"{stop.direction} {lots} {stop.instrument_id} at {stop.price:.12g}"
 
 
+def describe_lots(side: Side, lots: int) -> str:
+    month, _ = side
+    return f"{lots} {'long' if sign_of(side) > 0 else 'short'} in {month}"
+
+
 class StopOwner:
     """Gives the keeper access to a `Strategy`'s stops. A subclass does that for a vn.py template."""
 

@@ -172,10 +172,18 @@ class StopTrimmer:
         fresh_terms = set(map(describe, fresh))
         for stop in restored:
             is_identical = describe(stop) in fresh_terms
-            if (stop, is_identical) not in self._announced:
-                self._announced.add((stop, is_identical))
-                other = describe(stop if is_identical else fresh[0])
-                self._trader.log(f"keeping both the saved stop {describe(stop)} and the new stop {other}")
+            if (stop, is_identical) in self._announced:
+                continue
+            self._announced.add((stop, is_identical))
+            other = describe(stop if is_identical else fresh[0])
+            line = f"keeping both the saved stop {describe(stop)} and the new stop {other}"
+            is_for_new_lots = stop in self._added_to or (not is_identical and self._is_opening(side))
+            if not is_for_new_lots:
+                line = (
+                    f"warning: {line}. If they are for the same lots, they may close manual lots or another run's; "
+                    "in that case, call cancel_all before the strategy places its stops again"
+                )
+            self._trader.log(line)
 
     def log_drop(self, stop: Order, reason: str) -> None:
         self._trader.log(f"dropped the saved stop {describe(stop)}: {reason}")

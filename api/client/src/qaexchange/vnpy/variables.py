@@ -73,7 +73,8 @@ class Variables:
                 self._trader.log(
                     f"warning: this run has no saved pos, so it takes the account's position of {leg.watch.position} "
                     f"in {leg.watch.month}. The template may close those lots, even if they are manual or another "
-                    "run's; to keep them apart, give it its own account with --account"
+                    "run's; to keep them apart, give it its own account with --account. "
+                    f"Its variables are kept in {self._path}"
                 )
             for former in leg.product.former if leg.product else ():
                 if former.position:
