@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from decimal import Decimal
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, TypeVar
 
 import msgspec
 import trio
@@ -24,9 +25,11 @@ from qaexchange import (
     TradingSocket,
 )
 from qaexchange.codec import encode
-from qaexchange.websocket.wire import TradesEvent
+from qaexchange.websocket.feed import Feed
+from qaexchange.websocket.wire import Event, NoticeEvent, TradesEvent
 
-GAP_CHECK_S: Final = 0.5  # a quiet contract sends nothing after a gap
+QUIET_S: Final = 0.25  # a gap or a lost connection wakes no reader, so look for them this often
+T = TypeVar("T")
 
 app = typer.Typer(add_completion=False)
 
@@ -42,7 +45,7 @@ def watch(
         ),
     ] = None,
 ) -> Any:
-    """Print your orders, fills and balances as they change, until Ctrl-C.
+    """Print your orders, fills and notices as they happen, until Ctrl-C.
 
     The command follows failovers, and reports any gap on stderr. With --json, it prints one object per line.
     """
@@ -69,28 +72,57 @@ class Watch:
                 await print_trades(socket, self.instrument_id, as_json=as_json)
 
 
+class _Interruptions:
+    """Reports on stderr when the connection is lost or back, and when a feed has a gap."""
+
+    def __init__(self, socket: TradingSocket, feed: Feed, gap_text: str) -> None:
+        self._socket = socket
+        self._feed = feed
+        self._gap_text = gap_text
+        self._was_connected = True
+        self._dropped = 0
+
+    def report(self) -> None:
+        if self._socket.connected != self._was_connected:
+            self._was_connected = self._socket.connected
+            say("Connected again." if self._was_connected else "The connection is lost; reconnecting.", err=True)
+        if self._feed.dropped > self._dropped:
+            self._dropped = self._feed.dropped
+            say(f"Gap: {self._gap_text}.", err=True)
+
+
+async def _next_or_none(messages: AsyncIterator[T]) -> T | None:
+    with trio.move_on_after(QUIET_S):
+        return await anext(messages)
+    return None
+
+
 async def print_events(socket: TradingSocket, *, as_json: bool) -> None:
-    say("Watching your orders, fills and balances; Ctrl-C stops.", err=True)
-    async for event in socket.events:
+    notices = await socket.subscribe("notices")  # such as margin calls, liquidations and busted trades
+    interruptions = _Interruptions(socket, notices, "some notices may be missing here")
+    say("Watching your orders, fills and notices; Ctrl-C stops.", err=True)
+    while True:
+        event = await _next_or_none(socket.events)
+        interruptions.report()
         if isinstance(event, Reset):
             say("Gap: some events are missing here; see `qaexchange order list --all` and `order trades`.", err=True)
-        if as_json:
-            _print_object(event)
-        elif not isinstance(event, Reset):
-            say(_describe(event))
+        if event is not None:
+            _print_event(event, as_json)
+        while len(notices):
+            notice = await anext(notices)
+            assert isinstance(notice, NoticeEvent)
+            if socket.reconnects or not notice.replayed:  # otherwise it is older than this command
+                _print_event(notice, as_json)
 
 
 async def print_trades(socket: TradingSocket, instrument_id: str, *, as_json: bool) -> None:
     feed = await socket.subscribe("trades", instrument_id)
+    gap_text = f"some trades may be missing here; see `qaexchange market trades {instrument_id} --limit 1000`"
+    interruptions = _Interruptions(socket, feed, gap_text)
     say(f"Watching the trades in {instrument_id}; Ctrl-C stops.", err=True)
-    reported = 0
     while True:
-        message = None
-        with trio.move_on_after(GAP_CHECK_S):
-            message = await anext(feed)
-        if feed.dropped > reported:
-            reported = feed.dropped
-            say(f"Gap: some trades may be missing here; see `qaexchange market trades {instrument_id}`.", err=True)
+        message = await _next_or_none(feed)
+        interruptions.report()
         if not isinstance(message, TradesEvent):
             continue
         for trade in message.trades:
@@ -106,16 +138,39 @@ def _print_object(message: msgspec.Struct) -> None:
     print_json(encode(msgspec.to_builtins(message, builtin_types=(Decimal,))))
 
 
-def _describe(event: OrderEvent | TradeEvent | AccountEvent) -> str:
-    if isinstance(event, AccountEvent):
-        names = ("balance", "available", "margin")
-        funds = ", ".join(f"{name} {format_value(name, getattr(event, name))}" for name in names)
-        return f"funds  {event.account_id}  {funds}"
+def _print_event(event: Event | NoticeEvent, as_json: bool) -> None:
+    if as_json:
+        _print_object(event)
+    elif isinstance(event, NoticeEvent):
+        say(f"notice {event.account_id}  {format_value('time_ns', event.time_ns)}  {event.message}")
+    elif isinstance(event, AccountEvent):
+        say(f"funds  {event.account_id}  {_funds(event)}")
+    elif isinstance(event, TradeEvent):
+        when = format_value("time_ns", event.trade_time_ns)
+        fee = format_value("fee", event.commission)
+        say(f"fill   {event.account_id}  {when}  {_terms(event)}: trade {event.trade_id}, fee {fee}")
+    elif isinstance(event, OrderEvent):
+        when = format_value("time_ns", event.update_time_ns)
+        say(f"order  {event.account_id}  {when}  {_terms(event)}: {_status(event)}")
+
+
+def _funds(event: AccountEvent) -> str:
+    names = ("balance", "available", "margin")
+    text = ", ".join(f"{name} {format_value(name, getattr(event, name))}" for name in names)
+    for position in event.positions:
+        text += f"; {position.instrument_id} {position.volume_long} long, {position.volume_short} short"
+    return text
+
+
+def _terms(event: OrderEvent | TradeEvent) -> str:
     price = "market" if event.price is None else format_value("price", event.price)
-    terms = f"{event.direction} {event.offset} {event.volume} {event.instrument_id} at {price}"
-    if isinstance(event, TradeEvent):
-        return f"fill   {event.account_id}  {event.order_id}  {terms}, fee {format_value('fee', event.commission)}"
-    status = event.status
+    return f"{event.order_id}  {event.direction} {event.offset} {event.volume} {event.instrument_id} at {price}"
+
+
+def _status(event: OrderEvent) -> str:
+    text = f"{event.status}, {event.filled_volume} filled"
     if event.cancel_reason:
-        status += f" ({event.cancel_reason})"
-    return f"order  {event.account_id}  {event.order_id}  {terms}: {status}, {event.filled_volume} filled"
+        text += f", reason: {event.cancel_reason}"
+    if event.source != "client":
+        text += f", source: {event.source}"
+    return text

@@ -8,12 +8,13 @@ import pytest
 import trio
 
 from node.cli.trading.watch import print_events, print_trades
+from node.exchange.types import Role
 from qaexchange import NewOrder, TrioClient
-from tests.api.exchange import exchange, order
+from tests.api.exchange import client, exchange, order
 
 
 @pytest.mark.integration
-async def test_a_failover_loses_no_fill_and_hides_no_gap(tmp_path, capsys):
+async def test_a_failover_loses_no_fill_and_hides_no_gap_or_bust(tmp_path, capsys):
     rng = random.Random(1)
     copper = order("")["instrument_id"]
     printed = {"out": "", "err": ""}
@@ -28,6 +29,7 @@ async def test_a_failover_loses_no_fill_and_hides_no_gap(tmp_path, capsys):
 
     async with exchange(tmp_path, 3) as cluster:
         leader = await cluster.begin()
+        await leader.raise_rules()
         urls = [node.url for node in cluster.nodes.values()]
         ada, adas_account = await leader.add_trader("ada")
         bob, bobs_account = await leader.add_trader("bob")
@@ -51,6 +53,16 @@ async def test_a_failover_loses_no_fill_and_hides_no_gap(tmp_path, capsys):
                 await cluster.stop(leader.name)
                 await wait_for("err", "Gap: some trades")  # although nothing trades
                 traded += [await trade() for _ in range(3)]
+                leader = await cluster.leader()
+                admin, _ = await leader.add_trader("root", role=Role.ADMIN)
+                bust = {"trade_id": (await buyer.trades(adas_account)).items[0].trade_id, "reason": "a mistake"}
+                async with client(leader, admin) as http:
+                    response = await http.post("/admin/corrections/bust", json=bust | {"instrument_id": copper})
+                    assert response.is_success, response.text
+                await wait_for("out", '"kind":"trade_busted"')
+                printed["err"] = ""
+                await cluster.stop(leader.name)
+                await wait_for("err", "The connection is lost")
                 nursery.cancel_scope.cancel()
     events = [json.loads(line) for line in printed["out"].splitlines() if line.startswith("{")]
     assert [(event["volume"], event["price"]) for event in events if event["type"] == "trade"] == traded
