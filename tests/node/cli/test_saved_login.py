@@ -49,3 +49,13 @@ async def test_a_running_command_does_not_bring_back_its_login(typed, node, alic
         await trio.to_thread.run_sync(running.me)
         assert running.token != first
     assert credentials.load(config) == saved
+
+
+async def test_a_command_that_runs_for_hours_renews_the_saved_login(typed, node, alice):
+    await typed("login alice", piped=PASSWORD)
+    with credentials.connected(None) as client:
+        async with credentials.trio_client_like(client) as watching:
+            node.clock.offset_ns += 8 * HOUR_NS
+            await watching.me()
+    node.clock.offset_ns += 23 * HOUR_NS
+    await typed("whoami", says="alice")
