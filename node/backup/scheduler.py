@@ -7,8 +7,10 @@ A backup is due when the newest verified one, by any node, is old enough. Nodes 
 each other (`GET /api/cluster`), so a restart or a new leader causes no extra backup. Two nodes that cannot reach each
 other may make one each.
 
-Only nodes with the same store share the work in this way, so a new store gets a backup at once, in whatever order the
-nodes learn of it. A gap in the shipped log also makes a backup due (`node.backup.store_watch`).
+A backup in another node's store counts only while some node confirms that it has it. Otherwise nodes that restart one
+by one with a new store would pass on the time of a backup in the old one. A node that sees its store change ignores the
+nodes with other stores until the new one has a backup. A gap in the shipped log also makes a backup due
+(`node.backup.store_watch`).
 
 A backup counts only after the read-back. Backups of other exchanges are neither counted nor deleted. No failure leaves
 this module: it is logged, reported as `problem` and retried. `[backup]` in `cluster.toml` is reloaded when the file
@@ -62,8 +64,10 @@ log = logging.getLogger(__name__)
 
 POLL_INTERVAL_S: Final = 10.0
 RETRY_S: Final = 600.0  # after a failure; another node tries meanwhile
+UNCONFIRMED_S: Final = 120.0  # time for the only node that has the newest backup to restart
 ABORT_TIMEOUT_S: Final = 5.0  # time to abort an upload at shutdown
-MINUTE_NS: Final = 60 * 10**9
+SECOND_NS: Final = 10**9  # the precision of the time in a backup's name
+MINUTE_NS: Final = 60 * SECOND_NS
 INELIGIBLE: Final = "a backup is due, but this node is not a caught-up member of a cluster with a leader"
 RANKS_GAPS_FROM_LEVEL: Final = 13  # a release that knows only earlier rules ignores gaps and eligibility
 _FAILURES: Final = (BackupError, BackupFailed, SecretsError, StorageError, ConsensusError)
@@ -97,7 +101,8 @@ class BackupScheduler:
         self._divergence = divergence
         self._has_gaps = has_gaps
         self._check_archive = check_archive
-        self._has_moved = False  # the store has changed since this node started
+        self._has_moved = False  # the store has changed, and the new one has no recent backup yet
+        self._confirmed_at = 0.0  # when another node last said that it has the newest backup
         self._id = ""  # the identity of the exchange to which `now` refers
         self._foreign: list[StoredBackup] = []  # the backups of other exchanges with this cluster's name
         self._store: tuple[BackupConfig, Store, Owners] | None = None
@@ -178,10 +183,27 @@ class BackupScheduler:
             self._again_at = 0.0
         if self._exchange() is None:
             return
+        if self.now.second_hand:
+            await self._confirm_newest()
+        if not self._due(settings):
+            self._has_moved = False
         if not self._due(settings) and not self.watch.gap.is_due(trio.current_time()):
             self.now = structs.replace(self.now, problem=None)  # another node may have closed the gap
             return
         await self._back_up_if_chosen(settings)
+
+    async def _confirm_newest(self) -> None:
+        """Forget the newest backup if no node has had it in its store for a while."""
+        assert self.now is not None
+        reported_ns = max(_first_hand_times(await self._peers()), default=0)
+        if reported_ns // SECOND_NS >= (self.now.newest_ns or 0) // SECOND_NS:
+            self._confirmed_at = trio.current_time()
+        elif trio.current_time() - self._confirmed_at >= UNCONFIRMED_S:
+            self.now = ScheduledBackups()
+
+    async def _peers(self) -> list[MemberRules]:
+        """Return the other nodes that schedule backups of this exchange."""
+        return [one for one in await self._ask_others() if one.backups and one.backups.exchange in ("", self._id)]
 
     async def _back_up_if_chosen(self, settings: BackupConfig) -> None:
         await trio.to_thread.run_sync(self._check_archive)  # a node that has just lost files must not rank first
@@ -229,17 +251,11 @@ class BackupScheduler:
     async def _should_back_up(self, settings: BackupConfig, stored: Sequence[StoredBackup]) -> bool:
         """Return whether no node knows of a recent enough backup, and this node is the one chosen to make the next."""
         assert self.now is not None
-        others = [one for one in await self._ask_others() if one.backups and one.backups.exchange in ("", self._id)]
+        others = await self._peers()
         is_running = any(one.backups.running for one in others if one.backups is not None)
-        others = [one for one in others if one.backups is not None and self._shares_store(one.backups, stored)]
-        known = [one.made_ns for one in stored if one.verified]
-        reported = {one.backups.newest_ns or 0 for one in others if one.backups is not None}
-        known += reported - {one.made_ns for one in self._foreign}  # releases before 0.11.0 count those too
-        # ignore future timestamps, so that a wrong clock cannot stop backups
-        past = [made_ns for made_ns in known if made_ns <= self._now_ns()]
-        if (newest_ns := max(past, default=0)) > (self.now.newest_ns or 0):
-            self.now = ScheduledBackups(newest_ns=newest_ns)
-            self.watch.seen.note_newer_backup()
+        if self._has_moved:
+            others = [one for one in others if one.backups is not None and one.backups.store == fingerprint(settings)]
+        self._learn_newest(stored, others)
         if is_running:
             return False
         rivals = [one for one in others if one.backups is not None and one.backups.eligible]
@@ -247,14 +263,19 @@ class BackupScheduler:
             return self._is_chosen(rivals)
         return self._should_close_gap(settings, stored, rivals)
 
-    def _shares_store(self, peer: ScheduledBackups, stored: Sequence[StoredBackup]) -> bool:
-        """Return whether another node has the same location in its settings, or reaches this store by another path."""
-        if peer.store == fingerprint(self._config.backup):
-            return True
-        if not peer.store and not self._has_moved:  # releases before 0.17.0 do not say
-            return True
-        newest_s = (peer.newest_ns or 0) // 10**9
-        return any(one.made_ns // 10**9 == newest_s for one in stored)
+    def _learn_newest(self, stored: Sequence[StoredBackup], others: Sequence[MemberRules]) -> None:
+        """Take the time of the newest backup from the store and from the other nodes."""
+        assert self.now is not None
+        own = {one.made_ns for one in stored if one.verified}
+        foreign = {one.made_ns for one in self._foreign}  # releases before 0.11.0 count those too
+        known = own | (_first_hand_times(others) - foreign)
+        # ignore future timestamps, so that a wrong clock cannot stop backups
+        newest_ns = max((made_ns for made_ns in known if made_ns <= self._now_ns()), default=0)
+        if newest_ns > (self.now.newest_ns or 0):
+            is_stored = any(made_ns // SECOND_NS == newest_ns // SECOND_NS for made_ns in own)
+            self.now = ScheduledBackups(newest_ns=newest_ns, second_hand=not is_stored)
+            self._confirmed_at = trio.current_time()
+            self.watch.seen.note_newer_backup()
 
     def _should_close_gap(
         self, settings: BackupConfig, stored: Sequence[StoredBackup], rivals: Sequence[MemberRules]
@@ -405,6 +426,10 @@ class BackupScheduler:
             self.now = None
         if before.to and not config.backup.to:
             log.warning("backups and log shipping have stopped, because cluster.toml no longer sets `[backup] to`")
+
+
+def _first_hand_times(others: Sequence[MemberRules]) -> set[int]:
+    return {one.backups.newest_ns or 0 for one in others if one.backups is not None and not one.backups.second_hand}
 
 
 def _has_problem(one: MemberRules) -> bool:

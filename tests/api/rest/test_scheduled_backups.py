@@ -42,19 +42,26 @@ class Shift:
         self.place = directory / "there"
         self.file = directory / "cluster.toml"
         self.schedule('to = "there"\nevery_minutes = 60\nkeep_last = 2')
-        config = load_config(self.file, {})
-        self.keepers = {
-            name: BackupScheduler(
-                name,
-                config,
-                node.context.backups,
-                node.replica,
-                self._asked_by(name),
-                self._now_ns,
-                partial(exchange_of, node.context.machine),
-            )
-            for name, node in cluster.nodes.items()
-        }
+        self.keepers = {name: self._start(name, self.file) for name in cluster.nodes}
+
+    def _start(self, name: str, file: Path) -> BackupScheduler:
+        node = self.cluster.nodes[name]
+        return BackupScheduler(
+            name,
+            load_config(file, {}),
+            node.context.backups,
+            node.replica,
+            self._asked_by(name),
+            self._now_ns,
+            partial(exchange_of, node.context.machine),
+        )
+
+    def restart(self, name: str, to: str) -> None:
+        """Replace a scheduler with one that has its own cluster.toml, and stores its backups in `to`."""
+        file = self.file.with_name(f"{name}.toml")
+        file.write_text(self.file.read_text().replace('"there"', f'"{to}"'))
+        file.with_name(to).mkdir(exist_ok=True)
+        self.keepers[name] = self._start(name, file)
 
     def schedule(self, text: str) -> None:
         self.file.write_text(f'[cluster]\nid = "test"\n{NODES}[backup]\n{text}\n')
@@ -65,7 +72,9 @@ class Shift:
     def _asked_by(self, name: str):
         async def ask() -> list[MemberRules]:
             return [
-                MemberRules(other, leads=self.cluster.nodes[other].replica.status().role == "leader", backups=one.now)
+                MemberRules(
+                    other, leads=self.cluster.nodes[other].replica.status().role == "leader", backups=one.status()
+                )
                 for other, one in self.keepers.items()
                 if other != name
             ]
@@ -245,3 +254,37 @@ async def test_a_refused_cleanup_does_not_fail_the_backup(
 def _pairs(caplog: pytest.LogCaptureFixture) -> Iterator[str]:
     for record in caplog.records:
         yield " ".join(f"{key}={value}" for key, value in getattr(record, "fields", {}).items())
+
+
+async def test_nodes_with_different_directories_share_one_backup(shift: Shift, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scheduler, "UNCONFIRMED_S", 0.0)
+    for name in shift.keepers:
+        shift.restart(name, f"disk-{name}")
+    for count in (1, 2):
+        for _ in range(4):
+            await shift.look()
+        assert len(list(shift.file.parent.glob("disk-*/*.tar"))) == count
+        assert not any(one.status().problem for one in shift.keepers.values())
+        shift.later_ns += 2 * HOUR_NS
+
+
+async def test_a_rolling_restart_fills_the_new_store(shift: Shift, monkeypatch: pytest.MonkeyPatch) -> None:
+    shift.place.mkdir()
+    await shift.look()
+    shift.place = shift.place.with_name("new")
+    monkeypatch.setattr(scheduler, "UNCONFIRMED_S", 0.0)
+    for name in shift.keepers:
+        shift.restart(name, "new")
+        for _ in range(3):
+            await shift.look()
+    assert len(shift.made()) == 1
+
+
+async def test_a_restart_of_the_only_node_with_backups_causes_no_other(shift: Shift) -> None:
+    for name in shift.keepers:
+        shift.restart(name, f"disk-{name}")
+    for name in shift.keepers:
+        for _ in range(3):
+            await shift.look()
+        shift.restart(name, f"disk-{name}")
+    assert len(list(shift.file.parent.glob("disk-*/*.tar"))) == 1

@@ -11,6 +11,7 @@ from node.backup import store_watch
 from node.backup.archive import BackupError
 from node.backup.store_watch import OTHER_FILE_SYSTEM, VANISHED, LogGap, SeenBackups
 from node.backup.stores import DirectoryStore, open_store
+from qaexchange.bodies.admin.cluster import ScheduledBackups
 from storage.archive import Day
 from tests.node.backup.exchanges import History, Node
 from tests.node.backup.running import running_exchange
@@ -59,6 +60,23 @@ async def test_a_new_store_gets_a_backup_and_the_log_although_a_peer_keeps_the_o
         assert len(exchange.backups()) == 1
         assert list(exchange.store.glob("log/*.log"))
         assert exchange.problems() == {}
+
+
+async def test_a_backup_in_another_store_counts_only_while_a_node_has_it(start, monkeypatch):
+    monkeypatch.setattr("node.backup.scheduler.UNCONFIRMED_S", 0.0)
+    async with start(size=1) as exchange:
+        node = exchange.members["n1"]
+        peer = ScheduledBackups(newest_ns=node.replica.time_ns(), store="another", eligible=False)
+
+        async def ask():
+            return [MemberRules("n2", backups=peer)]
+
+        node._backup_scheduler._ask_others = ask
+        await poll_often(exchange)
+        assert exchange.backups() == []
+        peer = structs.replace(peer, second_hand=True)
+        await poll_often(exchange)
+        assert len(exchange.backups()) == 1
 
 
 async def test_the_log_is_kept_while_the_backups_are_away(config, tmp_path):

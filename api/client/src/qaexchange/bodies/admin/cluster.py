@@ -110,6 +110,7 @@ class ScheduledBackups(msgspec.Struct, frozen=True):
     hashes: tuple[HashAt, ...] = ()  # this node's state hashes at the newest entries in the store
     store: str = ""  # a hash of the store's location; empty before 0.17.0
     failed: bool = False  # this node's own last attempt has failed
+    second_hand: bool = False  # this node knows the latest backup only from another node, not from its store
 
 
 class HashAt(msgspec.Struct):
