@@ -7,6 +7,8 @@ because the liquidation may have closed the positions by the time that the respo
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from operator import attrgetter
+from typing import Final
 
 from api.commands.repeated_cash import Movement
 from api.queries.all_accounts import AccountScanner
@@ -19,6 +21,8 @@ from node.exchange.funds.ledger import Account
 from node.exchange.funds.risk_monitor import CRITICAL, LIQUIDATION, level_of
 from node.exchange.machine import Machine
 from node.exchange.queries import account_figures
+
+_margin_terms: Final = attrgetter("margin_long_rate", "margin_long_amount", "margin_short_rate", "margin_short_amount")
 
 
 def about_cash(machine: Machine, command: Movement) -> list[str]:
@@ -71,7 +75,8 @@ def _payers(machine: Machine, account: Account, debit: int) -> Iterator[tuple[Ac
 
 async def about_margins(machine: Machine, scanner: AccountScanner, revisions: Sequence[Revision]) -> str:
     """Return a warning if new terms take holders to the liquidation level."""
-    margins = {new.instrument_id: (new.margin_long, new.margin_short) for old, new in revisions if old.holders}
+    changed = [new for old, new in revisions if old.holders and _margin_terms(old.terms) != _margin_terms(new.terms)]
+    margins = {new.instrument_id: (new.margin_long, new.margin_short) for new in changed}
     if not margins:
         return ""
     return await about_scenario(machine, scanner, Scenario(machine.risk, margins=margins))

@@ -115,6 +115,11 @@ async def test_limits_that_rewrite_a_closed_day_warn(node, office, is_closed, te
     assert ("closed locked" in text, "will settle at a new limit" in text) == (hides_lock, moves_price)
 
 
+async def test_terms_that_keep_the_margins_scan_no_accounts(office, monkeypatch):
+    monkeypatch.delattr("api.queries.all_accounts.AccountScanner.scan")
+    assert not await warning(office.put(TERMS, json={"volume_max": 77}))
+
+
 async def test_a_key_in_the_header_alone_warns(office):
     body, headers = {"account_id": office.thin, "amount": 1}, {"Idempotency-Key": "slip-1"}
     assert "request_id" in await warning(office.post("/admin/deposit", json=body, headers=headers))
