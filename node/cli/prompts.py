@@ -9,6 +9,11 @@ import typer
 from node.cli.cluster import RequestFailed
 
 
+def can_ask() -> bool:
+    """Return True if a person can answer a question. A program that captures our output may pass on its terminal."""
+    return sys.stdin.isatty() and sys.stderr.isatty()
+
+
 def confirm(question: str, yes: bool) -> None:
     """Ask for confirmation unless `yes` is set. Raises RequestFailed if it is not given."""
     if yes:

@@ -51,7 +51,9 @@ async def keep_user_names(call: Call, contest: Contest, roster: Roster, former: 
             row.username = user.username
             kept.append(row)
             users[place] = user
-    roster.warnings += _about_entrants(contest, roster.rows, list(users.values()))
+    conflicts = list(_about_entrants(contest, roster.rows, list(users.values())))
+    roster.warnings += conflicts
+    roster.conflicts = len(conflicts)
     if kept:
         message = f"people who were entered before keep their user names ({len(kept)} in all)"
         message_zh = f"此前已录入的 {len(kept)} 人沿用原用户名"

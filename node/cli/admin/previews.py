@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator, Sequence
 from typing import Annotated, Any, Final
 
@@ -22,11 +21,6 @@ DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the effect without
 AccountLimit = Annotated[
     int, typer.Option("--limit", "-n", min=1, metavar="N", help="Maximum number of accounts that --dry-run shows.")
 ]
-
-
-def can_ask() -> bool:
-    """Return True if a person can answer a question. A program that captures our output may pass on its terminal."""
-    return sys.stdin.isatty() and sys.stderr.isatty()
 
 
 def settlement_preview(preview: SettlementPreview) -> RenderableType:

@@ -9,9 +9,10 @@ from typing import Annotated, Any, Final
 import msgspec
 import typer
 
-from node.cli.admin.previews import AccountLimit, DryRun, can_ask, settlement_preview
+from node.cli.admin.previews import AccountLimit, DryRun, settlement_preview
 from node.cli.cluster import RequestFailed
 from node.cli.numbers import decimal
+from node.cli.prompts import can_ask
 from node.cli.subcommands import Limit, pages, subcommand
 from node.console.screen import say
 from qaexchange import ClientError, SyncClient

@@ -13,11 +13,12 @@ import typer
 from msgspec.structs import asdict
 from rich.console import RenderableType
 
-from node.cli.admin.previews import AccountLimit, DryRun, can_ask, change_preview
+from node.cli.admin.previews import AccountLimit, DryRun, change_preview
 from node.cli.cluster import RequestFailed
 from node.cli.markets import follow, generator, holiday_files, market_files, market_fit, market_import, playback
 from node.cli.numbers import decimal
 from node.cli.output import format_value, title
+from node.cli.prompts import can_ask
 from node.cli.subcommands import Limit, Reason, group, subcommand
 from node.cli.trading.live_book import LiveBook, book_table
 from node.console.playback_line import describe

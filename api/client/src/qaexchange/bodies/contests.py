@@ -185,3 +185,4 @@ class Roster(TableReport, kw_only=True):
     """The people read from an uploaded list of contest entrants. `rows` is empty if the list has errors."""
 
     rows: list[RosterRow] = msgspec.field(default_factory=list)
+    conflicts: int = 0  # the number of rows that rename an entrant or may enter one twice; each has a warning
