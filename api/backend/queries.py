@@ -433,8 +433,11 @@ class LogIn(Operation[LoginResult | None], frozen=True):
 # Equivalents of REST routes, for clients that do not use REST. Each raises ApiError.
 
 
-class MoveMoney(Operation[None], frozen=True):
-    """Transfers money between a bank and a trading account. A positive amount is a deposit."""
+class MoveMoney(Operation[bool], frozen=True):
+    """Transfers money between a bank and a trading account. A positive amount is a deposit.
+
+    The result is True if a withdrawal endangers the account's positions.
+    """
 
     caller: Caller
     address: str

@@ -16,7 +16,7 @@ from api.identity.principal import Principal
 from api.identity.tickets import Tickets
 from api.limits.dead_credentials import checking_login
 from api.rest.identity import auth
-from api.rest.route import Call, Handler
+from api.rest.route import Call, Handler, Result
 from api.rest.trading import account, conditional
 from api.schemas import admin as admin_schemas
 from api.schemas import trading as trading_schemas
@@ -75,14 +75,14 @@ class RestCalls:
         origin = origin_of(caller.address, caller.key_id)
         self._services.trail.refused(caller.user_id, denial.request, denial.reason, origin)
 
-    async def _call(self, aid: str, handler: Handler, operation: Any, body: Any = None, **path: str) -> None:
+    async def _call(self, aid: str, handler: Handler, operation: Any, body: Any = None, **path: str) -> Result:
         """Run a REST handler for the DIFF request `aid`, under the access rule of its route."""
         caller = operation.caller
         principal = Principal(self._services.context.machine.users[caller.user_id], caller.claims)
         call = Call(self._services, principal, path, trading_schemas.IdempotentQuery(), body, operation.address)
         try:
             principal.require(_RULES[handler])
-            await handler(call)
+            return await handler(call)
         except Forbidden as error:
             deny(self._services.backend, caller, f"{CLIENT} {aid}", error)
 
@@ -93,11 +93,12 @@ class RestCalls:
         number = operation.conditional_order_id
         await self._call("cancel_condition_order", conditional.cancel, operation, conditional_order_id=number)
 
-    async def _move_money(self, operation: backend_queries.MoveMoney) -> None:
+    async def _move_money(self, operation: backend_queries.MoveMoney) -> bool:
         body = trading_schemas.BankTransfer(
             account_id=operation.account_id, bank_id=operation.bank_id, amount=operation.amount
         )
-        await self._call("req_transfer", account.transfer, operation, body)
+        result = await self._call("req_transfer", account.transfer, operation, body)
+        return "warning" in result.data  # a transfer without a key gets no other warning
 
     async def _change_password(self, operation: backend_queries.ChangePassword) -> None:
         body = admin_schemas.ChangePassword(old_password=operation.old_password, new_password=operation.new_password)

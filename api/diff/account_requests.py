@@ -63,7 +63,7 @@ class AccountRequests:
     def transfer(self, pack: rq.Transfer) -> None:
         """Deposit a positive amount or withdraw a negative one. Raises ApiError.
 
-        The result appears in the account's transfers, or as a notice if the transfer is rejected.
+        The result appears in the account's transfers, and a notice reports a rejected or risky transfer.
         """
         if str(pack.future_account).startswith("ACC_"):  # clients also fill this field with placeholders
             check_account(self._key, self._account_id, pack.future_account, "future_account")
@@ -74,7 +74,15 @@ class AccountRequests:
             )
         moved = trading_schemas.Units(int(units))
         work = backend_queries.MoveMoney(self._caller, self._address, self._account_id, pack.bank_id, moved)
-        self._do(work, "银期转账失败")
+
+        async def move() -> None:
+            try:
+                if await self._backend.do(work):
+                    self._client.warn("已出金，账户风险度过高，持仓可能被强制平仓")
+            except ApiError as error:
+                self._client.notify_error(error.body, "银期转账失败")
+
+        self._client.run(move)
 
     def settlement(self, pack: rq.SettlementInfo) -> None:
         """Send the account's settlement statement for the requested trading day, or the latest one if no day is given.
