@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import random
+from collections import defaultdict
+from fractions import Fraction
+from typing import NamedTuple
 
 import pytest
 
@@ -23,17 +26,49 @@ pytestmark = pytest.mark.integration
 
 STORED_PERIODS = {9: 3, 600: 300, DAY: DAY}  # of the bars from which each chart is approximated
 DURATIONS = (*STORED_PERIODS, WEEK)
+PICKS = {"open": lambda prices: prices[0], "high": max, "low": min, "close": lambda prices: prices[-1]}
+
+
+class Trade(NamedTuple):
+    day: int
+    time_ns: int
+    name: str
+    weights: dict[str, int]  # of the day
+    prices: dict[str, int]  # of all months, after the trade
 
 
 def midnight(day):
     return moment(day_number(day), 0)
 
 
-def check_approximation(bars, exact):
+def by_interval(trades, seconds):
+    groups = defaultdict(list)
+    for trade in trades:
+        groups[trade.day, 0 if seconds == DAY else trade.time_ns // (seconds * SECOND)].append(trade)
+    return groups.values()
+
+
+def mean_price(trades, pick):
+    """A month without a trade keeps its last price."""
+    weights = trades[0].weights
+    total = 0
+    for name, weight in weights.items():
+        prices = [trade.prices[name] for trade in trades if trade.name == name]
+        total += weight * pick(prices or [trades[0].prices[name]])
+    return Fraction(total, sum(weights.values()))
+
+
+def check_approximation(bars, trades, seconds):
+    for bar, own in zip(bars, by_interval(trades, seconds), strict=True):
+        parts = by_interval(own, STORED_PERIODS[seconds])
+        for field, pick in PICKS.items():
+            assert bar[field] % 10 == 0
+            assert abs(bar[field] - pick([mean_price(part, pick) for part in parts])) <= 5
+
+
+def check_exact_fields(bars, exact):
     for bar, old in zip(bars, exact, strict=True):
         assert bar | dict.fromkeys(("open", "high", "low")) == old | dict.fromkeys(("open", "high", "low"))
-        assert 69_500 <= bar["low"] <= min(bar["open"], bar["close"])
-        assert 70_500 >= bar["high"] >= max(bar["open"], bar["close"])
 
 
 def bars_by_id(watcher, name, seconds):
@@ -48,17 +83,25 @@ async def load(node, name):
 
 
 async def trade_for_days(market, rng, count):
-    """Return the trading days. Each trade has its own short bars, and a month may be idle all day."""
-    days = []
+    """Return the trades that the index counts. Each has its own short bars, and a month may be idle all day."""
+    machine = market.node.machine
+    trades = []
+    interest = defaultdict(int)
     for _ in range(count):
-        days.append(market.node.machine.trading_day)
-        main = main_contracts(market.node.machine)["SHFE.cu"]
+        weights = dict(interest)
+        prices = {name: machine.instruments[name].pre_settlement_ticks * 10 for name in weights}
+        main = main_contracts(machine)["SHFE.cu"]
         names = [main, *rng.choices((COPPER, FEB, MAR), k=rng.randint(1, 6))]
         rng.shuffle(names)
         for name in names:
-            await market.trade((name, rng.randint(1, 9), rng.randrange(69_500, 70_500, 10)))
+            lots = rng.randint(1, 9)
+            prices[name] = rng.randrange(69_500, 70_500, 10)
+            await market.trade((name, lots, prices[name]))
+            interest[name] += lots
+            if weights or name == main:
+                trades.append(Trade(machine.trading_day, machine.time_ns, name, weights or {main: 1}, dict(prices)))
         await market.end_day()
-    return days
+    return trades
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 8))])
@@ -70,7 +113,8 @@ async def test_pruned_days_are_approximated_from_bars(node, monkeypatch, seed):
     imported = past(COPPER, day_of(day_number(node.machine.trading_day) - 21), 68_000, 10)
     async with client(node, admin) as http:
         await data(http.post("/admin/market/history/bars", json=imported))
-    days = await trade_for_days(market, rng, 8)
+    trades = await trade_for_days(market, rng, 8)
+    days = sorted({trade.day for trade in trades})
     before = await load(node, INDEX)
     pool = node.context.queries
     await Archiver(pool._history, pool, keep_days=rng.randint(1, 5), archive_days=0).once()
@@ -85,7 +129,9 @@ async def test_pruned_days_are_approximated_from_bars(node, monkeypatch, seed):
             first = [bar for bar in old if bar["datetime"] < midnight(days[0])]
             kept = [bar for bar in old if bar["datetime"] >= midnight(days[count])]
             assert new[: len(first)] + new[-len(kept) :] == first + kept
-            check_approximation(new[len(first) :], old[len(first) :])
+            check_exact_fields(new, old)
+            pruned = [trade for trade in trades if trade.day < days[count]]
+            check_approximation(new[len(first) : -len(kept)], pruned, seconds)
             if seconds == 9:  # only one month trades in each bar
                 assert new == old
             # A node of 0.15.0 numbers only these bars, and may take over.
