@@ -37,14 +37,14 @@ class Line:
         self.subscriptions.add_feed(key, None)
         return self.subscriptions.feeds[key]._add_reader(shared=False)
 
-    def resend_notices(self, total):
-        for number in range(total)[-20:]:
+    def resend_notices(self, numbers):
+        for number in numbers:
             texts = dict.fromkeys(("account_id", "kind", "level", "message", "message_zh"), "")
             notice = wire.NoticeEvent(notice_id=str(number), time_ns=number, log_index=number, replayed=True, **texts)
             self.subscriptions.from_socket(notice)
 
 
-@pytest.mark.parametrize("channel", ["trades", "announcements", "conditional", "orders", "risk", "logins"])
+@pytest.mark.parametrize("channel", ["trades", "announcements", "conditional", "orders", "risk", "logins", "notices"])
 def test_a_reconnect_is_counted_once_the_feed_works_again(channel, caplog):
     line = Line()
     feeds = line.subscribe(channel), line.subscribe(channel)
@@ -65,16 +65,17 @@ def test_a_feed_of_states_has_no_gap(channel, caplog):
     assert (feed.dropped, caplog.text) == (0, "")
 
 
-@pytest.mark.parametrize("before", [0, 1, 20])
-@pytest.mark.parametrize("missed", [0, 1, 19, 21, 50])
-def test_notices_have_a_gap_if_the_node_resends_too_few(before, missed):
+@pytest.mark.parametrize(("before", "resent"), [([0], []), ([], [2]), ([0], [0, 2])])
+def test_a_notice_that_the_node_lacks_is_a_gap(before, resent):
+    """A node that has loaded a snapshot does not know notice 1."""
     line = Line()
     feed = line.subscribe("notices")
     line.resend_notices(before)
     line.reconnect()
-    line.resend_notices(before + missed)
+    line.resend_notices(resent)
     line.answer()
-    assert feed.dropped == (len(feed) < before + missed)
+    assert feed.dropped == 1
+    assert len(feed) == len({*before, *resent})
 
 
 def test_a_request_that_was_lost_with_its_connection_is_not_waited_for():

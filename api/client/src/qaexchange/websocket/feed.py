@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections import deque
 from collections.abc import Callable
 from typing import Final, Literal
@@ -23,14 +22,11 @@ from qaexchange.websocket.wire import (
     WatchedOrder,
 )
 
-log = logging.getLogger("qaexchange.client.subscriptions")
-
 Channel = Literal[
     "tick", "last_price", "kline", "trades", "announcements", "conditional", "orders", "risk", "logins", "notices"
 ]
 FeedKey = tuple[str, str, str]  # channel, instrument (empty if none, or all for `orders`), K-line period
 BUFFER_MAX: Final = 10_000
-NOTICES_RESENT: Final = 20  # by a node, at most
 NOTICES_REMEMBERED: Final = 100  # more than a node resends
 # How many messages make up the state with which a node starts each channel.
 _STATE_LENGTHS: Final = {"tick": 1, "last_price": 1, "kline": 1, "notices": NOTICES_REMEMBERED}
@@ -56,8 +52,9 @@ class Feed(Inbox[FeedMessage]):
     A feed survives reconnects. `dropped` grows whenever events or closed bars may be missing: by one for a gap that the
     feed cannot fill, and by one for each message that is discarded because the reader is too far behind.
 
-    After a reconnect, `tick` and `last_price` start with the current state, `kline` fetches the bars that have closed,
-    and `notices` gets the recent notices. On the other channels, each reconnect is a gap.
+    After a reconnect, `tick` and `last_price` start with the current state, and `kline` fetches the bars that have
+    closed. On the other channels, each reconnect is a gap. `notices` still gets the recent notices, each one once, but
+    a node that has restarted may lack some.
     """
 
     def __init__(self, key: FeedKey) -> None:
@@ -66,7 +63,6 @@ class Feed(Inbox[FeedMessage]):
         self.dropped = 0
         self.on_arrival: Callable[[FeedMessage], None] | None = None  # called before the next message is handled
         self._notices_seen: deque[tuple[str, int]] = deque(maxlen=NOTICES_REMEMBERED)
-        self._notices_until_gap = 0  # this many more resent notices, all of them new, mean that some may be missing
         # A socket has one source per channel. It buffers nothing, and passes its messages to the program's feeds.
         self._readers: list[Feed] = []
         self._shared: Feed | None = None  # the reader that `subscribe` returns by default
@@ -75,19 +71,14 @@ class Feed(Inbox[FeedMessage]):
     @property
     def will_catch_up(self) -> bool:
         """True if the feed makes up for a reconnect, or finds out by itself that it cannot."""
-        return self.key[0] in _STATE_LENGTHS
-
-    def reconnected(self, *, is_same_exchange: bool) -> None:
-        """Prepare for the messages of a new connection."""
-        self._notices_until_gap = 1 if self._notices_seen else NOTICES_RESENT
+        return self.key[0] in ("tick", "last_price", "kline")
 
     def take(self, message: FeedMessage) -> None:
         """Buffer a message from the connection, evicting the oldest if the buffer is full."""
         if type(message) is NoticeEvent:
             if (message.notice_id, message.time_ns) in self._notices_seen:
-                self._notices_until_gap = 0
                 return
-            self._note_new_notice(message)
+            self._notices_seen.append((message.notice_id, message.time_ns))
         if self._readers:
             self._state.append(message)
             for reader in self._readers:
@@ -99,14 +90,6 @@ class Feed(Inbox[FeedMessage]):
         self._put(message)
         if self.on_arrival is not None:
             self.on_arrival(message)
-
-    def _note_new_notice(self, notice: NoticeEvent) -> None:
-        self._notices_seen.append((notice.notice_id, notice.time_ns))
-        if notice.replayed and self._notices_until_gap:
-            self._notices_until_gap -= 1
-            if not self._notices_until_gap:
-                self._count_gap()
-                log.warning("some notices may be missing, because the node resends only the recent ones")
 
     def close(self, reason: BaseException) -> None:
         """Close the feed. Readers receive the buffered messages, and then `reason` is raised."""

@@ -81,14 +81,15 @@ class Subscriptions:
             self.shm_reader.reconnected(is_same_exchange=is_same_exchange)
         self._find_gaps()
         for feed in self.feeds.values():
-            feed.reconnected(is_same_exchange=is_same_exchange)
-            if isinstance(feed, BarFeed) and not is_same_exchange:
+            if isinstance(feed, TradeFeed):
+                feed.reconnected(is_same_exchange=is_same_exchange)
+            elif isinstance(feed, BarFeed) and not is_same_exchange:
                 feed.identity_changed()
         self._connection = connection
         self.renew([*map(book_key, self.books), *self.feeds])
 
     def _find_gaps(self) -> None:
-        """Note the feeds whose missed messages nobody resends. Fetching them would flood a new leader with requests."""
+        """Note the feeds that may have lost messages. Fetching them would flood a new leader with requests."""
         names = []
         for key, feed in self.feeds.items():
             if not feed.will_catch_up and not self._is_from_file(key):
