@@ -5,12 +5,13 @@ from unittest.mock import Mock
 import pytest
 import trio
 
-from qaexchange import TrioClient, Unauthenticated
+from qaexchange import SocketSettings, TrioClient, Unauthenticated
 from qaexchange.websocket import wire
 from qaexchange.websocket.link import LinkLost
 from qaexchange.websocket.reconnect import ReconnectingSocket
 from qaexchange.websocket.subscriptions import Connection, Subscriptions
 from tests.api.exchange import COPPER, PASSWORD, client
+from tests.api.rest.admin.test_previews import data
 
 
 class Line:
@@ -89,24 +90,33 @@ def test_a_request_that_was_lost_with_its_connection_is_not_waited_for():
     assert [fields["depth"] for fields in line.sent] == [20]
 
 
+async def new_key(node, user_id):
+    async with client(node, user_id) as http:
+        return (await data(http.post("/api/auth/keys", json={"name": "bot", "scopes": ["read", "trade"]})))["key"]
+
+
 @pytest.mark.parametrize("uses_key", [False, True])
 async def test_a_socket_ends_rather_than_change_its_user(node, uses_key):
     await node.raise_rules()
-    await node.add_trader("alice")
+    alice, _ = await node.add_trader("alice")
     bob, _ = await node.add_trader("bob")
-    async with client(node, bob) as http:
-        key = (await http.post("/api/auth/keys", json={"name": "bot", "scopes": ["read"]})).json()["data"]["key"]
     async with TrioClient([node.url], timeout_s=100) as shared:
         await shared.login("alice", PASSWORD)
-        async with shared.open_socket() as socket:
+        async with shared.open_socket(SocketSettings(cancel_on_disconnect_ms=600_000)) as socket:
             if uses_key:
-                shared.use_token(key)
+                shared.use_token(await new_key(node, alice))  # the same user's key must work
+                for session in list(node.hub.sockets):
+                    session.broken()
+                await socket.subscribe("announcements")
+                assert socket.reconnects
+                shared.use_token(await new_key(node, bob))
             else:
                 await shared.login("bob", PASSWORD)
             for session in list(node.hub.sockets):
                 session.broken()
             with trio.fail_after(30), pytest.raises(Unauthenticated, match="one client for each user"):
                 await anext(socket.events)
+            assert len(node.machine.presence.armed) == 1  # nothing will cancel bob's orders
 
 
 def test_an_invalid_message_is_logged(caplog):

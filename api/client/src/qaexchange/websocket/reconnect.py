@@ -110,6 +110,7 @@ class ReconnectingSocket:
         self._next_offer_at = 0.0
         self._user_id: str | None = None  # whose socket this is, from its first connection on
         self._username: str | None = None  # known only after a login by name
+        self._checked_token: str | None = None  # the last one that a node has confirmed as this user's
         self._failures = 0  # consecutive failed connections
         self._identity = ""  # of the exchange of the last connection
         self._lost: LinkLost | None = None  # the reason for abandoning the current connection
@@ -258,22 +259,25 @@ class ReconnectingSocket:
 
     async def _authenticate(self, link: Link, url: str) -> tuple[wire.AuthResponse, list[wire.Incoming]]:
         """Authenticate, and return the response and any messages that arrived with it. Raises LinkLost."""
-        if self._client.session.token is None:
+        token = self._client.session.token
+        if token is None:
             raise LinkLost("not logged in", CLOSE_UNAUTHENTICATED)
         self._accepted = self._client.session.access.claims
         credentials = self._client.session._credentials
         username = credentials[0] if credentials else None
         if self._accepted is not None:  # before `auth`, which would set the other user's cancel on disconnect
             self._check_user(self._accepted.sub, username)
+        is_new_key = self._accepted is None and self._checked_token not in (None, token)
+        cancel_ms = None if is_new_key else self.settings.cancel_on_disconnect_ms
         link.send(
             wire.message(
                 "auth",
                 None,
                 self._form,
-                token=self._client.session.token,
+                token=token,
                 session=self._name,
                 resume_from=self.events.resume_from if self.settings.events else None,
-                cancel_on_disconnect_ms=self.settings.cancel_on_disconnect_ms,
+                cancel_on_disconnect_ms=cancel_ms,
             )
         )
         while True:
@@ -289,6 +293,9 @@ class ReconnectingSocket:
                     self._check_user(message.user_id, username)  # only the node knows the user of an API key
                     self._user_id = message.user_id
                     self._username = username
+                    self._checked_token = token
+                    if cancel_ms != self.settings.cancel_on_disconnect_ms:
+                        raise LinkLost("the new key has yet to set cancel on disconnect", move_on=False)
                     link.traces, link.request_ids, link.packed = message.traces, message.request_ids, message.packed
                     self._note_leader(url, message)
                     if self.settings.events and not self.events.accept_identity(message.exchange_identity):
