@@ -415,8 +415,8 @@ class TradeQuery(PastQuery, frozen=True, kw_only=True):
     """A request for one page of orders or trades.
 
     With `past` or a cursor, the page is read from the full history database. Otherwise the list is faster, and has an
-    account's open orders, at least its newest 10,000 finished orders, and its newest 1,000 trades. In the list of a
-    user who has an open account, a closed one may have only its newest 20 trades.
+    account's open orders, at least its newest 10,000 finished orders, and its newest 1,000 trades. A list that
+    includes a closed account's trades may be read from the history too.
     """
 
     past: bool = False  # Read the full history, instead of the recent records in memory.
