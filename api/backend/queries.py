@@ -436,7 +436,7 @@ class LogIn(Operation[LoginResult | None], frozen=True):
 class MoveMoney(Operation[bool], frozen=True):
     """Transfers money between a bank and a trading account. A positive amount is a deposit.
 
-    The result is True if a withdrawal endangers the account's positions.
+    The result is True if the account's positions are in danger afterwards.
     """
 
     caller: Caller

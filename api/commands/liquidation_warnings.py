@@ -1,4 +1,4 @@
-"""Warns of a withdrawal, debit, or change of margins or thresholds that starts a liquidation.
+"""Warns of a request that starts a liquidation, and of a payment that does not end one.
 
 These requests are valid, and refusing them would break programs. Their effect is worked out before they are submitted,
 because the liquidation may have closed the positions by the time that the response is written.
@@ -17,7 +17,7 @@ from api.queries.what_if import Scenario, effect_on, starts_liquidation
 from api.render.objects import money
 from node.exchange.commands import Withdraw
 from node.exchange.funds import debts
-from node.exchange.funds.ledger import Account
+from node.exchange.funds.ledger import FEN, Account
 from node.exchange.funds.risk_monitor import CRITICAL, LIQUIDATION, level_of
 from node.exchange.machine import Machine
 from node.exchange.queries import account_figures
@@ -29,8 +29,10 @@ def about_cash(machine: Machine, command: Movement) -> list[str]:
     """Return the warnings that a cash movement gets if it is executed now."""
     account = machine.accounts.get(command.account_id)
     debit = _debit_of(command)
-    if account is None or debit <= 0:
+    if account is None:
         return []
+    if debit <= 0:
+        return _about_credit(machine, account, -debit)
     warnings = []
     quota = account_figures(account).withdraw_quota
     if isinstance(command, Withdraw) and account.margin and debit > quota:
@@ -41,6 +43,22 @@ def about_cash(machine: Machine, command: Movement) -> list[str]:
         elif level_of(machine.risk, payer.margin, payer.marked_balance() - amount) == LIQUIDATION:
             warnings.append(f"this starts a forced liquidation of {payer.account_id}")
     return warnings
+
+
+def _about_credit(machine: Machine, account: Account, credit: int) -> list[str]:
+    """Warn of a payment that is too small to end a running liquidation (RULES.md, liquidation)."""
+    running = machine.liquidations.running.get(account.account_id)
+    if running is None or not account.margin:
+        return []
+    if running.everything:
+        return [f"an administrator is liquidating {account.account_id}, and no payment ends that"]
+    is_in_time = machine.rules.accepts_paid_calls and (running.is_carried_over or not running.order_ids)
+    percent = machine.risk.liquidation_percent if is_in_time else machine.risk.release_percent
+    missing = account.margin * 100 // percent + 1 - account.marked_balance() - credit
+    if missing <= 0:
+        return []
+    missing += -missing % FEN
+    return [f"the liquidation of {account.account_id} goes on; {money(missing)} yuan more would end it at these prices"]
 
 
 def after_cash(machine: Machine, command: Movement) -> str:

@@ -78,7 +78,7 @@ class AccountRequests:
         async def move() -> None:
             try:
                 if await self._backend.do(work):
-                    self._client.warn("已出金，账户风险度过高，持仓可能被强制平仓")
+                    self._client.warn("转账成功，但账户风险度过高，持仓可能被强制平仓")
             except ApiError as error:
                 self._client.notify_error(error.body, "银期转账失败")
 

@@ -13,7 +13,7 @@ from api.ctp.records.new_orders import amount_of
 from qaexchange import ClientError, OutcomeUnknown
 
 FROM_BANK, TO_BANK = "202001", "202002"  # TradeCode
-RISKY_WITHDRAWAL = "已出金，账户风险度过高，持仓可能被强制平仓"
+RISKY_WITHDRAWAL = "转账成功，但账户风险度过高，持仓可能被强制平仓"
 
 
 class Transfers:

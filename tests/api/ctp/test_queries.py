@@ -133,7 +133,7 @@ async def test_only_a_transfer_above_the_quota_warns(tmp_path: Path, compiler: N
         for amount, count in ((funds["WithdrawQuota"], 0), (0.01, 1)):
             assert (await ada.ask("ReqFromFutureToBankByFuture", BankID="1", TradeAmount=amount))[0].error == 0
             await ada.query("TransferSerial")
-            assert sum("已出金" in one.row["FieldContent"] for one in ada.all("OnRtnTradingNotice")) == count
+            assert sum("转账成功" in one.row["FieldContent"] for one in ada.all("OnRtnTradingNotice")) == count
 
 
 async def test_notices_and_transfers(tmp_path: Path, compiler: None) -> None:

@@ -117,11 +117,11 @@ async def test_only_a_transfer_above_the_quota_warns(node: Node) -> None:
         await alice.until(lambda: alice.mine("accounts", "CNY", "margin") == 35_000)
         quota = round(float(alice.mine("accounts", "CNY", "balance")) - 36_842.11, 2)  # the margin is 95% of the rest
         for amount in (quota, 0.01):
-            assert "已出金" not in str(alice.at("notify"))
+            assert "转账成功" not in str(alice.at("notify"))
             await alice.send("req_transfer", bank_id="1", amount=-amount)
             await alice.send("req_transfer", bank_id="1", amount=-(10**9))
             await alice.notified("银期转账失败")
-        assert (await alice.notified("已出金", "强制平仓"))["level"] == "WARNING"
+        assert (await alice.notified("转账成功", "强制平仓"))["level"] == "WARNING"
 
 
 async def test_settlement_statement(node: Node) -> None:

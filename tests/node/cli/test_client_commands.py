@@ -180,7 +180,8 @@ async def test_administration_commands(
     assert json.loads(await typed("user show alice --json"))["status_reason"] == "holiday"
     await typed("user roles ALICE Trader Analyst", says="at log index")
     await typed("user roles alice Wizard", status=1, says="Wizard")
-    await typed(f"account deposit 5 --for {hers}", says="at log index")
+    await typed(f"account deposit 5 --for {hers} --remark slip-7", says="at log index")
+    await typed(f"account funds --account {hers}", says="slip-7")
     await typed(f"account freeze {hers} --reason check --what full")
     await typed("account all --status frozen", says=hers)
     await typed("market suspend cu2701 --reason news")

@@ -374,7 +374,7 @@ export const TEXTS = {
     'This exceeds the withdrawable {0}, and can start a forced liquidation. Withdraw anyway?',
   ],
   notWithdrawn: ['未出金', 'Nothing was withdrawn'],
-  overQuota: ['已出金，持仓可能被强制平仓。', 'The money was withdrawn, and positions may be liquidated.'],
+  movedAtRisk: ['已完成，但持仓可能被强制平仓。', 'Done, but positions may be liquidated.'],
   withdrawable: ['可取资金', 'Withdrawable'],
   frozenMargin: ['冻结保证金', 'Order margin'],
   preBalance: ['上日结存', 'Previous equity'],

@@ -59,7 +59,7 @@ export default function Account() {
       })
       refetch()
       await reload()
-      if (moved.warning) return t('overQuota')
+      if (moved.warning) return t('movedAtRisk')
       return moved.balance === null ? undefined : `${t('balance')}: ${money(moved.balance)}`
     }
   const open = async (values: Values) => {

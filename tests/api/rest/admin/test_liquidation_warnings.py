@@ -50,6 +50,19 @@ async def test_a_withdrawal_above_the_quota_warns(node, office, route, amount):
     assert text.count("liquidation") == len(await liquidated(node)) == (amount == FREE)
 
 
+@pytest.mark.parametrize(("is_closed", "missing"), [(True, 999.01), (False, 18_499.01)])
+async def test_a_deposit_warns_until_it_ends_the_liquidation(node, office, is_closed, missing):
+    """The balance of 69,000 must exceed 70,000, or 87,500 once the liquidation has placed an order."""
+    if is_closed:
+        await node.apply(commands.SetInstrumentStatus(COPPER, InstrumentStatus.CLOSED))
+    debit = {"account_id": office.thin, "amount": -FREE - 1_000, "reason": "a typo"}
+    await data(office.post("/admin/corrections/cash", json=debit))
+    assert await liquidated(node)
+    for amount, left in ((1, missing), (int(missing), 0.01), (0.01, 0)):
+        text = await warning(office.post("/admin/deposit", json={"account_id": office.thin, "amount": amount}))
+        assert bool(text) == (f" {left} yuan more" in text) == bool(await liquidated(node)) == bool(left)
+
+
 async def test_simultaneous_withdrawals_within_the_quota_warn(node, office):
     texts = []
 

@@ -29,7 +29,7 @@ class FundsMoved(msgspec.Struct):
     kind: str = ""  # deposit, withdraw, bank_in, bank_out
     balance: Decimal | None = None
     repeated: bool = False
-    warning: str | None = None  # set if it exceeds the withdrawal quota, starts a liquidation, or may be booked twice
+    warning: str | None = None  # set if it leaves positions in danger of liquidation, or may be booked twice
 
 
 class TokensRevoked(msgspec.Struct):
