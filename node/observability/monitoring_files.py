@@ -104,7 +104,7 @@ def write(config: ClusterConfig, target: Path, docs: str = "", *, replace: bool 
     """Write all files under `target` and return the new or changed ones. Raises MonitoringError.
 
     An existing prometheus.yml keeps the operator's settings. If it cannot be edited, the other files are written and
-    NotMerged is raised. A rules.yml that differs is copied aside first.
+    NotMerged is raised. Both it and rules.yml are copied aside before they change.
     """
     wanted = {target / name: text for name, text in files(config, docs)}
     try:
@@ -124,9 +124,7 @@ def write(config: ClusterConfig, target: Path, docs: str = "", *, replace: bool 
                 f"these files already exist and differ: {', '.join(map(str, others))}; nothing was changed. "
                 f"--replace updates this cluster's job in {PROMETHEUS}, and overwrites the other files"
             )
-        copies = []
-        if target / RULES in others:
-            copies.append(keep_copy(target / RULES))
+        copies = [keep_copy(path) for path in others if path.name in (PROMETHEUS, RULES)]
         for path in changed:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(wanted[path], "utf-8")

@@ -31,7 +31,7 @@ def merge(existing: str, generated: str, directory: Path) -> str | None:
             existing = f"{existing}\n{generated}"
             config = _yaml().load(existing)
         before = _dump(config)
-        _add_rules(config, ours["rule_files"][0], directory.absolute())
+        _add_rules(config, ours["rule_files"][0], directory.resolve())
         _update_job(config, ours)
         after = _dump(config)
         if _yaml().load(after) != config:
@@ -65,7 +65,7 @@ def _list_at(section: Section, key: str) -> list[Any]:
 def _add_rules(config: Section, name: str, directory: Path) -> None:
     patterns = _list_at(config, "rule_files")
     paths = [directory / pattern for pattern in patterns]
-    if not any(path.parent == directory and fnmatchcase(name, path.name) for path in paths):
+    if not any(path.parent.resolve() == directory and fnmatchcase(name, path.name) for path in paths):
         patterns.append(name)
 
 

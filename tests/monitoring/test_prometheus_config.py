@@ -107,3 +107,19 @@ def test_own_rules_are_copied_and_the_missing_alertmanager_is_named(tmp_path):
     assert "rules.yml.old" in result.stderr
     assert (tmp_path / "rules.yml.old").read_text() == "mine"
     assert yaml.safe_load((tmp_path / "prometheus.yml").read_text())["rule_files"] == ["rules.yml"]
+
+
+def test_an_unrelated_job_with_the_clusters_name_stays_in_a_copy(tmp_path):
+    own = OWN.replace("machines", "shop")
+    (tmp_path / "prometheus.yml").write_text(own, "utf-8")
+    result = run_write(tmp_path)
+    assert result.exit_code == 0
+    assert "prometheus.yml.old" in result.stderr
+    assert (tmp_path / "prometheus.yml.old").read_text("utf-8") == own
+
+
+def test_the_rules_load_once_whatever_path_names_the_directory(tmp_path):
+    generated = monitoring_files.scrape(cluster(tmp_path))
+    patterns = [f"{tmp_path}/rul*.yml"]
+    merged = merge(yaml.safe_dump({"rule_files": patterns}), generated, tmp_path / ".." / tmp_path.name)
+    assert yaml.safe_load(merged)["rule_files"] == patterns

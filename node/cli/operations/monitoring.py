@@ -63,3 +63,6 @@ def _show_written(paths: list[Path]) -> None:
         if path.name.startswith(f"{monitoring_files.RULES}."):
             advice = "If it has rules of your own, move them to another file in `rule_files`"
             typer.echo(f"The previous rules.yml is now {path.name}. {advice}.", err=True)
+        elif path.name.startswith(f"{monitoring_files.PROMETHEUS}."):
+            change = "Updated the job with this cluster's id, which keeps no other targets"
+            typer.echo(f"{change}. The previous prometheus.yml is now {path.name}.", err=True)
