@@ -113,7 +113,7 @@ from node.tasks.member_versions import MemberVersions
 from node.tasks.port_probe import PortProbe
 from node.tasks.quote_probe import QuoteProbe
 from node.tasks.rollover import Rollover
-from node.tasks.shared_settings import SettingsCheck, checksums
+from node.tasks.shared_settings import SettingsCheck, checksums, unloaded_edits
 from node.tasks.warnings import WarningLogger, log_lines
 from qaexchange import poller
 from qaexchange.bodies.admin.cluster import Problem
@@ -426,7 +426,7 @@ class Node:
             ask_members=self._member_versions.ask,
             holiday_warning=lambda: self._rollover.calendar_warning(),
             settlement_overdue_s=lambda: self._settlement.overdue_s(),
-            config_warnings=lambda: self._config_edits.warnings(),
+            config_warnings=self._config_warnings,
             configured_terms=lambda product_id: self._config_edits.configured_terms(product_id),
             settlement_warning=lambda: self._settlement.warning(),
             is_settlement_automatic=lambda day, time_ns: self._settlement.is_automatic(day, time_ns),
@@ -503,6 +503,11 @@ class Node:
 
     def _shared_settings(self) -> dict[str, str]:
         return checksums(self._config, self._backup_scheduler.config.backup, self.machine.created_at_level)
+
+    def _config_warnings(self) -> list[str]:
+        reloaded = self._backup_scheduler.config
+        in_file = checksums(reloaded, reloaded.backup, self.machine.created_at_level)
+        return self._config_edits.warnings() + unloaded_edits(self._node.name, self._shared_settings(), in_file)
 
     def _own_token(self) -> str:
         now_s = self.context.clock.wall_ns() / 1e9

@@ -109,6 +109,8 @@ class LogShipper:
                 log.error("the Raft log was not shipped to the backup store", extra=fields(why=error))  # noqa: TRY400 (not a bug)
             self._problem = str(error)
         else:
+            if self._problem:
+                log.info("log shipping no longer fails")
             self._problem = ""
 
     async def _look(self, config: ClusterConfig) -> None:

@@ -67,6 +67,20 @@ def checksums(config: ClusterConfig, backup: BackupConfig, created_at_level: int
     return {key: f"{zlib.crc32(msgspec.json.encode(value, order='sorted')):08x}" for key, value in values.items()}
 
 
+def unloaded_edits(node: str, running: Mapping[str, str], in_file: Mapping[str, str]) -> list[str]:
+    """Describe each setting whose checksum in the node's `cluster.toml` is no longer the one that it runs with."""
+    return [
+        f"{_shown(key)} has changed in cluster.toml, but {node} uses the old value until you restart it"
+        for key in running
+        if running[key] != in_file[key]
+    ]
+
+
+def _shown(key: str) -> str:
+    table, _, name = key.partition(".")
+    return f"`[{table}] {name}`"
+
+
 class _Answer(NamedTuple):
     checksums: Mapping[str, str]
     at_s: float
@@ -115,10 +129,9 @@ class SettingsCheck:
         if not self._leads():
             return
         for key, groups in self._groups.items():
-            table, _, name = key.partition(".")
             nodes = ", another on ".join(" and ".join(group) for group in groups)
             text = (
-                f"the nodes' settings differ: `[{table}] {name}` has one value on {nodes}; see "
+                f"the nodes' settings differ: {_shown(key)} has one value on {nodes}; see "
                 "docs/operating.md#change-a-setting"
             )
             is_lasting = self._now_s() - self._since_s[key] >= WARN_AFTER_S

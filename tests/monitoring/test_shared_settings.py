@@ -5,8 +5,11 @@ import re
 from pathlib import Path
 
 from api.ports import MemberRules
+from node.cli.storage.backup_schedule import schedule
 from node.config.loader import config_of
+from node.config.writer import with_table
 from node.tasks.shared_settings import SettingsCheck, checksums
+from tests.node.backup.running import running_exchange
 
 BASE = '[cluster]\nid = "t"\n[[nodes]]\nname = "n1"\nraft = "127.0.0.1:1"\napi = "127.0.0.1:2"\n'
 # For each key, its meanings, and the ways to write each. An empty text leaves the key out.
@@ -63,3 +66,26 @@ async def test_a_notice_becomes_a_warning_after_half_an_hour_and_ends_with_its_c
         await check.check()
         assert [problem.severity for problem in check.problems()] == severities, now_s
         assert all("one value on n1 and n2, another on n3" in problem.text for problem in check.problems())
+
+
+async def test_an_edit_that_needs_a_restart_is_named_until_it_is_undone(tmp_path, monkeypatch):
+    async with running_exchange(tmp_path, monkeypatch, random.Random(1), size=1) as exchange:
+        path = exchange.config.path
+        text = with_table(path.read_text("utf-8"), "backup", {"keep_last": 28})  # needs no restart
+        path.write_text(with_table(text, "api", {"open_registration": False}), "utf-8")
+        await exchange.poll()
+        (warning,) = exchange.members["n1"].context.config_warnings()
+        assert "`[api] open_registration`" in warning
+        path.write_text(text, "utf-8")
+        await exchange.poll()
+        assert exchange.members["n1"].context.config_warnings() == []
+
+
+def test_backup_schedule_says_that_nodes_from_bundles_need_the_change(tmp_path, capsys):
+    path = tmp_path / "cluster.toml"
+    path.write_text(BASE)
+    schedule(path, {"keep_last": 3}, as_json=False)
+    assert "Every node needs the change" not in capsys.readouterr().out
+    (tmp_path / "bundles").mkdir()
+    schedule(path, {"keep_last": 4}, as_json=False)
+    assert "Every node needs the change" in capsys.readouterr().out

@@ -23,6 +23,7 @@ from node.config.writer import with_table
 from node.console.screen import console, print_json
 from node.console.tables import Columns
 from node.errors import OperatorError, SecretsError
+from node.install import bundle
 from node.observability.cluster_status import NodeView, look_once
 from storage.files import replace
 
@@ -63,7 +64,8 @@ def schedule(path: Path | None, changes: dict[str, Any], *, as_json: bool) -> No
         mode = found.stat().st_mode
         replace(found, text.encode())
         found.chmod(mode)  # the nodes may run as another user
-        if len({node.api.host for node in before.nodes}) > 1:
+        has_bundles = (found.parent / bundle.DIRECTORY).is_dir()
+        if has_bundles or len({node.api.host for node in before.nodes}) > 1:
             typer.echo(
                 "Only this cluster.toml has changed. Every node needs the change, and so does the computer that makes "
                 "their bundles; see docs/operating.md#change-a-setting.",
@@ -97,7 +99,7 @@ def _show(config: ClusterConfig, as_json: bool) -> None:
     if exchange is not None:
         typer.echo(f"The exchange in {config.data_dir} has the identity {exchange}.")
     if not stored:
-        typer.echo("There are no backups yet. If none appears, `qaexchange status` shows why.")
+        typer.echo("The store has no backups. If none appears, `qaexchange status` shows why.")
         return
     console().print(
         Columns(

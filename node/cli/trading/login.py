@@ -52,7 +52,7 @@ def logout(path: Path | None) -> None:
                 f"{unset}run `qaexchange login {kept.username}` and then `qaexchange logout`"
             ) from error
     credentials.forget(config)
-    typer.echo("Logged out on all nodes.")
+    typer.echo("Logged out on all nodes. A program that has your password can log in again.")
     if os.environ.get(credentials.TOKEN):
         typer.echo(f"That applies to the user of ${credentials.TOKEN}. The saved login of {kept.username} is deleted.")
 
