@@ -53,6 +53,7 @@ class Part(NamedTuple):
     rows: list[dict[str, Any]]
     total: int  # the rows of the whole series
     id_offset: int  # see `SeriesFeed.id_offset`
+    last_pruned_day: int  # or 0
 
 
 async def read_part(backend: Backend, source: Source, sql: str, **request: Any) -> Part:
@@ -62,7 +63,8 @@ async def read_part(backend: Backend, source: Source, sql: str, **request: Any) 
     pruned_days = sum(midnight(last) // (DAY * SECOND_NS) for _, last in answer.pruned.values())
     # Releases before 0.16.0 lack the approximated bars. The later ids must agree, or they would fall at a failover.
     id_offset = pruned_days * IDS_PER_DAY - answer.approximated
-    return Part(await rows_of(answer), answer.total, id_offset)
+    last_pruned_day = max((last for _, last in answer.pruned.values()), default=0)
+    return Part(await rows_of(answer), answer.total, id_offset, last_pruned_day)
 
 
 async def newest(backend: Backend, source: Source, windows: BarWindows, count: int) -> BarRange:
@@ -73,8 +75,8 @@ async def newest(backend: Backend, source: Source, windows: BarWindows, count: i
 async def newest_with_offset(backend: Backend, source: Source, windows: BarWindows, count: int) -> tuple[BarRange, int]:
     """Return the result of `newest`, and the offset of its ids. Raises ApiError."""
     today = backend.ask(TradingDay())
-    rows, total, id_offset = await _read_bars(backend, source, windows, count=count + 1)
-    bars = await _bars_of(backend, windows, rows)
+    rows, total, id_offset, last_pruned_day = await _read_bars(backend, source, windows, count=count + 1)
+    bars = await _bars_of(backend, windows, rows, last_pruned_day)
     if not rows:
         return BarRange(total, [], 0, -1), id_offset
     interest = 0
@@ -88,8 +90,10 @@ async def newest_with_offset(backend: Backend, source: Source, windows: BarWindo
 async def page(backend: Backend, source: Source, windows: BarWindows, first_id: int, count: int) -> BarRange:
     """Load `count` chart bars from the node's history, starting at the bar with id `first_id`. Raises ApiError."""
     before = min(first_id, 1)
-    rows, _, _ = await _read_bars(backend, source, windows, first=first_id - before, count=count + before)
-    bars = await _bars_of(backend, windows, rows)
+    rows, _, _, last_pruned_day = await _read_bars(
+        backend, source, windows, first=first_id - before, count=count + before
+    )
+    bars = await _bars_of(backend, windows, rows, last_pruned_day)
     interest = bars.pop(0).open_interest if before and bars else 0
     return BarRange(first_id, bars, interest, rows[-1]["newest"] if rows else -1)
 
@@ -100,8 +104,9 @@ async def count_until(backend: Backend, source: Source, windows: BarWindows, mom
     The query knows only when each bar's data begins, which may be after the bar's start. It therefore also counts the
     bars around `moment_ns`, which are subtracted again if they start too late.
     """
-    rows, total, _ = await _read_bars(backend, source, windows, count=SPLITS_MAX, before_ns=windows.end(moment_ns))
-    return total - sum(bar.start_ns > moment_ns for bar in await _bars_of(backend, windows, rows))
+    part = await _read_bars(backend, source, windows, count=SPLITS_MAX, before_ns=windows.end(moment_ns))
+    bars = await _bars_of(backend, windows, part.rows, part.last_pruned_day)
+    return part.total - sum(bar.start_ns > moment_ns for bar in bars)
 
 
 async def _read_bars(backend: Backend, source: Source, windows: BarWindows, **request: Any) -> Part:
@@ -242,9 +247,14 @@ async def select(backend: Backend, sql: str, source: Source = "") -> list[dict[s
     return await rows_of(await backend.do(MarketRows(sql, request_cost.payer(), charted)))
 
 
-async def _bars_of(backend: Backend, windows: BarWindows, rows: list[dict[str, Any]]) -> list[Bar]:
+async def _bars_of(
+    backend: Backend, windows: BarWindows, rows: list[dict[str, Any]], last_pruned_day: int
+) -> list[Bar]:
     """Convert consecutive rows to bars. The first one's start is exact only if it is the first of its interval."""
     today_ns = backend.ask(DayBegan())  # today's first hourly bar may not be stored yet
+    first_kept = None
+    if last_pruned_day and base_of(windows.seconds) == TRADES:
+        first_kept = next((row for row in rows if row["trading_day"] > last_pruned_day), None)
 
     def convert(number: int) -> Bar:
         row = rows[number]
@@ -252,6 +262,8 @@ async def _bars_of(backend: Backend, windows: BarWindows, rows: list[dict[str, A
         opened_ns = row.get("day_began") or 0
         if today_ns <= row["begun"]:
             opened_ns = max(opened_ns, today_ns)
+        if row is first_kept and opened_ns % (HOUR * SECOND_NS):
+            previous_ns = opened_ns - 1  # a pruned bar may have had the start of this interval
         return _bar(windows, row, windows.start_after(previous_ns, row["begun"], opened_ns))
 
     return await render_in_chunks(range(len(rows)), convert)

@@ -96,7 +96,7 @@ class IndexTickFeed(IndexPoints):
         self._early: list[MarketSnapshot] = []  # points that arrived while history was loading
 
     async def read(self) -> None:
-        rows, total, self.id_offset = await self._read(count=self.count)
+        rows, total, self.id_offset, _ = await self._read(count=self.count)
         series = self.series = Series(total - len(rows))
         await render_in_chunks(rows, lambda row: series.append(row["timestamp"], self._line(row)))
         early, self._early = self._early, []
@@ -105,7 +105,7 @@ class IndexTickFeed(IndexPoints):
                 self._append(now)
 
     async def page(self, first_id: int, count: int) -> dict[int, msgspec.Raw]:
-        rows, _, _ = await self._read(first=first_id, count=count)
+        rows = (await self._read(first=first_id, count=count)).rows
         return dict(enumerate(await render_in_chunks(rows, self._line), first_id))
 
     async def count_until(self, moment_ns: int) -> int:

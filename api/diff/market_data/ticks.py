@@ -95,7 +95,7 @@ class TickFeed(SeriesFeed, Feed):
         self._early: list[tuple[int, msgspec.Raw]] = []  # ticks that arrived while history was loading
 
     async def read(self) -> None:
-        rows, total, self.id_offset = await self._read(count=self.count)
+        rows, total, self.id_offset, _ = await self._read(count=self.count)
         series = self.series = Series(total - len(rows))
         await render_in_chunks(rows, lambda row: series.append(row["timestamp"], self._line(row)))
         early, self._early = self._early, []
@@ -103,7 +103,7 @@ class TickFeed(SeriesFeed, Feed):
             self._take(start_ns, line)
 
     async def page(self, first_id: int, count: int) -> dict[int, msgspec.Raw]:
-        rows, _, _ = await self._read(first=first_id, count=count)
+        rows = (await self._read(first=first_id, count=count)).rows
         return dict(enumerate(await render_in_chunks(rows, self._line), first_id))
 
     async def count_until(self, moment_ns: int) -> int:

@@ -9,6 +9,7 @@ import pytest
 
 from api.diff.market_data import charts, main_contracts
 from node.exchange.commands import SettleDay
+from node.history.archiver import Archiver
 from tests.api.diff.client import Client
 from tests.api.diff.market import SECOND, Traders
 from tests.api.diff.market_data.test_charts import chart
@@ -72,3 +73,26 @@ async def test_a_settlement_splits_a_bar_once(node, monkeypatch, name, seed):
         for number, (start, _) in enumerate(live[1_000]):
             shown = await chart(back, ins_list=name, duration=1_000 * SECOND, view_width=1, focus_datetime=start)
             assert shown["left_id"] == number
+
+
+@pytest.mark.integration
+async def test_the_second_bar_keeps_its_start_when_the_first_is_pruned(node):
+    market = await Traders.on(node)
+    first_day = node.machine.trading_day
+    await market.trade(401 - node.machine.time_ns // SECOND % 400)
+    await node.apply(SettleDay(first_day))
+    opening = node.machine.time_ns
+    await market.trade(1, volume=2)
+    pool = node.context.queries
+
+    async def bars_of(name):
+        async with watching(node, name, (400,)) as client:
+            return [
+                (bar["datetime"], bar["volume"])
+                for bar in client.at("klines", name, str(400 * SECOND), "data").values()
+            ]
+
+    assert (await bars_of(COPPER))[1:] == [(opening, 2)]
+    await Archiver(pool._history, pool, keep_days=1, archive_days=0).once()
+    pool._history.archive.prune([("trades", first_day)])
+    assert await bars_of(COPPER) == await bars_of(INDEX) == [(opening, 2)]
