@@ -1,9 +1,12 @@
 """Until a day's first trade, the last price is the previous settlement price. It alone triggers no stop."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from qaexchange import Strategy
 from qaexchange.backtest import backtest
+from qaexchange.strategy.stops import has_reached
 
 HEADER = "TradingDay,InstrumentID,UpdateTime,LastPrice,Volume,BidPrice1,BidVolume1,AskPrice1,AskVolume1"
 
@@ -30,6 +33,13 @@ def stop_fills(folder, *, step, lots_per_tick, direction, stop_price):
 @pytest.mark.parametrize(("step", "direction", "price"), [(10, "SELL", 7_090), (-10, "BUY", 6_910)])
 def test_a_stop_between_the_settlement_price_and_the_market_waits(tmp_path, step, direction, price):
     assert stop_fills(tmp_path, step=step, lots_per_tick=51, direction=direction, stop_price=price) == []
+
+
+@pytest.mark.parametrize("sign", [1, -1])
+@pytest.mark.parametrize(("distance", "reaches"), [(-5, True), (-4, False), (5, False)])
+def test_both_sides_of_the_quote_must_have_reached_the_stop(sign, distance, reaches):
+    tick = SimpleNamespace(last_price=100 + 50 * sign, volume=0, bid_price=95, ask_price=105)
+    assert has_reached(tick, SimpleNamespace(sign=sign, price=100 + distance * sign)) == reaches
 
 
 def test_a_recording_without_volume_still_triggers_stops(tmp_path):

@@ -12,6 +12,7 @@ from node.exchange.commands import (
     SetSchedule,
 )
 from node.exchange.events import AccountSettled, OrderFeeCharged
+from node.exchange.queries import account_figures
 from node.exchange.types import TimeCondition
 from node.terms.contract_months import Month
 from node.terms.products import shipped
@@ -82,6 +83,15 @@ def test_fees_cannot_be_withdrawn_and_make_no_debt(market):
     market.do(SetSchedule(NAME, order_fees=[(0, 0, 3_000_000 * YUAN)]))
     assert [event.fee_units for event in of(OrderFeeCharged, market.settle())] == [10_000_000 * YUAN]
     assert account.balance() == 0
+
+
+def test_the_withdrawal_quota_leaves_room_for_the_fees(market):
+    market.place(market.bob, -1, 1, 7_000)
+    market.place(market.alice, 1, 1, 7_000)
+    account = market.machine.accounts[market.alice]
+    before = account_figures(account).withdraw_quota
+    market.do(SetSchedule(NAME, order_fees=[(0, 100 * YUAN, 100 * YUAN)]))
+    assert account_figures(account).withdraw_quota == before - 100 * YUAN
 
 
 def test_fees_count_against_an_entrant_before_they_are_charged():
