@@ -73,6 +73,12 @@ def test_a_class_from_roster_to_result(open_page: OpenPage, market: Market, tool
     held[0].continue_()
     expect(page.get_by_role("button", name="Print slips")).to_be_enabled()
     expect(page.locator(".slips li b")).to_have_text(["张伟", "=<b>Li</b>"])
+    for name in ("张韦", "张伟"):
+        page.get_by_role("textbox", name="Roster").fill(f"学号,姓名,班级\n007,{name},1班")
+        expect(page.locator("main")).to_contain_text(f"to 007 {name}")
+        page.get_by_role("button", name="Enter 1 ").click()
+        expect(page.locator(".slips li b")).to_have_text([name, "=<b>Li</b>"])
+        expect(page.get_by_role("button", name="Print slips")).to_be_enabled()
     check(page, "entrants", "main")
     slips = [slip.locator("dd").all_text_contents()[1:] for slip in page.locator(".slips li").all()]
     page.emulate_media(media="print")
@@ -100,6 +106,10 @@ def test_a_class_from_roster_to_result(open_page: OpenPage, market: Market, tool
     row.get_by_role("link", name="Bust").click()
     correct(page)
     page.evaluate("location.hash = '#/admin/contests/K1'")
+    page.locator("main .tools").get_by_role("link", name="Risk").click()
+    expect(page.locator("main select")).to_have_value("K1")
+    expect(page.locator("main")).to_contain_text("张伟 (007)")
+    page.go_back()
     page.get_by_role("button", name="Pause").click()
     expect(student.get_by_role("status").filter(has_text="Finance 101")).to_contain_text("Paused")
     assert call(admin, "GET", f"/api/market/instrument/{COPPER}")["status"] == "suspended"

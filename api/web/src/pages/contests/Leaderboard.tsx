@@ -115,6 +115,11 @@ export function Leaderboard({ contest, organiser }: { contest: Contest; organise
             {t('projector')}
           </a>
         )}
+        {organiser && contest.status !== 'finished' && (
+          <a class="button" href={`${href('admin', 'risk')}?contest=${contest.contest_id}`}>
+            {t('risk')}
+          </a>
+        )}
         {mine && (
           <a class="button" href={report(mine)}>
             {t('ownReport')}

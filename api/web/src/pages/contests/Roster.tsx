@@ -6,7 +6,7 @@ import { base64, describe } from '../../core/tables'
 import { t, type Word } from '../../core/words'
 import { Panel } from '../../parts/Layout'
 import { List } from '../../parts/List'
-import { addSlip, makeSlips, slipPassword } from './Slips'
+import { addSlip, correctSlip, makeSlips, slipPassword } from './Slips'
 
 type Source = { text: string } | { file: string }
 
@@ -53,6 +53,7 @@ export function Roster({ contest, entered }: { contest: Contest; entered: () => 
       ...(status === 'new' && { password }),
     })
     if (status === 'new') addSlip({ contest_id: contest.contest_id, name, student_number, username, password })
+    else correctSlip(username, name, student_number)
   }
   const enterAll = async () => {
     let at = done ?? 0

@@ -24,6 +24,11 @@ export const addSlip = (slip: Slip): void => {
   slips.value = [...slips.value.filter((one) => one.username !== slip.username), slip]
 }
 
+/** Make a slip that is still shown follow a corrected roster. */
+export function correctSlip(username: string, name: string, student_number: string): void {
+  slips.value = slips.value.map((one) => (one.username === username ? { ...one, name, student_number } : one))
+}
+
 const batches = signal(0)
 
 /** Run work that adds slips. Until it ends, the slips cannot be printed or saved, because some would be missing. */
