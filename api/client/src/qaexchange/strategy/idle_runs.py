@@ -32,7 +32,7 @@ def warning(path: Path, saved: Saved, held: Mapping[Side, int], marks: Marks) ->
     return (
         f"warning: an idle run of this class has left {', '.join(positions)} (stops: {', '.join(stops) or 'none'}). "
         f"This run does not take it over, and no stop of an idle run triggers. {_remedy(saved, marks)}. "
-        f"To end this warning instead, close those lots or delete {path}"
+        f"If you have closed those lots, or manage them by hand, delete {path}"
     )
 
 

@@ -578,6 +578,7 @@ class Live:
         trader.rolling.lots_after = self.stops.count(trade for trade in trades if not trade.busted)
         trader.report(fills, changes)
         self.stops.save()
+        self.stops.warn_of_manual_closes(trades)
 
     def _orders(self) -> list[Change]:
         """Return the state of the orders that are live, or were at the last call."""

@@ -32,6 +32,7 @@ class SavedStop(msgspec.Struct, omit_defaults=True):
     product: str = ""  # whose main contract it follows, if it rolls
     is_firing: bool = False  # its order may have traded since the save
     lock: bool = False  # vn.py's option
+    held: int = 0  # the account's lots on its side, which show a later bust; 0 in the files of 0.16.0
 
 
 class Saved(msgspec.Struct):

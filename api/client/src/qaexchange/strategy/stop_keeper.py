@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from functools import cache
 from typing import TYPE_CHECKING
 
 from qaexchange import models
@@ -47,6 +48,7 @@ class StopKeeper:
         for watch in self._trader.watches.values():
             for stop in self._owner.closing_stops(watch).values():
                 stop.product = rolling.get(watch, "")
+                stop.held = self._lots[side_of(stop)]
                 stops.append(stop)
         if after_error and len(stops) < len(self._file.content.stops):
             return  # a callback may have failed between `cancel_all` and its new stop
@@ -84,6 +86,7 @@ class StopKeeper:
         emptied = self._emptied_sides(trades)
         fired = self._fired_lots(stops, trades)
         closed = _closed_lots(trades) - fired
+        busted = self._busted_lots(stops, trades)
         for saved in stops:
             if saved.product and saved.product not in self._trader.products:
                 self._follow(saved.product)
@@ -104,7 +107,18 @@ class StopKeeper:
                 stop.volume -= traded
                 self._place(stop, saved)
                 if side in closed and stop in self._trimmer.restored:
-                    self._warn_of_closed(side, closed.pop(side))
+                    self._warn(
+                        f"the account has closed {describe_lots(side, closed.pop(side))} while this run was down"
+                    )
+        self._warn_of_busts(busted)
+
+    def _busted_lots(self, stops: Sequence[SavedStop], trades: Sequence[models.Trade]) -> Counter[Side]:
+        """Count the lots that have left the account without a trade since the last save."""
+        expected = Counter({side_of(stop): stop.held for stop in stops if stop.held})
+        for side, change in map(_change_of, trades):
+            if side in expected:
+                expected[side] += change
+        return expected - self._lots
 
     def _follow(self, product: str) -> None:
         """Watch the main contract of a product, of which the strategy's `instruments` name only a month."""
@@ -162,11 +176,30 @@ class StopKeeper:
                 "that fill. The strategy gets no callback for it, so check that those lots have a stop"
             )
 
-    def _warn_of_closed(self, side: Side, lots: int) -> None:
+    def _warn(self, loss: str) -> None:
         self._trader.log(
-            f"warning: the account has closed {describe_lots(side, lots)} while this run was down. "
-            "If those lots were this run's, its restored stops may now close manual lots or another run's"
+            f"warning: {loss}. If those lots were this run's, its stops may now close manual lots or another run's"
         )
+
+    def _warn_of_busts(self, busted: Counter[Side]) -> None:
+        for side, lots in busted.items():
+            if self._can_close(side):
+                self._warn(f"a bust has removed {describe_lots(side, lots)}")
+
+    def warn_of_manual_closes(self, trades: Iterable[models.Trade]) -> None:
+        closes = [trade for trade in trades if trade.offset != "OPEN" and not trade.busted]
+        exposed = {side for side in set(map(side_of, closes)) if self._can_close(side)}
+        mark_of = cache(self._host.reader.mark_of)
+        manual = [trade for trade in closes if side_of(trade) in exposed and mark_of(trade.order_id) is None]
+        for side, lots in _closed_lots(manual).items():
+            self._warn(f"an order of no strategy has closed {describe_lots(side, lots)}")
+
+    def _can_close(self, side: Side) -> bool:
+        """Return True if the account has lots on a side, and this run has a stop for that side."""
+        watch = self._trader.watches.get(side[0])
+        if watch is None or self._lots[side] <= 0:
+            return False
+        return side in map(side_of, self._owner.closing_stops(watch).values())
 
     def _warn_of_idle_runs(self) -> None:
         for path, saved in self._file.siblings():
@@ -181,10 +214,12 @@ class StopKeeper:
     # Following the position
 
     def set_positions(self, positions: Iterable[models.Position]) -> None:
+        before = self._lots.copy()
         self._lots.clear()
         for position in positions:
             self._lots[position.instrument_id, "SELL"] = position.volume_long
             self._lots[position.instrument_id, "BUY"] = position.volume_short
+        self._warn_of_busts(before - self._lots)
 
     def count(self, trades: Iterable[models.Trade]) -> dict[tuple[str, str], int]:
         """Follow new trades one by one, because a position may be closed and opened again between two reads.
