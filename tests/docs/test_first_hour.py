@@ -113,7 +113,7 @@ def send_examples(http, password):
     sent = 0
     for subject, method, path, example in examples(http.get("/openapi.json").json()):
         headers = {}
-        if path in ("/api/auth/register", "/api/auth/login"):
+        if example.get("username") == "ada":
             example["username"] += "2"  # the README has taken the name
         elif subject == "login":
             headers = log_in("ada2", "correct horse")
