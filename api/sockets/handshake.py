@@ -9,19 +9,15 @@ from websockets.datastructures import Headers, MultipleValuesError
 
 from api.backend.queries import ForwardedFrom, Identify
 from api.errors import ORIGIN_REFUSED, ApiError, Forbidden, Malformed, Unauthenticated
-from api.http.head import END_OF_HEAD
-from api.http.leader_proxy import connect, tunnel
 from api.http.origins import is_allowed_origin
+from api.http.socket_tunnel import tunnel_to_leader
 from api.http.tls import ClientStream
-from api.http.unavailable import send_error, service_unavailable
+from api.http.unavailable import send_error
 from api.identity import forwarded
 from api.identity.client_address import client_behind
 from api.identity.principal import bearer
-from api.limits import dead_credentials, files
+from api.limits import dead_credentials
 from api.limits.connections import mark_known
-from api.limits.pacing import pace
-from api.monitoring.health import is_leaders_api_closed
-from api.monitoring.server_errors import NO_FILES
 from api.services import Services
 from api.sockets.direct import DirectConnection
 from api.sockets.protocol import AnySocketProtocol
@@ -86,7 +82,7 @@ async def serve_socket(
             await send_error(stream, error)
             return
     if protocol.proxied and not services.leadership.leads:
-        await _tunnel_to_leader(services, stream, address, head)
+        await tunnel_to_leader(services, stream, address, head)
         return
     connection = DirectConnection(
         stream,
@@ -119,46 +115,3 @@ def _client_of(services: Services, peer: str, headers: Headers) -> str:
     if signed and (address := services.backend.ask(ForwardedFrom(signed[:1]))):  # an API worker has no keys
         return address
     return client_behind(peer, ",".join(headers.get_all("X-Forwarded-For")), services.context.settings.trusted_proxies)
-
-
-def _header(head: bytes, wanted: str) -> str:
-    lines = head.partition(END_OF_HEAD)[0].decode("latin-1").split("\r\n")
-    named = (line.partition(":") for line in lines[1:])
-    return ",".join(value for name, _, value in named if name.lower() == wanted.lower())
-
-
-async def _tunnel_to_leader(services: Services, stream: ClientStream, address: str, head: bytes) -> None:
-    leadership = services.leadership
-    await leadership.known()
-    await pace()
-    leader, url = leadership.leader, leadership.leader_url
-    if url is None or leadership.leads:  # if this node was just elected, the client retries
-        await send_error(stream, service_unavailable("no leader is known yet"))
-        return
-    context = services.context
-    signed = _header(head, forwarded.HEADER).partition(",")[0].strip()
-    if signed and services.backend.ask(ForwardedFrom([signed])):
-        await send_error(stream, service_unavailable("the socket was forwarded to a node that is not the leader"))
-        return
-    if not files.has_room_beside(stream.socket.fileno()):
-        context.server_errors.count(NO_FILES)
-        await send_error(stream, service_unavailable("this node has reached its open-file limit"))
-        return
-    try:
-        far = await connect(url, context.trust)
-    except (OSError, trio.BrokenResourceError, trio.TooSlowError) as error:
-        if is_leaders_api_closed(context.replica.status()):  # otherwise the leader has just failed
-            context.server_errors.count("a socket that could not be forwarded to the leader")
-        await send_error(stream, service_unavailable(f"the leader {leader} does not respond at {url}: {error}"))
-        return
-    mark_known()  # the leader authenticates the client, and closes the connection if that fails
-    client = client_behind(address, _header(head, "X-Forwarded-For"), context.settings.trusted_proxies)
-    head = forwarded.marked(
-        head, context.keys, cluster=context.cluster, address=client, now_s=context.clock.wall_ns() / 1e9
-    )
-    try:
-        if leadership.leader == leader:
-            with leadership.until_replaced():
-                await tunnel(stream, far, head)
-    finally:
-        await trio.aclose_forcefully(far)

@@ -160,12 +160,10 @@ def test_sockets_reach_the_exchange_only_through_the_backend() -> None:
     assert {name for _, name in used} == {
         "clock",
         "cluster",
-        "keys",
         "random_bytes",
         "replica",
         "settings",
         "tracer",
-        "trust",
     }
     paced = {name for source in sources.values() for name in re.findall(r"replica\.(\w+)", source)}
     assert paced == {"check_admission", "rest", "turn", "turn_at_once"}, "only backpressure may bypass the backend"
