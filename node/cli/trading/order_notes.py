@@ -13,7 +13,7 @@ LOOKUP_TIMEOUT_S: Final = 1.0
 def note_on(client: SyncClient, order: NewOrder, result: OrderResult) -> str:
     """Return a note on an accepted order, or an empty string. The order stands, so a failed lookup is ignored."""
     if result.repeated:
-        return f"This request repeats order {result.order_id}, which has the same id. No second order was placed."
+        return "This request repeats an earlier order with the same id. No second order was placed."
     has_no_effect = result.status == "Cancelled" and not result.filled_volume
     if order.offset != "OPEN" or has_no_effect:
         return ""
