@@ -1,4 +1,4 @@
-"""Where the built web pages are, and why an installation has none. Commands import this without the REST routes."""
+"""Locates the built web pages, and explains missing ones. Commands import this without the REST routes."""
 
 from __future__ import annotations
 

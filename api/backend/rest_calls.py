@@ -135,7 +135,8 @@ class RestCalls:
         chosen = _account(principal, account_id if slash else "", number)
         banks = [(bank.id, bank.name) for bank in services.context.funding.banks]
         names = chosen.account_name, principal.user_id, principal.user.username
-        taken = {one.account_name for one in principal.user.accounts.values() if not one.closed} - {chosen.account_name}
+        taken = {account.account_name for account in principal.user.accounts.values() if not account.closed}
+        taken.discard(chosen.account_name)
         aliases = tuple(name for name in names if name not in taken and not name.startswith("ACC_"))
         return LoginResult(caller_of(principal, operation.address), chosen.account_id, banks, aliases)
 

@@ -1,4 +1,4 @@
-"""What `up` prints, and that its address answers whatever its terminal does."""
+"""`up` explains its state, and keeps serving while its terminal is paused or closed."""
 
 import os
 import pty
