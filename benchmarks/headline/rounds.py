@@ -40,6 +40,7 @@ class Measurements(msgspec.Struct):
     status_s: list[float] = []
     samples: dict[str, list[Sample]] = {}  # by scenario
     reads_per_second: list[float] = []
+    read_cpu_us: list[float] = []  # of the node
 
 
 @asynccontextmanager
@@ -99,13 +100,17 @@ async def status_seconds(cluster: LocalCluster, build: Build) -> float:
     return statistics.median(times)
 
 
-async def reads_per_second(build: Build, seconds: float) -> float:
-    """Return the rate at which one node answers REST reads of an account."""
+async def measure_reads(build: Build, seconds: float, into: Measurements) -> None:
+    """Measure the rate at which one node answers REST reads of an account, and its CPU time for each."""
     async with running(build, 1, api=api_server.NO_LIMITS | {"password_cost": PASSWORD_COST_MIN}) as cluster:
         server = await api_server.with_trader(cluster)
         request = server.http("GET", f"/api/account/{server.account_id}")
+        before_s = tree_cpu_seconds(server.pid)
         done = await apart(api_server.rest_load, server.port, [request], seconds, api_server.CONNECTIONS)
-    return float((done.answers - len(done.refused)) / done.seconds)
+        cpu_s = tree_cpu_seconds(server.pid) - before_s
+    reads = done.answers - len(done.refused)
+    into.reads_per_second.append(reads / done.seconds)
+    into.read_cpu_us.append(cpu_s / reads * 1e6)
 
 
 async def load(cluster: LocalCluster, client: Build, pattern: Pattern, seconds: float, history: bool = False) -> Sample:
@@ -152,7 +157,7 @@ async def measure(
             for pattern in USERS:
                 keep(pattern, await load(cluster, build, pattern, seconds))
     if "reads" in scenarios:
-        into.reads_per_second.append(await reads_per_second(build, seconds))
+        await measure_reads(build, seconds, into)
     if "alone" in scenarios:
         async with running(build, 1) as cluster:
             keep("alone", await load(cluster, build, "batches", seconds))

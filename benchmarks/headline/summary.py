@@ -94,6 +94,7 @@ def figures(ours: Measurements, theirs: Measurements | None, release: str) -> It
             yield Figure(f"{title}: SQL counts every trade after", sample.history_s, "s", note=note)
     if ours.reads_per_second:
         yield figure("REST reads of an account", "per s", lambda side: side.reads_per_second, "reads")
+        yield figure("REST reads of an account: CPU per request", "µs", lambda side: side.read_cpu_us)
     if ours.idle_cores:
         yield figure("three idle nodes", "% of a core", lambda side: [100 * one for one in side.idle_cores], "idle")
     if ours.status_s:
