@@ -38,7 +38,7 @@ def measured(timeline: list[int], p50_ms: float, reads: int = 2_500, **errors: i
         megabytes=[280, 450, 300],
         counts={"requests": 100, "cancels": 37, "closes": 23, "fills": 28, **errors}, history_s=1.5,
     )  # fmt: skip
-    return Measurements([0.05], [0.5], {scenario: [sample] for scenario in summary.TITLES}, [reads])
+    return Measurements([0.05], [0.5], {scenario: [sample] for scenario in summary.TITLES}, [reads], [100.0])
 
 
 def headline() -> Run:
@@ -147,6 +147,13 @@ def test_the_batch_rate_is_the_median_and_range_of_its_runs_to_two_digits(tmp_pa
         assert "26,480" not in text
     assert "memory of a node, median | 300 " in results.page()
     assert "memory of a node, peak | 450 " in results.page()
+
+
+def test_an_election_in_an_earlier_headline_run_stays_on_the_page(tmp_path: Path) -> None:
+    for errors in ({"elections": 2}, {}):
+        figures = list(summary.figures(measured([30_000] * 60, 1, **errors), None, ""))
+        Results(tmp_path).save(made("headline", Report("", figures)))
+    assert "and cause 14 trades; 2 × elections." in Results(tmp_path).page()
 
 
 def test_the_page_opens_with_the_main_figures_and_says_at_which_load_orders_failed(tmp_path: Path) -> None:
