@@ -59,6 +59,7 @@ def patched(steering: NodeControl) -> Iterator[None]:
             patches.enter_context(mock.patch.object(NodeConfig, "api_url", url))
             responds = partial(api_handover.responds, local_address=OWN_SOURCE)  # or it would count as the program
             patches.enter_context(mock.patch.object(api_handover, "responds", responds))
+            patches.enter_context(_ask_from_own_source())
         if steering.ends:
             _Failpoints(Path(steering.ends)).patch(patches)
         if steering.syncs:
@@ -96,6 +97,23 @@ def _delay_s(control: Path) -> float:
         return float(control.read_text("utf-8") or 0)
     except FileNotFoundError:
         return 0.0
+
+
+def _ask_from_own_source() -> AbstractContextManager[Any]:
+    """Keep a node's own requests to other nodes out of the tap, which would count them as the program's.
+
+    A forwarded request uses no `AsyncClient`, so it still passes through the tap on its way to the leader.
+    """
+    import httpx  # a node without proxies loads it only when needed
+
+    initialise = httpx.AsyncClient.__init__
+
+    def from_own_source(self: httpx.AsyncClient, **options: Any) -> None:
+        if "transport" not in options:
+            options["transport"] = httpx.AsyncHTTPTransport(options.get("verify", True), local_address=OWN_SOURCE)
+        initialise(self, **options)
+
+    return mock.patch.object(httpx.AsyncClient, "__init__", from_own_source)
 
 
 def _redirect_connections(dial: dict[str, str]) -> AbstractContextManager[Any]:

@@ -158,7 +158,7 @@ async def open_market(harness: Harness, seed: int) -> None:
 async def running(options: ProgramOptions, stage: ScenarioContext, to: Path) -> AsyncIterator[Session]:
     """Run the program until the block ends or raises NoMoreOrders. Raises ClientError, NotInjected, SetupError."""
     harness, history, exited = stage.rig, stage.traffic.history, trio.Event()
-    async with _client(harness) as user, trio.open_nursery() as nursery:
+    async with _client(harness) as user, _removing_tap(harness), trio.open_nursery() as nursery:
         password = entropy.random_bytes(12).hex()
         await user.register(USER, password)
         await user.login(USER, password)
@@ -231,6 +231,16 @@ async def running(options: ProgramOptions, stage: ScenarioContext, to: Path) -> 
                     history.note(f"killed the program, which still ran {process.STOP_GRACE_S:g} s after SIGINT")
         await exited.wait()
         nursery.cancel_scope.cancel()
+
+
+@asynccontextmanager
+async def _removing_tap(harness: Harness) -> AsyncIterator[None]:
+    """Take the tap off the harness's proxies when the block ends. They outlive the history to which the tap writes."""
+    try:
+        yield
+    finally:
+        for wire in harness.wires.values():
+            wire.divert = None
 
 
 async def _load_http_servers(harness: Harness) -> None:
