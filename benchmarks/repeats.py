@@ -79,6 +79,13 @@ def spread(saved: Run, figure: Figure) -> str:
     return f"{middle} ({low}\N{EN DASH}{high})"
 
 
+def notes(saved: Run, figure: Figure) -> str:
+    """Join a figure's notes from all runs, so that the errors of an earlier run are published with its value."""
+    measured = [other for run in saved.all_runs for other in run.report.figures if other.name == figure.name]
+    remarks = [remark for other in measured for remark in other.note.split("; ") if remark]
+    return "; ".join(dict.fromkeys(remarks))
+
+
 def ratio(saved: Run, row: Row) -> str:
     """Format the median and the range of our ratio to etcd. Each ratio compares two figures of the same run."""
     ratios = []

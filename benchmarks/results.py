@@ -155,9 +155,10 @@ class Results:
         yield from section("Throughput and latency", rows, head, _HEADLINE)
         if report.timelines:
             yield f"![Orders per second over time]({CHART})"
-        notes = [f"* {capital(figure.name)}: {figure.note}." for figure in figures if figure.note]
-        if notes:
-            yield "\n".join(notes)
+        notes = {figure.name: repeats.notes(self.runs["headline"], figure) for figure in figures}
+        lines = [f"* {capital(name)}: {note}." for name, note in notes.items() if note]
+        if lines:
+            yield "\n".join(lines)
 
     def _distance(self) -> Iterator[Sequence[str]]:
         for name, value, compared in self._all("distance"):
