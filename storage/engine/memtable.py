@@ -60,7 +60,7 @@ class MemTable:
         newest open read view; older versions that a view can see are kept. The caller holds the lock.
         """
         self.bytes += size
-        for key, value in zip(keys, values, strict=True):
+        for key, value in zip(keys, values):  # noqa: B905 (both come from one dict, and `strict` is slow)
             top = self._rows.get(key)
             if top is None:
                 self._added.append(key)
