@@ -5,7 +5,6 @@ index over all its contracts. This module resolves those names and builds the SQ
 from __future__ import annotations
 
 from collections.abc import Iterable
-from itertools import pairwise
 from typing import Final, NamedTuple
 
 from api.backend.interface import Backend
@@ -38,8 +37,19 @@ class Continuous(NamedTuple):
 
     @property
     def past_month(self) -> str:
-        """The only contract whose generated past the series shows."""
+        """The contract whose generated past the series begins with."""
         return self.product.past_month or self.product.rolls[0][1]
+
+    @property
+    def later_months(self) -> list[str]:
+        """The listed contracts that became the main one after `past_month`.
+
+        If the exchange was off at such a roll, the new month's generated past may fill the skipped days of the main
+        series. It must exist before the series is read, or a later chart of that month would insert bars.
+        """
+        months = [name for _, name in self.product.rolls]
+        later = months[months.index(self.past_month) + 1 :]
+        return [name for name in later if name in self.product.listed]
 
     @property
     def instrument_ids(self) -> list[str]:
@@ -87,15 +97,14 @@ def main_of_day(source: Continuous) -> str:
 
 
 def _main_of_row(source: Continuous) -> str:
-    """Return an SQL expression like `main_of_day`, which takes generated rows from one month only."""
-    rolls = source.product.rolls
-    if len(rolls) == 1:
+    """Return an SQL expression like `main_of_day`, which also takes the generated rows of all earlier days from
+    `past_month`. The two differ only for a product that rolled before its first trade.
+    """
+    roll_day = next(day for day, name in source.product.rolls if name == source.past_month)
+    if not roll_day:
         return main_of_day(source)
-    last_day = next((day for (_, name), (day, _) in pairwise(rolls) if name == source.past_month), None)
-    generated = text(source.past_month)
-    if last_day is not None:
-        generated = f"CASE WHEN trading_day <= {last_day} THEN {generated} ELSE '' END"
-    return f"CASE WHEN imported = 'SIMULATED' THEN {generated} ELSE {main_of_day(source)} END"
+    is_earlier = f"imported = 'SIMULATED' AND trading_day <= {roll_day}"
+    return f"CASE WHEN {is_earlier} THEN {text(source.past_month)} ELSE {main_of_day(source)} END"
 
 
 def rolls_of(source: Source) -> list[tuple[int, str]]:

@@ -58,6 +58,9 @@ class Part(NamedTuple):
 
 async def read_part(backend: Backend, source: Source, sql: str, **request: Any) -> Part:
     """Read a part of a series. The keywords are those of `storage.queries.series.SeriesRequest`. Raises ApiError."""
+    if isinstance(source, Continuous) and not source.is_index:
+        for month in source.later_months:
+            await backend.do(PrepareChart(month))
     charted = source.past_month if isinstance(source, Continuous) else source
     answer = await backend.do(MarketRows(sql, request_cost.payer(), charted, request))
     pruned_days = sum(midnight(last) // (DAY * SECOND_NS) for _, last in answer.pruned.values())

@@ -12,8 +12,9 @@ import pytest
 from api.diff.market_data import charts
 from node.config.schema import DemoConfig
 from node.exchange.commands import AdvanceClock, RollMainContracts, SetGenerator, SettleDay
+from node.exchange.contracts.main_contracts import rolls
 from node.exchange.trading_day.calendar import day_number, moment
-from node.generator import history
+from node.generator import history, turns
 from node.history.first_bar import first_bar_ns
 from node.tasks.generator import MarketGenerator
 from tests.api import exchange as harness
@@ -40,6 +41,7 @@ class Zinc:
         self.standing = {"SHFE.zn": rng.choice((0, 0, 3)), "SHFE.cu": 0, "CFFEX.IF": 0}
         self.durations = rng.choice((300, 900, 3_600, 7_200)), rng.choice((3_600, DAY))
         self.closed = {}
+        self.followed = EXPIRIES
 
     async def open(self):
         await self.follow_leader()
@@ -59,7 +61,7 @@ class Zinc:
             lambda: True,
             DemoConfig(),
             str,
-            lambda: EXPIRIES,
+            lambda: self.followed,
             lambda state: self.standing,
             partial(first_bar_ns, node.context, node.applied.candles),
         )
@@ -145,3 +147,41 @@ async def test_closed_bars_never_change(tmp_path, monkeypatch, seed):
             await zinc.trade()
         for names in series:
             await zinc.read(names)
+
+
+@pytest.mark.parametrize(
+    ("rolls_again", "filled"),
+    [(False, (20270112, 20270113)), (True, (20270113, 20270114))],
+    ids=["the main month", "a former main month"],
+)
+async def test_a_new_main_month_fills_the_days_before_its_first_trade(tmp_path, monkeypatch, rolls_again, filled):
+    monkeypatch.setattr(harness.TestClock, "frozen_ns", moment(day_number(FIRST_DAY), 10 * 3_600))
+    monkeypatch.setattr(history, "TICK_BARS", 2)
+    monkeypatch.setattr(turns, "_idle", lambda products, step: ())  # the exchange stops before unused months trade
+    async with newest_exchange(tmp_path, 1) as cluster:
+        zinc = Zinc(cluster, random.Random(0))
+        zinc.standing["SHFE.zn"] = 0
+        zinc.durations = (DAY,)
+        zinc.followed = ()
+        await zinc.open()
+        await zinc.read((MAIN,))
+        machine = zinc.node.machine
+        assert not machine.instruments[NEXT].day_volume
+
+        harness.TestClock.frozen_ns = moment(day_number(20270114), 10 * 3_600)
+        await zinc.node.apply(AdvanceClock())
+        await zinc.settle()
+        assert rolls([machine.instruments[NEAR]]) == [(0, NEAR), (FIRST_DAY, NEXT)]
+        if rolls_again:
+            await zinc.settle()
+            await zinc.node.apply(RollMainContracts([FAR]))
+        await zinc.generator.step()
+
+        await zinc.read((MAIN,))
+        starts = [bar["datetime"] for (bar,) in zinc.closed[(MAIN,), DAY]]
+        days = (20270101, 20270104, FIRST_DAY, *filled)
+        assert starts[: len(days)] == [moment(day_number(day), 0) for day in days]
+
+        async with Client.trader(zinc.node, "bob") as other:
+            await chart(other, ins_list=NEXT, duration=DAY * SECOND, view_width=2)
+        await zinc.read((MAIN,))
