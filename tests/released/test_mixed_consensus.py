@@ -8,15 +8,14 @@ import pytest
 import trio
 
 from chaos import released
-from node.local.cluster import Launch, LocalCluster
 from node.observability.cluster_status import StatusPoller
 from node.replay.instrument import INSTRUMENT_ID
 from node.security.secrets import ADMIN_USERNAME
 from qaexchange import NewOrder, TrioClient
 from tests.raft_timings import RELAXED_TIMINGS
+from tests.released.old_node import TIMEOUT_S, cluster_with_an_old_node
 
 RELEASE = "0.9.0"
-TIMEOUT_S = 120.0
 
 
 @pytest.mark.slow
@@ -25,16 +24,14 @@ async def test_orders_and_snapshots_under_an_old_and_a_new_leader(tmp_path: Path
         pytest.skip(missing)
     program = released.unpack(RELEASE, tmp_path)
     raft = {**RELAXED_TIMINGS, "snapshot_entries": 20}  # new nodes announce each snapshot
-    cluster = LocalCluster.temporary(tmp_path / "cluster", base=program / released.CONFIG, raft=raft)
-    cluster.launches["n1"] = Launch(environ=released.environ(program))
-    urls = [node.api_url for node in cluster.config.nodes]
-    async with cluster, StatusPoller(cluster.config, timeout_s=10) as poller:
-        await cluster.wait_until_ready(TIMEOUT_S)
+    async with (
+        cluster_with_an_old_node(tmp_path / "cluster", program, raft) as cluster,
+        StatusPoller(cluster.config, timeout_s=10) as poller,
+    ):
+        assert (await cluster.wait_until_ready(TIMEOUT_S)).leader.rules.level == 6
+        urls = [node.api_url for node in cluster.config.nodes]
         async with TrioClient(urls, timeout_s=TIMEOUT_S) as client:
             assert cluster.administrator_password is not None
-            with trio.fail_after(TIMEOUT_S):
-                while (await poller.look()).leader.rules.level < 6:  # type: ignore[union-attr]  # noqa: ASYNC110
-                    await trio.sleep(0.1)
             await client.login(ADMIN_USERNAME, cluster.administrator_password)
             account = await client.open_account("main", init_cash=1_000_000_000)
             order = NewOrder(account.account_id, INSTRUMENT_ID, "BUY", "OPEN", 1, 500)

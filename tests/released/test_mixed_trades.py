@@ -7,13 +7,11 @@ import pytest
 import trio
 
 from chaos import released
-from node.local.cluster import Launch, LocalCluster
 from node.replay.instrument import INSTRUMENT_ID
 from node.security.secrets import ADMIN_USERNAME
 from qaexchange import NewOrder, TrioClient
 from tests.raft_timings import RELAXED_TIMINGS
-
-TIMEOUT_S = 120.0
+from tests.released.old_node import TIMEOUT_S, cluster_with_an_old_node
 
 
 @pytest.mark.slow
@@ -22,13 +20,11 @@ async def test_an_old_follower_gets_the_trades_from_a_new_leaders_snapshot(tmp_p
         pytest.skip(missing)
     program = released.unpack("0.15.0", tmp_path)
     raft = {**RELAXED_TIMINGS, "snapshot_entries": 10, "log_entries_kept": 1, "log_entries_max": 10}
-    cluster = LocalCluster.temporary(tmp_path / "cluster", base=program / released.CONFIG, raft=raft)
-    cluster.launches["n1"] = Launch(environ=released.environ(program))
-    urls = [node.api_url for node in cluster.config.nodes]
-    async with cluster, TrioClient(urls, timeout_s=TIMEOUT_S) as client:
-        with trio.fail_after(TIMEOUT_S):
-            while (await cluster.wait_until_ready(TIMEOUT_S)).leader.rules.level < 12:  # noqa: ASYNC110
-                await trio.sleep(0.1)
+    async with (
+        cluster_with_an_old_node(tmp_path / "cluster", program, raft) as cluster,
+        TrioClient(urls := [node.api_url for node in cluster.config.nodes], timeout_s=TIMEOUT_S) as client,
+    ):
+        assert (await cluster.wait_until_ready(TIMEOUT_S)).leader.rules.level == 12
         await client.login(ADMIN_USERNAME, cluster.administrator_password)
         await cluster.stop("n1")
         buyer = (await client.open_account("buyer", init_cash=10_000_000)).account_id
