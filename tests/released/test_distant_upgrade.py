@@ -47,10 +47,13 @@ async def test_the_far_node_goes_first_and_leads_while_the_others_restart(tmp_pa
                 for _ in range(3):
                     await client.deposit(account.account_id, 1)
                 del cluster.launches[name]
-                cluster.start(name)
-                await cluster.wait_until_ready(TIMEOUT_S)
+                # The fork server's first start takes seconds, during which this thread must run the proxy.
+                await trio.to_thread.run_sync(cluster.start, name)
+                overview = await cluster.wait_until_ready(TIMEOUT_S)
                 if name == "n3":
                     await client.transfer_leadership("n3")
+                else:
+                    assert overview.leader.node == "n3"
             await client.transfer_leadership("n1")
             assert (await client.account(account.account_id)).balance == 1_009
             assert not (await cluster.wait_until_ready(TIMEOUT_S)).disagreements
