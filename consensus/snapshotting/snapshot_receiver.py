@@ -49,6 +49,7 @@ class _IncomingSnapshot:
     received: int = 0  # bytes in the file or in `pieces`
     held: int = 0  # bytes written to the file
     writing: bool = False
+    resuming: bool = False  # the newest offer is answered once all earlier chunks are written
     pieces: list[bytes] = field(default_factory=list)  # chunks not yet written; at most one window
     told: int = 0  # quarters of progress already logged
 
@@ -89,6 +90,7 @@ class SnapshotReceiver:
         if current is not None and (current.digest, current.size) == (digest, size):
             # The link was cut, or a new leader has the same snapshot: resume at the end of the file.
             current.peer, current.offer, current.heard = peer, offer, now
+            current.resuming = current.writing
             if current.file is not None and not current.writing:
                 self._answer(current, "receiving")
             return
@@ -196,7 +198,10 @@ class SnapshotReceiver:
             self._tell(current)
             if current.held == current.size:
                 self._complete(current, file)
+            elif current.resuming and current.pieces:
+                self._write(current, file)  # the leader goes back to the first offset that it is told
             else:
+                current.resuming = False
                 self._answer(current, "receiving")
                 self._write(current, file)
 

@@ -62,6 +62,7 @@ class _Outgoing:
     held: int = 0  # bytes that the member has written
     reader: Reader | None = None
     reading: int | None = None  # offer number of the chunk that is being read
+    read_at: float = 0.0  # when the disk last returned a chunk
     offers: int = 0
     unsent: bytes = b""  # read from `sent` on, and waiting for the link
 
@@ -221,7 +222,9 @@ class SnapshotSender:
                 log.warning("the snapshot of entry %d was superseded before %s had received it", out.index, name)
                 self._drop(out)
             elif out.reader is not None and out.stage in ("offered", "streaming"):
-                if now - max(out.moved, out.offered) > REPEAT_S:
+                # A new offer would discard the chunk that is being read, so a slow disk would never deliver one.
+                is_reading = out.reading == out.offers
+                if not is_reading and now - max(out.moved, out.offered, out.read_at) > REPEAT_S:
                     self._offer(out)
                 self._read_next(out)
 
@@ -301,6 +304,7 @@ class SnapshotSender:
         if self._outgoing.get(out.peer.member.name) is not out or out.offers != offer:
             return  # cancelled or offered again; the response to the new offer gives the offset
         out.reading = None
+        out.read_at = self._now()
         if isinstance(data, StorageError) or not data:
             self._unreadable(out, str(data) if data else "the file is truncated")
             return

@@ -1,5 +1,6 @@
 """A follower catches up over a link that carries 50 kB/s and twice the log's growth, and causes no election."""
 
+from functools import partial
 from math import inf
 
 import pytest
@@ -9,7 +10,7 @@ from chaos.sim.clock import snapshot_chunks
 from chaos.sim.sites import WRITE_TIMEOUT_S
 from chaos.sim.world import Settings
 from consensus.ports import Changed
-from consensus.snapshotting.snapshot_sender import CHUNK_BYTES
+from consensus.snapshotting.snapshot_sender import CHUNK_BYTES, REPEAT_S
 
 pytestmark = pytest.mark.integration
 
@@ -106,6 +107,25 @@ def test_a_snapshot_from_a_slow_disk_is_read_in_large_chunks(start):
     assert far.installs == 1
 
 
+@pytest.mark.parametrize("slow_nodes", [["leader"], ["follower"], ["leader", "follower"]], ids=" and ".join)
+def test_a_snapshot_arrives_although_the_disk_jobs_outlast_the_offer(start, monkeypatch, slow_nodes):
+    cluster = start(**SHORT_LOG)
+    far = return_behind(cluster, 2_500, 0.001, backlog=CHUNK_BYTES // 3)  # one read, which takes seconds to send
+    cluster.write_every_s = 600  # no newer snapshot replaces this one
+    processes = {"leader": cluster.processes[cluster.first], "follower": far}
+    job_s = {"leader": 2 * REPEAT_S, "follower": 1.25 * REPEAT_S}
+
+    def start_slow_job(process, seconds):
+        if process.node.start_job():
+            process._on_disk(seconds, partial(process._job_done, process.run))
+
+    for role in slow_nodes:
+        monkeypatch.setattr(processes[role], "_start_job", partial(start_slow_job, processes[role], job_s[role]))
+    await_catch_up(cluster, far, 60)
+    assert far.installs == 1
+    assert cluster.leader().term == cluster.term
+
+
 def test_a_leader_with_poor_links_to_a_minority_lets_its_majority_catch_up(start):
     cluster = start(nodes=5)
     return_behind(cluster, 2_500, 0.05)
@@ -134,8 +154,9 @@ def test_a_member_can_be_removed_while_it_gets_a_snapshot(start):
     assert cluster.leader().term == cluster.term
 
 
-def test_commits_resume_in_a_run_that_leaves_heartbeats_queued():
-    verdict = liveness.simulate(184, Settings(3))
+@pytest.mark.parametrize("seed", [184, 170776], ids=["queued heartbeats", "a snapshot from a slow disk"])
+def test_commits_resume_in_random_runs_that_used_to_stall(seed):
+    verdict = liveness.simulate(seed, Settings(3))
     assert verdict.faults["too little bandwidth"]
     assert verdict.violation is None, verdict.evidence
 
