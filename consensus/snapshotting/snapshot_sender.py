@@ -4,7 +4,7 @@
 
 The file is sent unchanged, in chunks of up to `CHUNK_BYTES`, at most `WINDOW_BYTES` ahead of what the member has
 written. On a thin link, `send_window` keeps the chunks small and few, so that heartbeats arrive in time. The offer
-also resumes a transfer: it is repeated after a reconnect or a period without responses, and the response gives the
+also resumes a transfer: it is repeated after a reconnect or a period without progress, and the response gives the
 offset to continue from.
 
 During the transfer the member is sent no entries, which it could only reject. The log after the snapshot is kept for it
@@ -36,7 +36,7 @@ log = logging.getLogger(__name__)
 
 CHUNK_BYTES = 256 * 1024
 WINDOW_BYTES = 4 * CHUNK_BYTES  # bytes sent but not yet written by the member
-REPEAT_S = 2.0  # the offer is repeated after this long without a response
+REPEAT_S = 2.0  # the offer is repeated after this long without progress, not counting the time to read a chunk
 RETRY_S = 15.0  # pause before another offer to a member that rejected one
 
 Stage = Literal["offered", "streaming", "restoring", "catching up"]
