@@ -199,7 +199,8 @@ class SnapshotReceiver:
             if current.held == current.size:
                 self._complete(current, file)
             elif current.resuming and current.pieces:
-                self._write(current, file)  # the leader goes back to the first offset that it is told
+                # The leader resumes at the offset in our answer, and rejects acknowledgements beyond what it has sent.
+                self._write(current, file)
             else:
                 current.resuming = False
                 self._answer(current, "receiving")

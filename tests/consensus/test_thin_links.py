@@ -107,10 +107,11 @@ def test_a_snapshot_from_a_slow_disk_is_read_in_large_chunks(start):
     assert far.installs == 1
 
 
-@pytest.mark.parametrize("slow_nodes", [["leader"], ["follower"], ["leader", "follower"]], ids=" and ".join)
-def test_a_snapshot_arrives_although_the_disk_jobs_outlast_the_offer(start, monkeypatch, slow_nodes):
+@pytest.mark.parametrize("backlog", [CHUNK_BYTES // 3, CHUNK_BYTES], ids=["one chunk", "several chunks"])
+@pytest.mark.parametrize("slow_nodes", [["leader"], ["leader", "follower"]], ids=" and ".join)
+def test_a_snapshot_arrives_although_each_disk_job_takes_seconds(start, monkeypatch, slow_nodes, backlog):
     cluster = start(**SHORT_LOG)
-    far = return_behind(cluster, 2_500, 0.001, backlog=CHUNK_BYTES // 3)  # one read, which takes seconds to send
+    far = return_behind(cluster, 2_500, 0.001, backlog)
     cluster.write_every_s = 600  # no newer snapshot replaces this one
     processes = {"leader": cluster.processes[cluster.first], "follower": far}
     job_s = {"leader": 2 * REPEAT_S, "follower": 1.25 * REPEAT_S}
