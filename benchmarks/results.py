@@ -138,8 +138,6 @@ class Results:
         yield "## How they were measured"
         yield _RUNS
         yield "\n".join(f"* {conditions}: {', '.join(names)}." for conditions, names in links.items())
-        for commit in sorted({run.commit for run in self.runs.values()} & _REMARKS.keys()):
-            yield _REMARKS[commit]
 
     def _headline(self) -> Iterator[str]:
         if "headline" not in self.runs:
@@ -272,14 +270,6 @@ _HEADLINE: Final = (
 )
 _DETAIL: Final = re.compile("time: p99|CPU per request|SQL counts|200 users")  # these stay in the saved run
 _RUNS: Final = "Each link has a run's command and date, and all its figures."
-# What the saved runs of a commit do not show.
-_REMARKS: Final = {
-    "cc53698b": (
-        "`headline` ran twice, and this page has the faster run. The other gave rates up to 30% lower, such as 21,759 "
-        "orders per second in batches. One run of `failover` was repeated, because its checker found a gap in a former "
-        "leader's order book feed. The fix for that is newer than the measured commit."
-    )
-}
 _ALL: Final = ("", "measured", "compared with")
 _WITH_NOTES: Final = ("", "measured", "note")
 _ALONE: Final = ("", "measured")
