@@ -18,6 +18,4 @@ class Declared(NamedTuple):
     shows: Shows = Shows.AFTER_UPGRADE
 
 
-DECLARED: list[Declared] = [
-    Declared("*/withdraw_quota", "The withdrawal quota of an account with positions is lower", Shows.AT_ONCE),
-]
+DECLARED: list[Declared] = []
