@@ -1,5 +1,6 @@
-"""Runs in the node and handles orders that an API worker has already encoded as commands: checks them, proposes them to
-Raft and returns their results.
+"""Unused. Kept because 0.10.0 released these names.
+
+Checks orders that an API worker has encoded as commands, proposes them to Raft and returns their results.
 """
 
 from __future__ import annotations
