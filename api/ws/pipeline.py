@@ -208,9 +208,15 @@ class Pipeline:
     def _count(self, replies: int) -> None:
         self._waiting += replies
         if self._waiting > REPLIES_WAITING_MAX:
-            error = _overloaded(self._waiting, REPLIES_WAITING_MAX)
-            self._connection.send_frame(self._codec.frame(self._codec.encode(failed(ms.ErrorMessage, None, error))))
+            if len(self._frames) == 1:  # the error says "not executed", and earlier frames may be in the log
+                reply = failed(ms.ErrorMessage, None, _overloaded(self._waiting, REPLIES_WAITING_MAX))
+                self._connection.send_frame(self._codec.frame(self._codec.encode(reply)))
             self._connection.close(closing.OVERLOADED)
+
+    @property
+    def owes_replies(self) -> bool:
+        """True if a request has been read, and its reply has not been sent yet."""
+        return bool(self._frames)
 
     def advance(self) -> None:
         """Propose the queued orders to the Raft log, and send the replies that are ready."""

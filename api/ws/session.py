@@ -159,8 +159,7 @@ class Session:
         if not self._connection.waits_for_client and self._auth_extensions < AUTH_EXTENSIONS_MAX:
             self._auth_extensions += 1
             return AUTH_TIMEOUT_S
-        self._refuse(None, Unauthenticated(f"no auth message within {AUTH_TIMEOUT_S:.0f} s"))
-        self._connection.close(closing.NOT_AUTHENTICATED)
+        self._close_with(None, Unauthenticated(f"no auth message within {AUTH_TIMEOUT_S:.0f} s"))
         return None
 
     def _beat(self) -> float | None:
@@ -170,8 +169,7 @@ class Session:
         now_s = self._context.clock.wall_ns() / 1e9
         left_s = caller.claims.expires_s - now_s
         if left_s <= 0:
-            self._refuse(None, Unauthenticated("the token has expired"))
-            self._connection.close(closing.NOT_AUTHENTICATED)
+            self._close_with(None, Unauthenticated("the token has expired"))
             return None
         if caller.claims.is_access_token and abs(now_s - self._reported_s) >= REPORT_S:
             self._reported_s = now_s
@@ -214,8 +212,14 @@ class Session:
         codec = self._connection.codec
         self._connection.send_frame(codec.frame(codec.encode(message)))
 
-    def _refuse(self, message_id: rq.MessageId, error: ApiError) -> None:
-        self._send(failed(ms.ErrorMessage, message_id, error))
+    def _close_with(self, message_id: rq.MessageId, error: ApiError, why: Close = closing.NOT_AUTHENTICATED) -> None:
+        """Close the socket, and explain why in an `error` message unless a request is unanswered.
+
+        A client would take that message for the request's reply, although the request may still be executed.
+        """
+        if self._caller is None or not self._pipeline.owes_replies:
+            self._send(failed(ms.ErrorMessage, message_id, error))
+        self._connection.close(why)
 
     # Requests
 
@@ -249,8 +253,7 @@ class Session:
         if type(message) is rq.Auth:
             return 0
         why = f", and this one is malformed: {message.error}" if type(message) is Unreadable else ""
-        self._refuse(id_of(message), Unauthenticated(f"the first message must be auth{why}"))
-        self._connection.close(closing.NOT_AUTHENTICATED)
+        self._close_with(id_of(message), Unauthenticated(f"the first message must be auth{why}"))
         return 1
 
     # Authentication
@@ -398,8 +401,7 @@ class Session:
         if error.body.code == NOT_LEADER.code:
             self._send_to_leader()
         else:
-            self._refuse(message_id, error)
-            self._connection.close(closing.NO_QUORUM)
+            self._close_with(message_id, error, closing.NO_QUORUM)
 
     # Private events
 
