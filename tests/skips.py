@@ -11,7 +11,7 @@ import pytest
 LISTED = {
     "too slow for CI": "other steps of .ci/release run it",
     "needs the compiled build": "the compiled step of CI runs it",
-    "could not import 'qaexchange.vnpy": "tests/install imports these modules beside vn.py",
+    "could not import 'qaexchange.vnpy": "tests/api/client/vnpy imports these modules beside vn.py",
     "podman": "a container cannot start containers; tests/deploy/test_scripts.py runs the image's scripts",
     "huge pages": "the kernel's settings decide whether it applies",
 }

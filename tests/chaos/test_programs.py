@@ -20,13 +20,13 @@ from chaos.program import process
 from chaos.program.session import Session
 from node.cli import main
 from node.cli.trading.tqsdk import VENDOR_GUARD
+from tests.api.client.vnpy.test_vnpy import PACKAGES
 from tests.api.diff.conftest import tqsdk_python  # noqa: F401 (a fixture)
 from tests.api.diff.packages import NO_MAINTENANCE, PYTHON_VERSIONS
 from tests.e2e.test_quickfix import DICTIONARY
 from tests.e2e.test_quickfix import program as initiator  # noqa: F401 (a fixture)
 from tests.examples.programs import EXAMPLES
 from tests.install.ctp_clients import install, install_vnpy_ctp
-from tests.install.test_vnpy import PACKAGES
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -1,6 +1,7 @@
 """A run that is stopped or killed in random breaks keeps the closing stops of a steady run on another exchange.
 
-`tests/install/restarted_templates.py` does the same for vn.py. QAEXCHANGE_SEEDS=1..20 chooses the slow run's seeds.
+`tests/api/client/vnpy/restarted_templates.py` does the same for vn.py.
+QAEXCHANGE_SEEDS=1..20 chooses the slow run's seeds.
 """
 
 import json

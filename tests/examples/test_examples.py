@@ -1,4 +1,4 @@
-"""The examples trade on a real exchange. tests/install/vnpy_gateway.py runs the one for vn.py."""
+"""The examples trade on a real exchange. tests/api/client/vnpy/vnpy_gateway.py runs the one for vn.py."""
 
 from __future__ import annotations
 

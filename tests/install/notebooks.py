@@ -1,4 +1,4 @@
-"""Backtests on pandas frames, and sweeps on Dask. `test_vnpy.py` runs this file with both installed."""
+"""Backtests on pandas frames, and sweeps on Dask. `test_notebooks.py` runs this file with both installed."""
 
 import pandas as pd
 import pytest

@@ -26,9 +26,9 @@ from node.local.ports import free_ports
 from node.recordings.options import ReadOptions
 from qaexchange import TrioClient
 from tests.api.client.real import PASSWORD, trader
+from tests.api.client.vnpy.test_vnpy import CTA_PACKAGES, PACKAGES
 from tests.install.ctp_clients import install, install_vnpy_ctp
 from tests.install.pythons import ENVIRON, ROOT
-from tests.install.test_vnpy import CTA_PACKAGES, PACKAGES
 from tests.node.playback import ticks
 from tests.raft_timings import RELAXED_TIMINGS
 

@@ -18,10 +18,10 @@ import pytest
 import trio
 
 from api.ctp.library import build
+from tests.api.client.vnpy.test_vnpy import PACKAGES
 from tests.api.ctp.desk import open_desk
 from tests.api.exchange import PASSWORD
 from tests.install.pythons import ENVIRON, ROOT
-from tests.install.test_vnpy import PACKAGES
 from tests.node.exchange.driver import SELL
 
 pytestmark = pytest.mark.slow

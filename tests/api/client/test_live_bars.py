@@ -1,4 +1,4 @@
-"""A live run's first bars and slow queries, against a scripted client. tests/install/live_bars.py uses a cluster."""
+"""A live run's first bars and slow queries, against a scripted client. `vnpy/live_bars.py` uses a cluster."""
 
 import signal
 import threading

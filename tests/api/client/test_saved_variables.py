@@ -1,4 +1,4 @@
-"""When a live run saves a template's variables, without vn.py. `tests/install/cta_restarts.py` has real templates."""
+"""When a live run saves a template's variables, without vn.py. `vnpy/cta_restarts.py` has real templates."""
 
 import json
 import runpy

@@ -303,7 +303,7 @@ def test_a_run_of_a_sweep_does_not_see_what_the_last_one_left_in_the_class(tmp_p
 
 
 def test_the_annual_figures_are_those_that_empyrical_gave() -> None:
-    """tests/install/backtest_peers.py asks the library itself."""
+    """tests/api/client/vnpy/backtest_peers.py asks the library itself."""
     assert statistics.daily_figures([100, 101, 99.5, 100.2, 102, 101.1]) == pytest.approx(
         {"annual_return": 0.73563437, "annual_volatility": 0.21664127, "sharpe": 2.63449971, "sortino": 4.65381565}
     )

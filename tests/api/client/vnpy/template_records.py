@@ -16,7 +16,7 @@ from vnpy.trader.constant import Exchange, Interval
 from vnpy.trader.object import BarData
 
 from qaexchange.backtest import Data, ReadOptions, backtest
-from tests.install.random_templates import RandomCta, RandomPortfolio
+from tests.api.client.vnpy.random_templates import RandomCta, RandomPortfolio
 from tests.node.backtest.conftest import own_cache  # noqa: F401 (a fixture)
 
 CASH = 50_000_000

@@ -1,4 +1,4 @@
-"""The vn.py gateway, in an environment with only the dependencies of vn.py's engine."""
+"""Runs the other files of this folder, each in an environment with only the dependencies of vn.py's engine."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.install.pythons import ENVIRON, ROOT, run, uv
 
 pytestmark = pytest.mark.integration
 
-
+HERE = Path(__file__).parent
 # vn.py also depends on packages for its GUI, backtests and notebooks. Its engine needs only these and requests, which
 # is already installed.
 PACKAGES = ("vnpy==4.5.0", "loguru", "numpy", "ta-lib", "tzlocal")
@@ -37,9 +37,14 @@ BOTH_ENGINES = (*PACKAGES, *CTA_PACKAGES, *BACKTEST_PACKAGES, "vnpy_portfoliostr
 
 
 def run_with(
-    packages: tuple[str, ...], tmp_path: Path, files: str, *variables: str, dependencies: bool = False
+    packages: tuple[str, ...],
+    tmp_path: Path,
+    files: str,
+    *variables: str,
+    dependencies: bool = False,
+    within: Path = HERE,
 ) -> None:
-    """Install packages, and run test files, which spaces separate, with them."""
+    """Install packages, and run test files of a folder, which spaces separate, with them."""
     folder = tmp_path / "packages"
     wanted = (
         "--quiet",
@@ -59,63 +64,55 @@ def run_with(
     # Use a separate process: vn.py changes the working directory and logging, and writes to the home directory.
     surroundings = (f"PYTHONPATH={os.pathsep.join(map(str, (folder, ROOT)))}", f"HOME={tmp_path}", *variables)
     options = ("-q", "-n0", "-p", "no:cacheprovider")
-    reported = run("env", *surroundings, sys.executable, "-m", "pytest", *options, *files.split(), cwd=ROOT)
+    paths = [within / name for name in files.split()]
+    reported = run("env", *surroundings, sys.executable, "-m", "pytest", *options, *paths, cwd=ROOT)
     assert "skipped" not in reported
 
 
 @pytest.mark.timeout(600)
 def test_the_gateway_trades_in_the_vnpy_engine(tmp_path: Path) -> None:
-    run_with(PACKAGES, tmp_path, "tests/install/vnpy_gateway.py")
+    run_with(PACKAGES, tmp_path, "vnpy_gateway.py")
 
 
 def test_stock_strategies_agree_with_the_exchange(tmp_path: Path, tqsdk_python: Path) -> None:  # noqa: F811
-    run_with((*PACKAGES, *CTA_PACKAGES), tmp_path, "tests/install/strategy_engines.py", f"TQSDK={tqsdk_python}")
+    run_with((*PACKAGES, *CTA_PACKAGES), tmp_path, "strategy_engines.py", f"TQSDK={tqsdk_python}")
 
 
 def test_cta_strategies_run_in_a_backtest(tmp_path: Path) -> None:
-    run_with(
-        (*PACKAGES, *CTA_PACKAGES),
-        tmp_path,
-        "tests/install/cta_backtests.py tests/install/cta_remainders.py tests/install/cta_restarts.py",
-    )
+    run_with((*PACKAGES, *CTA_PACKAGES), tmp_path, "cta_backtests.py cta_remainders.py cta_restarts.py")
 
 
 @pytest.mark.timeout(900)
 @pytest.mark.slow
 def test_a_template_trades_alike_with_and_without_restarts(tmp_path: Path) -> None:
     seeds = os.environ.get("QAEXCHANGE_SEEDS", "1..2")
-    run_with((*PACKAGES, *CTA_PACKAGES), tmp_path, "tests/install/restarted_templates.py", f"QAEXCHANGE_SEEDS={seeds}")
+    run_with((*PACKAGES, *CTA_PACKAGES), tmp_path, "restarted_templates.py", f"QAEXCHANGE_SEEDS={seeds}")
 
 
 @pytest.mark.slow
 def test_stock_strategies_trade_as_in_the_backtester_of_vnpy(tmp_path: Path) -> None:
-    run_with(BOTH_ENGINES, tmp_path, "tests/install/cta_judge.py tests/install/portfolio_judge.py")
+    run_with(BOTH_ENGINES, tmp_path, "cta_judge.py portfolio_judge.py")
 
 
 @pytest.mark.timeout(600)
 @pytest.mark.slow
 def test_random_templates_see_what_the_backtesters_of_vnpy_show_them(tmp_path: Path) -> None:
-    run_with(BOTH_ENGINES, tmp_path, "tests/install/template_records.py tests/install/template_accounts.py")
+    run_with(BOTH_ENGINES, tmp_path, "template_records.py template_accounts.py")
 
 
 @pytest.mark.timeout(900)
 @pytest.mark.slow
 def test_a_live_run_gets_the_bars_of_its_backtest(tmp_path: Path) -> None:
     seeds = os.environ.get("QAEXCHANGE_SEEDS", "0..0")
-    files = "tests/install/live_bars.py tests/install/live_templates.py"
+    files = "live_bars.py live_templates.py"
     run_with(BOTH_ENGINES, tmp_path, files, f"QAEXCHANGE_SEEDS={seeds}")
 
 
 @pytest.mark.slow
-def test_backtests_take_pandas_frames_and_sweep_on_dask(tmp_path: Path) -> None:
-    run_with(("distributed", "pandas"), tmp_path, "tests/install/notebooks.py", dependencies=True)
-
-
-@pytest.mark.slow
 def test_backtests_agree_with_vnpy_and_empyrical(tmp_path: Path) -> None:
-    run_with((*PACKAGES, *CTA_PACKAGES, *BACKTEST_PACKAGES), tmp_path, "tests/install/backtest_peers.py")
+    run_with((*PACKAGES, *CTA_PACKAGES, *BACKTEST_PACKAGES), tmp_path, "backtest_peers.py")
 
 
 @pytest.mark.slow
 def test_a_cta_strategy_runs_on_a_cluster(tmp_path: Path) -> None:
-    run_with(BOTH_ENGINES, tmp_path, "tests/install/cta_cluster.py")
+    run_with(BOTH_ENGINES, tmp_path, "cta_cluster.py")

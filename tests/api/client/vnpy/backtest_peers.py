@@ -12,7 +12,7 @@ from vnpy_ctastrategy.backtesting import BacktestingEngine
 from vnpy_ctastrategy.strategies.double_ma_strategy import DoubleMaStrategy
 
 from qaexchange.backtest import Data, backtest
-from tests.install.cta_backtests import minute_bars
+from tests.api.client.vnpy.cta_backtests import minute_bars
 from tests.node.backtest.conftest import own_cache  # noqa: F401 (a fixture)
 
 
@@ -39,7 +39,7 @@ def test_a_stock_strategy_makes_the_trades_that_it_makes_in_vnpy(tmp_path: Path)
 
 
 def test_the_statistics_equal_empyricals(tmp_path: Path) -> None:
-    example = Path(__file__).parents[2] / "examples/moving_average.py"
+    example = Path(__file__).parents[4] / "examples/moving_average.py"
     result = backtest(example, Data(**minute_bars(tmp_path, 25, 12)[1]), parameters={"fast": 2, "slow": 5}, cash=50_000)
     balances = result.statements["balance"]
     daily = (balances / balances.shift(fill_value=50_000) - 1).to_numpy()

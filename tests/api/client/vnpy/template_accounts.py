@@ -15,8 +15,8 @@ from vnpy_ctastrategy import CtaTemplate
 
 from node.backtest.bar_engine import BarEngine
 from qaexchange.backtest import Data, ReadOptions, backtest
-from tests.install.random_templates import RandomPortfolio
-from tests.install.template_records import CONTRACTS, MODES, Record, frame_of, play, random_bars, rolled
+from tests.api.client.vnpy.random_templates import RandomPortfolio
+from tests.api.client.vnpy.template_records import CONTRACTS, MODES, Record, frame_of, play, random_bars, rolled
 from tests.node.backtest.conftest import own_cache  # noqa: F401 (a fixture)
 from tests.node.backtest.test_rolls import months, trades
 from tests.node.backtest.test_series import series
