@@ -1,1 +1,1 @@
-"""Benchmarks: one command per performance claim, each printing its results beside their targets. See README.md."""
+"""Benchmarks: one command per performance claim. See README.md."""

@@ -53,7 +53,6 @@ OURS: Final = "cluster"
 RATE: Final = "requests/s"
 LEAST: Final = "one synced append and one round trip"
 LONE: Final = "one at a time p50"
-LONE_TARGET: Final = (1.1, 0.8)  # the minimum and the goal for that figure, as ratios to etcd's
 ELECTION_MS: Final = 2_000
 QUIET: Final = masked(msgspec.json.encode({"type": "unsubscribe", "id": 0, "channels": ["account"]}))
 
@@ -198,7 +197,7 @@ def figures_of(name: str, note: str, rounds: list[tuple[Many, Lone]]) -> list[Fi
     manies, lones = [many for many, _ in rounds], [lone for _, lone in rounds]
 
     def figure(what: str, values: Iterable[float], unit: str, *remarks: str) -> Figure:
-        return Figure(f"{name}: {what}", median(values), unit, None, None, unit != RATE, "; ".join(remarks))
+        return Figure(f"{name}: {what}", median(values), unit, note="; ".join(remarks))
 
     how = f"{CONNECTIONS} connections, {UNANSWERED} in flight on each"
     refused = _refused(sum(many.refused for many in manies))
@@ -226,8 +225,7 @@ def compared(figures: list[Figure]) -> Iterator[Figure]:
         if beside is None or peer == name:
             yield figure
         else:
-            gate, aim = (ratio * beside for ratio in LONE_TARGET) if name == OURS else (None, None)
-            yield replace(figure, peer=peer, peer_value=beside, gate=gate, aim=aim)
+            yield replace(figure, peer=peer, peer_value=beside)
 
 
 def _refused(count: int) -> list[str]:

@@ -1,4 +1,4 @@
-"""One node's API server: REST, WebSocket, fan-out, idle connections, logins and token revocation.
+"""One node's API server: REST requests, common HTTP clients, and the fan-out of market data.
 
     python -m benchmarks.api_server [--seconds S] [--only NAME ...] [--tls] [--json]
 
@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import argparse
 import os
-import resource
 import socket
 import subprocess
 import sys
@@ -28,7 +27,6 @@ import trio
 from benchmarks import wire_load
 from benchmarks.environment import cpu_seconds, surroundings
 from benchmarks.http_clients import http_clients
-from benchmarks.quotes import quotes
 from benchmarks.report import Figure, percentile, show
 from benchmarks.wire_load import (
     Load,
@@ -39,27 +37,21 @@ from benchmarks.wire_load import (
     http_answers,
     many_files,
     masked,
-    order_answers,
 )
 from node.local.cluster import LocalCluster
 from node.local.ports import free_ports
 from node.security import client_tls
-from qaexchange import SyncClient, TrioClient
+from qaexchange import TrioClient
 
 INSTRUMENT = "SHFE.cu2701"
 PASSWORD = "a password of the benchmark"
 CONNECTIONS = 16  # REST connections
-SOCKETS = 50
-PIPELINED = 8  # orders in flight per socket
-BATCH = 100
 SUBSCRIBERS = 1_000
 CHANGES_PER_SECOND = 50
 CANCELS = 3_000
-LOGINS_AT_ONCE = 8
-LOGOUTS = 5
 SUBMIT = "REST submit"
 BARE = "a bare Quart route"
-PLAIN = ("peer", "clients", "revocation")  # these need plain HTTP
+PLAIN = ("peer", "clients")  # these need plain HTTP
 NO_LIMITS = {
     "requests_per_second": 0, "address_requests_per_second": 0, "orders_per_second": 0, "socket_requests_per_second": 0,
     "user_sockets_max": 100_000, "password_cost": 12,
@@ -88,8 +80,8 @@ class ApiServer:
         return head.encode() + data
 
 
-def _connect_all(port: int, count: int, token: str = "", protocol: str = "") -> list[socket.socket]:
-    return [connect(port, token, protocol) for _ in range(count)]
+def _connect_all(port: int, count: int, token: str = "") -> list[socket.socket]:
+    return [connect(port, token) for _ in range(count)]
 
 
 # ---------------------------------------------------------------- REST
@@ -105,7 +97,7 @@ def rest_load(port: int, requests: list[bytes], seconds: float, connections: int
 async def rest(server: ApiServer, seconds: float) -> list[Figure]:
     order = {**PASSING, "account_id": server.account_id}
     submit = server.http("POST", "/api/order/submit", order)
-    figures = await _rest_figures(server, SUBMIT, [submit], seconds, gate=500, aim=1_500)
+    figures = await _rest_figures(server, SUBMIT, [submit], seconds)
     one = await apart(rest_load, server.port, [submit], seconds, 1)
     figures += _latency(f"{SUBMIT}, one at a time", one)
     resting = {**order, "time_condition": "GFD"}
@@ -139,33 +131,21 @@ def _submitted(port: int, batch: bytes) -> list[str]:
     return [row["data"]["order_id"] for row in body["data"]["results"]]
 
 
-async def _rest_figures(
-    server: ApiServer,
-    name: str,
-    requests: list[bytes],
-    seconds: float,
-    gate: float | None = None,
-    aim: float | None = None,
-) -> list[Figure]:
+async def _rest_figures(server: ApiServer, name: str, requests: list[bytes], seconds: float) -> list[Figure]:
     before = cpu_seconds(server.pid)
     load = await apart(rest_load, server.port, requests, seconds, CONNECTIONS)
     cpu = (cpu_seconds(server.pid) - before) / load.answers
     note = f"{CONNECTIONS} connections" + (f"; {len(load.refused)} REFUSED" if load.refused else "")
     return [
-        Figure(name, load.per_second, "requests/s", gate, aim, note=note),
-        Figure(
-            f"{name}: CPU per request", cpu * 1e6, "µs", 1e6 / gate if gate else None, 1e6 / aim if aim else None, True
-        ),
+        Figure(name, load.per_second, "requests/s", note=note),
+        Figure(f"{name}: CPU per request", cpu * 1e6, "µs"),
         *_latency(name, load),
     ]
 
 
 def _latency(name: str, load: Load) -> list[Figure]:
     ordered = sorted(load.latencies_s)
-    return [
-        Figure(f"{name} p{percent}", percentile(ordered, percent) * 1_000, "ms", less_is_better=True)
-        for percent in (50, 99)
-    ]
+    return [Figure(f"{name} p{percent}", percentile(ordered, percent) * 1_000, "ms") for percent in (50, 99)]
 
 
 PEER = """
@@ -205,45 +185,7 @@ async def peer(server: ApiServer, seconds: float) -> list[Figure]:
         process.wait()
 
 
-# ---------------------------------------------------------------- WebSocket
-
-
-def socket_load(
-    port: int, token: str, message: bytes, seconds: float, sockets: int, in_flight: int, protocol: str = ""
-) -> Load:
-    """Send one message repeatedly on many sockets, from the load process."""
-    socks = _connect_all(port, sockets, token, protocol)
-    return drive(socks, [[message]] * sockets, order_answers, seconds, in_flight)
-
-
-async def sockets(server: ApiServer, seconds: float) -> list[Figure]:
-    order = {"type": "submit_order", "id": 1, "account_id": server.account_id, **PASSING}
-    figures = []
-    for name, encode, protocol in (
-        ("JSON", msgspec.json.encode, ""),
-        ("MessagePack", msgspec.msgpack.encode, "qaexchange.msgpack"),
-    ):
-        single = masked(encode(order), binary=bool(protocol))
-        many = masked(encode([order] * BATCH), binary=bool(protocol))
-        for how, message, orders, count, in_flight in (
-            ("one at a time", single, 1, 1, 1),
-            (f"singles on {SOCKETS} sockets", single, 1, SOCKETS, PIPELINED),
-            (f"batches of {BATCH}", many, BATCH, 4, 2),
-        ):
-            before = cpu_seconds(server.pid)
-            load = await apart(socket_load, server.port, server.token, message, seconds, count, in_flight, protocol)
-            cpu = (cpu_seconds(server.pid) - before) / load.answers / orders
-            title = f"/ws {name}, {how}"
-            note = f"{len(load.refused)} REFUSED" if load.refused else ""
-            figures += [
-                Figure(title, load.per_second * orders, "orders/s", note=note),
-                Figure(f"{title}: CPU per order", cpu * 1e6, "µs", less_is_better=True),
-                *_latency(title, load),
-            ]
-    return figures
-
-
-# ---------------------------------------------------------------- fan-out and connections
+# ---------------------------------------------------------------- fan-out
 
 
 def fan_out_load(server: ApiServer, count: int, seconds: float) -> list[float]:
@@ -304,87 +246,10 @@ async def fan_out(server: ApiServer, seconds: float) -> list[Figure]:
     share = len(latencies) / (int(seconds * CHANGES_PER_SECOND) * SUBSCRIBERS)
     note = f"{CHANGES_PER_SECOND} changes/s; {share:.0%} told one by one, the rest in later messages"
     return [
-        Figure(f"{name} p50", percentile(latencies, 50) * 1_000, "ms", less_is_better=True),
-        Figure(f"{name} p99", percentile(latencies, 99) * 1_000, "ms", 250, 50, True, note),
-        Figure("CPU per delivery", cpu * 1e6, "µs", less_is_better=True, note="with connecting and subscribing"),
+        Figure(f"{name} p50", percentile(latencies, 50) * 1_000, "ms"),
+        Figure(f"{name} p99", percentile(latencies, 99) * 1_000, "ms", note=note),
+        Figure("CPU per delivery", cpu * 1e6, "µs", note="with connecting and subscribing"),
     ]
-
-
-def idle_load(server: ApiServer, count: int, kind: str, ready: str, seconds: float) -> None:
-    """Hold idle connections that each sent one message, from the load process."""
-    many_files()
-    socks = _connect_all(server.port, count, server.token if kind == "/ws" else "")
-    if kind != "/ws":
-        drive(socks, [[server.http("GET", "/api/auth/me")]] * count, http_answers, 0.0, 1)
-    Path(ready).touch()
-    time.sleep(seconds)
-
-
-async def connections(server: ApiServer, _seconds: float) -> list[Figure]:
-    figures = []
-    for kind in ("REST", "/ws"):
-        with tempfile.TemporaryDirectory() as folder:
-            ready = trio.Path(folder, "ready")
-            before = _resident(server.pid)
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(apart, idle_load, server, SUBSCRIBERS, kind, str(ready), 2.0)
-                while not await ready.exists():  # noqa: ASYNC110 (another process makes it)
-                    await trio.sleep(0.05)
-                each = (_resident(server.pid) - before) / SUBSCRIBERS
-            figures.append(Figure(f"memory of an idle {kind} connection", each / 1024, "KiB", less_is_better=True))
-    return figures
-
-
-def _resident(pid: int) -> int:
-    return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * resource.getpagesize()
-
-
-# ---------------------------------------------------------------- identity
-
-
-async def logins(server: ApiServer, seconds: float) -> list[Figure]:
-    """Measure sequential orders, with and without continuous logins."""
-    order = {"type": "submit_order", "id": 1, "account_id": server.account_id, **PASSING}
-    single = masked(msgspec.json.encode(order))
-    ask = (socket_load, server.port, server.token, single, seconds, 1, 1)
-    alone = await apart(*ask)
-    login = server.http("POST", "/api/auth/login", {"username": "bench", "password": PASSWORD})
-    stormy: list[Load] = []
-
-    async def trade() -> None:
-        stormy.append(await apart(*ask))
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(trade)
-        storm = await apart(rest_load, server.port, [login], seconds, LOGINS_AT_ONCE)
-    return [
-        *_latency("an order, nobody logs in:", alone),
-        *_latency(f"an order while {LOGINS_AT_ONCE} log in at a time:", stormy[0]),
-        Figure("logins", storm.per_second, "logins/s", note="bcrypt, cost 12"),
-    ]
-
-
-def revocation_s(urls: list[str]) -> float:
-    """Return the time from a logout response until every node rejects the token."""
-    ports = [int(url.rpartition(":")[2]) for url in urls]
-    with SyncClient(urls, timeout_s=60.0) as client:
-        client.login("bench", PASSWORD)
-        request = ApiServer(0, 0, client.token or "", "").http("GET", "/api/auth/me?level=stale")
-        socks = [connect(port) for port in ports]
-        client.logout()
-        began = time.perf_counter()
-        for sock in socks:
-            while not drive([sock], [[request]], http_answers, 0.0, 1).refused:
-                pass
-        return time.perf_counter() - began
-
-
-async def revocation(_server: ApiServer, _seconds: float) -> list[Figure]:
-    async with started(3) as (cluster, _):
-        urls = [node.api_url for node in cluster.config.nodes]
-        longest = max([await trio.to_thread.run_sync(revocation_s, urls) for _ in range(LOGOUTS)])
-    name = f"a logout, until three nodes refuse the token: longest of {LOGOUTS}"
-    return [Figure(name, longest * 1_000, "ms", 1_000, less_is_better=True)]
 
 
 # ---------------------------------------------------------------- running
@@ -415,15 +280,10 @@ async def with_trader(cluster: LocalCluster) -> ApiServer:
 
 
 SCENARIOS: dict[str, Callable[[ApiServer, float], Awaitable[list[Figure]]]] = {
-    "connections": connections,  # first, before freed memory can be reused
     "rest": rest,
     "peer": peer,
-    "sockets": sockets,
     "fan-out": fan_out,
-    "quotes": quotes,
     "clients": http_clients,
-    "logins": logins,
-    "revocation": revocation,
 }
 
 

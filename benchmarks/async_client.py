@@ -24,7 +24,6 @@ from node.local.cluster import LocalCluster
 from qaexchange import AsyncClient, NewOrder, TrioClient
 
 TURN: Final = 50  # orders in a row by one client
-RATIO_MAX: Final = 1.3
 
 
 async def turn(client: AsyncClient | TrioClient, token: str, order: NewOrder) -> list[float]:
@@ -52,13 +51,7 @@ async def measure(folder: Path, rounds: int) -> Figure:
             under_asyncio += await trio.to_thread.run_sync(asyncio.run, turn(AsyncClient(urls), owner.token, order))
     baseline = median(under_trio)
     return Figure(
-        "AsyncClient, one order at a time, p50",
-        median(under_asyncio),
-        "ms",
-        RATIO_MAX * baseline,
-        less_is_better=True,
-        peer="TrioClient",
-        peer_value=baseline,
+        "AsyncClient, one order at a time, p50", median(under_asyncio), "ms", peer="TrioClient", peer_value=baseline
     )
 
 

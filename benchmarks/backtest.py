@@ -171,17 +171,17 @@ def speed_figures(paths: list[Path], rounds: int) -> list[Figure]:
             notes[name] = run()
             speeds[name].append(market.index.snapshots / (time.process_time() - began))
     figures = [Figure(name, median(found), "snapshots per s", note=notes[name]) for name, found in speeds.items()]
-    for name, peer, gate, aim in (
-        ("moving average", "vn.py", 0.4, 1),
-        ("moving average with on_tick", "vn.py", None, None),
-        ("moving average as a CtaTemplate", "vn.py", None, None),
-        ("orders resting all day", BARE, 2, 4),
-        ("quotes that follow the best prices", BARE, None, None),
+    for name, peer in (
+        ("moving average", "vn.py"),
+        ("moving average with on_tick", "vn.py"),
+        ("moving average as a CtaTemplate", "vn.py"),
+        ("orders resting all day", BARE),
+        ("quotes that follow the best prices", BARE),
     ):
         if peer in speeds:
             ratios = [own / other for own, other in zip(speeds[name], speeds[peer], strict=True)]
             spread = f"{min(ratios):.2f} to {max(ratios):.2f} in {rounds} rounds"
-            figures.append(Figure(f"{name}, beside {peer}", median(ratios), "×", gate, aim, note=spread))
+            figures.append(Figure(f"{name}, beside {peer}", median(ratios), "×", note=spread))
     return figures
 
 
@@ -204,11 +204,13 @@ def memory_figures(path: Path, scratch: Path) -> list[Figure]:
             peaks[run, count] = usage.ru_maxrss / 1_024
     return [
         Figure(
-            f"peak memory for 200 days, beside 20, {run}", peaks[run, 200] / peaks[run, 20], "×", 1.5, 1.1, True,
-            f"{peaks[run, 200]:.0f} and {peaks[run, 20]:.0f} MiB",
+            f"peak memory for 200 days, beside 20, {run}",
+            peaks[run, 200] / peaks[run, 20],
+            "×",
+            note=f"{peaks[run, 200]:.0f} and {peaks[run, 20]:.0f} MiB",
         )
         for run in ("first run", "cached")
-    ]  # fmt: skip
+    ]
 
 
 def main() -> None:

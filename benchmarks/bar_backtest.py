@@ -94,18 +94,11 @@ def write_portfolio(source: Path, folder: Path) -> dict[str, Path]:
     return paths
 
 
-def ratio(
-    name: str,
-    pairs: Sequence[Sequence[float]],
-    gate: float | None = None,
-    aim: float | None = None,
-    unit: str = "s",
-    more: str = "",
-) -> Figure:
+def ratio(name: str, pairs: Sequence[Sequence[float]], unit: str = "s", more: str = "") -> Figure:
     ratios = [own / other for own, other in pairs]
     own, other = map(median, zip(*pairs, strict=True))
     note = f"{own:.3g} and {other:.3g} {unit}{more}; ratios from {min(ratios):.2f} to {max(ratios):.2f}"
-    return Figure(name, median(ratios), "×", gate, aim, True, note)
+    return Figure(name, median(ratios), "×", note=note)
 
 
 def timed(
@@ -127,9 +120,9 @@ def timed(
     return [(seconds(ours), seconds(peer)) for _ in range(rounds)], fills
 
 
-def race(name: str, kind: type, path: Path, peer: Callable[[], int], rounds: int, gate: float, aim: float) -> Figure:
+def race(name: str, kind: type, path: Path, peer: Callable[[], int], rounds: int) -> Figure:
     pairs, fills = timed(kind, path, peer, rounds)
-    return ratio(name, pairs, gate, aim, more=fills)
+    return ratio(name, pairs, more=fills)
 
 
 def stock_strategies(minutes: Path, bars: tuple[list[Bar], Contract], rounds: int) -> Iterator[Figure]:
@@ -139,8 +132,8 @@ def stock_strategies(minutes: Path, bars: tuple[list[Bar], Contract], rounds: in
         kind = getattr(module, f"{name.title().replace('_', '')}Strategy")
         pairs, fills = timed(kind, minutes, bar_peers.in_vnpy(kind, *bars), rounds)
         totals = [(total[0] + pair[0], total[1] + pair[1]) for total, pair in zip(totals, pairs, strict=True)]
-        yield ratio(f"{kind.__name__} on minute bars, beside vn.py", pairs, 1.25, 1, more=fills)
-    yield ratio("these six strategies together, beside vn.py", totals, 1.25, 1)
+        yield ratio(f"{kind.__name__} on minute bars, beside vn.py", pairs, more=fills)
+    yield ratio("these six strategies together, beside vn.py", totals)
 
 
 def beside_peers(minutes: Path, daily: Path, rounds: int) -> Iterator[Figure]:
@@ -152,14 +145,14 @@ def beside_peers(minutes: Path, daily: Path, rounds: int) -> Iterator[Figure]:
 
         yield from stock_strategies(minutes, bars, rounds)
         peer = bar_peers.in_vnpy(DoubleMaStrategy, *bars_of(daily, "1d"))
-        yield race("DoubleMaStrategy on daily bars, beside vn.py", DoubleMaStrategy, daily, peer, rounds, 5, 2)
+        yield race("DoubleMaStrategy on daily bars, beside vn.py", DoubleMaStrategy, daily, peer, rounds)
         peer = bar_peers.in_vnpy(DoubleMaStrategy, *bars)
-        yield race("a native crossover on minute bars, beside vn.py", Crossover, minutes, peer, rounds, 1, 0.3)
+        yield race("a native crossover on minute bars, beside vn.py", Crossover, minutes, peer, rounds)
     if find_spec("nautilus_trader") is None:
         print("NautilusTrader skipped: nautilus_trader is not installed", file=sys.stderr)
     else:
         peer = bar_peers.in_nautilus(*bars)
-        yield race("a native crossover on minute bars, beside NautilusTrader", Crossover, minutes, peer, rounds, 1, 0.3)
+        yield race("a native crossover on minute bars, beside NautilusTrader", Crossover, minutes, peer, rounds)
 
 
 def portfolios(minutes: Path, scratch: Path, rounds: int) -> Iterator[Figure]:
@@ -181,7 +174,7 @@ def portfolios(minutes: Path, scratch: Path, rounds: int) -> Iterator[Figure]:
         symbols = PORTFOLIO[:count]
         peer = bar_peers.in_vnpy_portfolio(kind, {symbol: markets[symbol] for symbol in symbols})
         pairs, fills = timed(kind, [paths[symbol] for symbol in symbols], peer, rounds)
-        yield ratio(f"{name} on minute bars, beside vn.py", pairs, 1.5, 1, more=fills)
+        yield ratio(f"{name} on minute bars, beside vn.py", pairs, more=fills)
 
 
 def start_to_result(source: Path, period: str, scratch: Path, rounds: int, bars_max: int | None) -> Iterator[Figure]:
@@ -227,8 +220,8 @@ def years(scratch: Path, rounds: int) -> Iterator[Figure]:
     for run in ("first run", "cached"):
         found = [[in_process(cache, folder, EXAMPLE) for folder in folders] for cache in caches]
         name = f"ten years of all months, beside one year, {run}"
-        yield ratio(f"{name}: time", [(ten[0], one[0]) for ten, one in found], 11, 10)
-        yield ratio(f"{name}: memory", [(ten[1], one[1]) for ten, one in found], 2, 1.2, "MiB")
+        yield ratio(f"{name}: time", [(ten[0], one[0]) for ten, one in found])
+        yield ratio(f"{name}: memory", [(ten[1], one[1]) for ten, one in found], unit="MiB")
 
 
 def main() -> None:

@@ -26,7 +26,7 @@ def figures_of(scenario: Scenario, prefix: str) -> list[Figure]:
     if not verdict.passed:
         raise SystemExit("; ".join([*verdict.notes, *(f"{one.judge}: {one.message}" for one in verdict.violations)]))
     return figures + [
-        Figure(name.removeprefix(prefix), one.value, one.unit, one.gate, less_is_better=one.gate is not None)
+        Figure(name.removeprefix(prefix), one.value, one.unit)
         for name, one in verdict.figures.items()
         if name.startswith(prefix)
     ]

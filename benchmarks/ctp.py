@@ -45,7 +45,6 @@ PRICE: Final = 577
 TURN: Final = 10  # orders in a row by one client
 ANSWER_S: Final = 120.0
 CTP, CLIENT = "CTP", "Python client"
-LATENCY_MAX: Final = 1.5  # times the Python client's median
 
 
 class Connection:
@@ -147,11 +146,11 @@ async def many_programs(
     megabytes = int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 1e6  # noqa: ASYNC240
     name = f"{programs} programs"
     figures = [
-        Figure(f"{name}: until all have logged in and subscribed", ready_s, "s", less_is_better=True),
+        Figure(f"{name}: until all have logged in and subscribed", ready_s, "s"),
         Figure(f"{name}: ticks of the slowest subscription", least, "per s", note="CTP sends 2"),
-        Figure(f"{name}: order latency, p50", statistics.median(latencies) * 1e3, "ms", less_is_better=True),
-        Figure(f"{name}: front CPU", (cpu_seconds(pid) - cpu_s) / elapsed * 100, "% of a core", less_is_better=True),
-        Figure(f"{name}: front memory", megabytes, "MB", less_is_better=True),
+        Figure(f"{name}: order latency, p50", statistics.median(latencies) * 1e3, "ms"),
+        Figure(f"{name}: front CPU", (cpu_seconds(pid) - cpu_s) / elapsed * 100, "% of a core"),
+        Figure(f"{name}: front memory", megabytes, "MB"),
     ]
     for pair in pairs:
         for connection in pair:
@@ -163,8 +162,9 @@ def summary(rounds: list[dict[str, float]]) -> list[Figure]:
     figures = []
     for what, label in (("p50", "latency, p50"), ("p99", "latency, p99"), ("CPU", "CPU per order, of the front")):
         ours, theirs = (statistics.median(one[f"{what} {who}"] for one in rounds) * 1e3 for who in (CTP, CLIENT))
-        gate = LATENCY_MAX * theirs if what == "p50" else None
-        figures.append(Figure(label, ours, "ms", gate, None, True, f"median of {len(rounds)} rounds", CLIENT, theirs))
+        figures.append(
+            Figure(label, ours, "ms", note=f"median of {len(rounds)} rounds", peer=CLIENT, peer_value=theirs)
+        )
     return figures
 
 

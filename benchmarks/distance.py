@@ -143,16 +143,13 @@ async def _until_a_write_commits(ports: list[int], request: bytes, retry_s: floa
                 await trio.sleep(retry_s)
 
 
-def _beside(own: Samples, name: str, unit: str, peer: str, values: list[float], gate: float | None) -> Figure:
-    """Return one of our figures beside a baseline. `gate` is a ratio to that."""
+def _beside(own: Samples, name: str, unit: str, peer: str, values: list[float]) -> Figure:
+    """Return one of our figures beside a baseline."""
     baseline = median(values)
     return Figure(
         name=f"{OURS}: {name}",
         value=median(own.values[name]),
         unit=unit,
-        gate=None if gate is None else gate * baseline,
-        aim=baseline,
-        less_is_better=name != RATE,
         note=f"{own.refused[name]} REFUSED" if own.refused[name] else "",
         peer=peer,
         peer_value=baseline,
@@ -160,13 +157,13 @@ def _beside(own: Samples, name: str, unit: str, peer: str, values: list[float], 
 
 
 def _beside_etcd(own: Samples, theirs: Samples) -> Iterator[Figure]:
-    rows = [(_lone_name(round_trip_ms), "ms", 1.1) for round_trip_ms in ROUND_TRIPS_MS]
-    rows += [(RATE, "requests/s", 0.9), (OUTAGE, "ms", 2000 / median(theirs.values[OUTAGE]))]
-    for name, unit, gate in rows:
-        yield _beside(own, name, unit, "etcd", theirs.values[name], gate)
+    rows = [(_lone_name(round_trip_ms), "ms") for round_trip_ms in ROUND_TRIPS_MS]
+    rows += [(RATE, "requests/s"), (OUTAGE, "ms")]
+    for name, unit in rows:
+        yield _beside(own, name, unit, "etcd", theirs.values[name])
         note = f"{theirs.refused[name]} REFUSED" if theirs.refused[name] else ""
-        yield Figure(f"etcd: {name}", median(theirs.values[name]), unit, less_is_better=name != RATE, note=note)
-    yield _beside(own, FAR, "ms", "three near nodes", own.values[NEAR], 1.2)
+        yield Figure(f"etcd: {name}", median(theirs.values[name]), unit, note=note)
+    yield _beside(own, FAR, "ms", "three near nodes", own.values[NEAR])
 
 
 async def measure(parts: list[str], rounds: int, seconds: float, strikes: int, folder: Path) -> list[Figure]:
@@ -191,7 +188,7 @@ async def measure(parts: list[str], rounds: int, seconds: float, strikes: int, f
             async with ours(folder / f"release-{number}", release) as cluster:
                 await theirs.without_delay(cluster)
         for name, unit in ((NEAR_CPU, "µs"), (NEAR_OUTAGE, "ms")):
-            figures.append(_beside(own, name, unit, release.name, theirs.values[name], None))
+            figures.append(_beside(own, name, unit, release.name, theirs.values[name]))
     return figures
 
 

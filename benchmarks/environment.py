@@ -91,6 +91,6 @@ def surroundings(folder: Path) -> list[Figure]:
     """Return the disk latency results that open every disk-bound benchmark."""
     times = fdatasync_ms(folder)
     return [
-        Figure("this disk: fdatasync of 4 kB p50", percentile(times, 50), "ms", less_is_better=True),
-        Figure("this disk: fdatasync of 4 kB p99", percentile(times, 99), "ms", less_is_better=True),
+        Figure("this disk: fdatasync of 4 kB p50", percentile(times, 50), "ms"),
+        Figure("this disk: fdatasync of 4 kB p99", percentile(times, 99), "ms"),
     ]

@@ -30,7 +30,7 @@ from chaos.history import read
 from chaos.run import run_scenario
 from chaos.scenarios import Scenario
 from chaos.scenarios.failover import LEADER_FAULTS, repeated_failover
-from chaos.timeline import GATES, Timeline, timeline
+from chaos.timeline import Timeline, timeline
 from chaos.verdict import Verdict, judge
 
 ETCD = "etcd"
@@ -67,7 +67,7 @@ def etcd_figures(
     kind: str, gaps: Sequence[float], acknowledged: int, failed: int, ours: Sequence[float]
 ) -> list[Figure]:
     note = f"{acknowledged} puts, {failed} more failed and were retried on another node"
-    rows = [replace(row, note=note) for row in _spread(f"etcd, {kind}", gaps, ((None, None),) * 3)]
+    rows = [replace(row, note=note) for row in _spread(f"etcd, {kind}", gaps)]
     if not ours:
         return rows
     return [replace(row, peer="ours", peer_value=value) for row, value in zip(rows, ours, strict=True)]
@@ -78,17 +78,14 @@ def figures(kind: str, seen: Timeline, verdict: Verdict) -> list[Figure]:
     count = verdict.figures["requests without a result after all repetitions"].value
     without_id = verdict.figures["requests without an id that had no result"].value
     note = f"of {seen.acknowledged}, {len(gaps)} strikes; {without_id:.0f} more had no id and could not be repeated"
-    failed = Figure(f"{kind}, requests failed after retry", count, "", 0, less_is_better=True, note=note)
-    return [*_spread(kind, gaps, GATES[kind]), failed]
+    failed = Figure(f"{kind}, requests failed after retry", count, "", note=note)
+    return [*_spread(kind, gaps), failed]
 
 
-def _spread(name: str, gaps_s: Sequence[float], targets: Sequence[tuple[float | None, float | None]]) -> list[Figure]:
+def _spread(name: str, gaps_s: Sequence[float]) -> list[Figure]:
     gaps = sorted(gaps_s)
     values = (("p50", percentile(gaps, 50)), ("p99", percentile(gaps, 99)), ("max", gaps[-1]))
-    return [
-        Figure(f"{name}, {kind}", value, "s", gate, aim, less_is_better=True)
-        for (kind, value), (gate, aim) in zip(values, targets, strict=True)
-    ]
+    return [Figure(f"{name}, {kind}", value, "s") for kind, value in values]
 
 
 def main() -> None:

@@ -31,7 +31,6 @@ from node.config.loader import load_config, tables_of
 from node.config.writer import to_toml
 from node.local.cluster import loopback_nodes
 
-LIMIT_S: Final = 90
 IGNORED: Final = ("QAEXCHANGE_", "PYTHON", "PIP_CACHE_DIR", "UV_CACHE_DIR", "CACHE_DIRECTORY")  # in the environment
 
 
@@ -79,10 +78,7 @@ def measure(command: str | None) -> list[Figure]:
         steps.append(_up(terminal, start, url))
         silence_s = terminal.silence_s
     steps.append(("from a fresh clone to a quoted market", sum(one[1] for one in steps), sum(one[2] for one in steps)))
-    figures = [
-        Figure(name, wall_s, "s", LIMIT_S if name == steps[-1][0] else None, None, True, f"{cpu_s:.1f} s of CPU")
-        for name, wall_s, cpu_s in steps
-    ]
+    figures = [Figure(name, wall_s, "s", note=f"{cpu_s:.1f} s of CPU") for name, wall_s, cpu_s in steps]
     return [*figures, Figure("longest time without output", silence_s, "s")]
 
 

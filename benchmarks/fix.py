@@ -222,10 +222,11 @@ async def measure(orders: int, rounds: int) -> list[Figure]:
     for what in seen[FIX][0]:
         value = {protocol: statistics.median(one[what] for one in turns) for protocol, turns in seen.items()}
         unit = "orders/s" if what == "pipelined" else "µs" if "CPU" in what else "ms"
-        less, gate = unit != "orders/s", value[WS] if what == "pipelined" else None
         figures += [
-            Figure(f"{what}: {FIX}", value[FIX], unit, gate, None, less, f"median of {rounds} rounds", WS, value[WS]),
-            *(Figure(f"{what}: {protocol}", value[protocol], unit, less_is_better=less) for protocol in (WS, QUIET_WS)),
+            Figure(
+                f"{what}: {FIX}", value[FIX], unit, note=f"median of {rounds} rounds", peer=WS, peer_value=value[WS]
+            ),
+            *(Figure(f"{what}: {protocol}", value[protocol], unit) for protocol in (WS, QUIET_WS)),
         ]
     return figures
 

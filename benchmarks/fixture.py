@@ -30,7 +30,6 @@ from qaexchange.testing import Exchange
 
 PATIENCE_S: Final = 120.0
 QUOTES: Final = 50
-AIM: Final = 0.5
 
 
 def up_seconds() -> float:
@@ -84,9 +83,9 @@ def main() -> None:
         rounds.append((up_s, between - before, start_seconds(), children_seconds() - between))
     up_s, up_cpu_s, start_s, cpu_s = map(median, zip(*rounds, strict=True))
     figures = [
-        Figure("start", start_s, "s", None, AIM * up_s, True, peer="`up --no-demo`", peer_value=up_s),
-        Figure("CPU of start and stop", cpu_s, "s", less_is_better=True, peer="`up --no-demo`", peer_value=up_cpu_s),
-        Figure("one quote", quote_seconds() * 1_000, "ms", less_is_better=True),
+        Figure("start", start_s, "s", peer="`up --no-demo`", peer_value=up_s),
+        Figure("CPU of start and stop", cpu_s, "s", peer="`up --no-demo`", peer_value=up_cpu_s),
+        Figure("one quote", quote_seconds() * 1_000, "ms"),
     ]
     show("A test exchange", figures, options.json)
 

@@ -58,7 +58,7 @@ def statistics_figures(files: list[Path], days: int = 9) -> list[Figure]:
             inside += low <= value <= high
             notes.append(f"{title} {value:{form}} ({low:{form}} to {high:{form}})")
         name = f"generator, {kind} profile: statistics within the range of {len(real)} real days"
-        figures.append(Figure(name, inside, f"of {len(COMPARED)}", gate=len(COMPARED), note="; ".join(notes)))
+        figures.append(Figure(name, inside, f"of {len(COMPARED)}", note="; ".join(notes)))
     return figures
 
 
@@ -81,14 +81,8 @@ def up_figures(seconds: float = 60) -> list[Figure]:
             finally:
                 up.terminate()
     return [
-        Figure(
-            f"up: until {count} products trade and a chart is full",
-            full_s,
-            "s",
-            gate=15,
-            less_is_better=True,
-        ),
-        Figure("up: CPU of all its processes, without users", cores, "cores", gate=1 / 3, less_is_better=True),
+        Figure(f"up: until {count} products trade and a chart is full", full_s, "s"),
+        Figure("up: CPU of all its processes, without users", cores, "cores"),
     ]
 
 

@@ -92,15 +92,14 @@ async def _asked(queries: QueryPool, count: int) -> list[Figure]:
     shown = f"{count:,} rows"
     first, *others = await _timed(queries, sql("SELECT * FROM trades ORDER BY log_index, seq LIMIT 100"))
     figures = [
-        Figure(f"{shown}: first query", first, "ms", less_is_better=True, note="starts the process, decodes"),
-        Figure(f"{shown}: SQL for 100 rows p50", percentile(sorted(others), 50), "ms",
-               10 if count == 100 else None, 2 if count == 100 else None, True),
-    ]  # fmt: skip
+        Figure(f"{shown}: first query", first, "ms", note="starts the process, decodes"),
+        Figure(f"{shown}: SQL for 100 rows p50", percentile(sorted(others), 50), "ms"),
+    ]
     if count > 100:
         aggregate, bars = await _timed(queries, sql(AGGREGATE)), await _timed(queries, BARS)
         figures += [
-            Figure(f"{shown}: SQL aggregate p50", percentile(sorted(aggregate[1:]), 50), "ms", 50, 20, True),
-            Figure(f"{shown}: one-minute bars p50", percentile(sorted(bars[1:]), 50), "ms", 500, 100, True),
+            Figure(f"{shown}: SQL aggregate p50", percentile(sorted(aggregate[1:]), 50), "ms"),
+            Figure(f"{shown}: one-minute bars p50", percentile(sorted(bars[1:]), 50), "ms"),
         ]
     return figures
 
@@ -112,7 +111,7 @@ async def _with_two_threads(machine: Machine, history: History, count: int) -> F
     finally:
         await queries.close()
     name = f"{count:,} rows: SQL aggregate with two threads p50"
-    return Figure(name, percentile(sorted(warm), 50), "ms", less_is_better=True)
+    return Figure(name, percentile(sorted(warm), 50), "ms")
 
 
 async def _archived(history: History, queries: QueryPool, count: int) -> list[Figure]:
@@ -143,9 +142,13 @@ async def _archived(history: History, queries: QueryPool, count: int) -> list[Fi
     memory = count * (16 + 8 + 16)
     return [
         Figure("export of a day", count / took, "rows/s", note=f"{path.stat().st_size / count:.1f} bytes per row"),
-        Figure("Parquet scan of three columns", memory / best / 1e9, "GB/s", 1, 1.4,
-               note=f"as decoded; {size / 1e6:.1f} MB encoded, {stored / 1e6:.1f} MB stored"),
-    ]  # fmt: skip
+        Figure(
+            "Parquet scan of three columns",
+            memory / best / 1e9,
+            "GB/s",
+            note=f"as decoded; {size / 1e6:.1f} MB encoded, {stored / 1e6:.1f} MB stored",
+        ),
+    ]
 
 
 def main() -> None:

@@ -23,7 +23,6 @@ from benchmarks.report import Figure, show
 
 SAMPLES_PER_MINUTE: Final = 60  # a snapshot's child process lives for only a second or two
 SMOOTHED: Final = 10  # minutes; a single one depends on how many snapshots it has
-GROWTH_TARGET: Final = (1.05, 1.0)  # minimum and goal for the memory at the end, beside a third of the way
 
 
 def disk_megabytes(folder: Path) -> float:
@@ -59,17 +58,19 @@ async def measure(build: builds.Build, minutes: int) -> tuple[list[Figure], dict
     rates, megabytes = means(sample.timeline, 60, minutes), means(memory, SAMPLES_PER_MINUTE, minutes)
     third = max(1, minutes // 3)
     earlier = megabytes[third - 1]
-    gate, aim = (ratio * earlier for ratio in GROWTH_TARGET)
     figures = [
         Figure("mean rate", sample.per_second, "per s", note=summary.problems([sample])),
         Figure("slowest minute", min(rates), "per s", peer="the mean", peer_value=sample.per_second),
-        Figure("memory in the last minute", megabytes[-1], "MB", gate, aim, True, "", f"minute {third}", earlier),
+        Figure("memory in the last minute", megabytes[-1], "MB", peer=f"minute {third}", peer_value=earlier),
         Figure(
-            f"memory in the last {SMOOTHED} minutes", mean(megabytes[-SMOOTHED:]), "MB", None, None, True, "",
-            f"those up to minute {third}", mean(megabytes[:third][-SMOOTHED:]),
+            f"memory in the last {SMOOTHED} minutes",
+            mean(megabytes[-SMOOTHED:]),
+            "MB",
+            peer=f"those up to minute {third}",
+            peer_value=mean(megabytes[:third][-SMOOTHED:]),
         ),
-        Figure("largest memory sample", max(memory), "MB", less_is_better=True),
-    ]  # fmt: skip
+        Figure("largest memory sample", max(memory), "MB"),
+    ]
     timelines = {
         "requests per second": rates,
         "memory of a node, MB": megabytes,

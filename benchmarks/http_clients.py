@@ -143,22 +143,13 @@ def _medians_us(server: ApiServer, rounds: int) -> dict[str, float]:
 async def http_clients(server: ApiServer, seconds: float) -> list[Figure]:
     cpu_us = await trio.to_thread.run_sync(_medians_us, server, max(1, round(seconds * ROUNDS_PER_SECOND)))
 
-    def figure(title: str, case: str, peer: str, gate: float, aim: float) -> Figure:
-        return Figure(
-            f"CPU per request: {title}",
-            cpu_us[case],
-            "µs",
-            gate=gate * cpu_us[peer],
-            aim=aim * cpu_us[peer],
-            less_is_better=True,
-            peer=peer,
-            peer_value=cpu_us[peer],
-        )
+    def figure(title: str, case: str, peer: str) -> Figure:
+        return Figure(f"CPU per request: {title}", cpu_us[case], "µs", peer=peer, peer_value=cpu_us[peer])
 
     kept = [*KEEPING, AFTER_QUART]
     costliest = max(kept, key=cpu_us.__getitem__)
     return [
-        *(figure(name, name, PLAIN, gate=1.3, aim=1.1) for name in kept),
-        figure("the costliest client that keeps its connection", costliest, PLAIN, gate=1.3, aim=1.1),
-        figure(NEW, NEW, NEW_IN_QUART, gate=0.5, aim=0.3),
+        *(figure(name, name, PLAIN) for name in kept),
+        figure("the costliest client that keeps its connection", costliest, PLAIN),
+        figure(NEW, NEW, NEW_IN_QUART),
     ]

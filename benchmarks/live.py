@@ -133,10 +133,9 @@ async def measure(folder: Path, sides: list[Build], options: argparse.Namespace)
         figure, least = Figure(f"{count} contracts: delay, {key}", of(own, count, key), "ms"), of(own, fewest, key)
         if count > fewest:
             figure = replace(figure, peer=f"{fewest} contracts", peer_value=least)
-            figure = replace(figure, gate=4 * least, aim=2 * least) if key == "p50" else figure
-        figures.append(replace(figure, less_is_better=True))
+        figures.append(figure)
     now, before = (of(build, counts[-1], "CPU") for build in sides)
-    cpu = Figure("CPU of three nodes for a tick", now, "µs", 0.7 * before, 0.4 * before, True, "", release.name, before)
+    cpu = Figure("CPU of three nodes for a tick", now, "µs", peer=release.name, peer_value=before)
     old = of(release, counts[-1], "p50")
     return [*figures, Figure(f"{counts[-1]} contracts on {release.name}: delay, p50", old, "ms"), cpu]
 
@@ -147,7 +146,7 @@ def main() -> None:
     parser.add_argument("--contracts", type=int, nargs="+", default=[100, most])
     parser.add_argument("--seconds", type=int, default=12, help="of each feed in a round; bars close every three")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--release", default="0.12.0", help="a release or git revision; the targets assume the default")
+    parser.add_argument("--release", default="0.12.0", help="a release or git revision")
     parser.add_argument("--interpreted", action="store_true")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()

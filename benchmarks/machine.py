@@ -30,10 +30,7 @@ from node.runtime.gc import Collector
 
 ENTRY_COMMANDS = 100
 TIMED_COMMANDS_MAX = 200_000
-GATE_AIM = {"synth": (150_000, 200_000), "goog": (250_000, 300_000)}  # interpreted, per CPU second
 COMPILED = type(Machine.apply).__name__ != "function"  # mypyc's methods are method descriptors
-GATE_AIM_COMPILED = {"synth": (350_000, 450_000), "goog": (500_000, 700_000)}
-TAIL_US = {"p99": (20, 10), "p99.9": (50, 30)} if COMPILED else dict.fromkeys(("p99", "p99.9"), (None, None))
 
 
 @dataclass(slots=True)
@@ -118,7 +115,6 @@ def latencies_us(workload: Workload, collector: Collector) -> list[float]:
 def measure(workload: Workload, accounts: int, collector: Collector) -> list[Figure]:
     pauses = Pauses()
     label = f"{workload.name}, {accounts:,} accounts"
-    gate, aim = (GATE_AIM_COMPILED if COMPILED else GATE_AIM)[workload.name]
     began = time.process_time()
     fills = run_reference(workload.ops)
     reference = len(workload.ops) / (time.process_time() - began)
@@ -129,13 +125,13 @@ def measure(workload: Workload, accounts: int, collector: Collector) -> list[Fig
     note = f"{trades:,} trades"
     return [
         Figure(
-            f"{label}: throughput", speed, "commands/CPU s", gate, aim, False, note, "the reference book", reference
+            f"{label}: throughput", speed, "commands/CPU s", note=note, peer="the reference book", peer_value=reference
         ),
-        Figure(f"{label}: one command p50", percentile(times, 50), "µs", less_is_better=True),
-        Figure(f"{label}: one command p99", percentile(times, 99), "µs", *TAIL_US["p99"], True),
-        Figure(f"{label}: one command p99.9", percentile(times, 99.9), "µs", *TAIL_US["p99.9"], True),
-        Figure(f"{label}: one command max", times[-1], "µs", less_is_better=True),
-        Figure(f"{label}: longest GC pause", pauses.longest_ns / 1e6, "ms", 5, 3, True, f"{pauses.runs} collections"),
+        Figure(f"{label}: one command p50", percentile(times, 50), "µs"),
+        Figure(f"{label}: one command p99", percentile(times, 99), "µs"),
+        Figure(f"{label}: one command p99.9", percentile(times, 99.9), "µs"),
+        Figure(f"{label}: one command max", times[-1], "µs"),
+        Figure(f"{label}: longest GC pause", pauses.longest_ns / 1e6, "ms", note=f"{pauses.runs} collections"),
     ]
 
 

@@ -5,9 +5,8 @@
 Fifty sockets send prebuilt frames to three local nodes without backing off, beside the traders and checkers of
 `qaexchange chaos run S26`. Capacity is measured closed-loop for the same duration, half before and half after.
 
-The 50 ms goal for rejections applies to the median. Responses are ordered, so the slowest rejections come at the
-start of the overload, after the failover and when a socket's time slice ends. A run with a violation exits with an
-error and no results.
+Responses are ordered, so the slowest rejections come at the start of the overload, after the failover and when a
+socket's time slice ends. A run with a violation exits with an error and no results.
 """
 
 from __future__ import annotations

@@ -142,19 +142,17 @@ async def compare(ours: Build, release: Build, part: str, users: int, rounds: in
     new, old = (Round(*map(median, zip(*results[build], strict=True))) for build in (ours, release))
     elections, old_elections = (sum(result.further_elections for result in results[build]) for build in (ours, release))
 
-    def figure(name: str, unit: str, value: float, theirs: float, *goals: float) -> Figure:
-        gate, aim = (goal * theirs for goal in goals) if goals else (None, None)
-        return Figure(f"{users:,} users {PARTS[part]}: {name}", value, unit, gate, aim, True, "", release.name, theirs)
+    def figure(name: str, unit: str, value: float, theirs: float) -> Figure:
+        return Figure(f"{users:,} users {PARTS[part]}: {name}", value, unit, peer=release.name, peer_value=theirs)
 
     return [
-        figure("the median one is back", "s", new.median_s, old.median_s, 0.5, 0.25),
-        figure("the last one is back", "s", new.last_s, old.last_s, 0.8, 0.5),
+        figure("the median one is back", "s", new.median_s, old.median_s),
+        figure("the last one is back", "s", new.last_s, old.last_s),
         figure("the leader's CPU for each", "ms", new.cpu_ms, old.cpu_ms),
         Figure(
             f"{users:,} users {PARTS[part]}: further elections",
             elections,
             "",
-            less_is_better=True,
             note=f"{release.name} had {old_elections}",
         ),
     ]

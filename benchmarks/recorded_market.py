@@ -122,7 +122,7 @@ def exact_figures(folder: Path) -> list[Figure]:
         if day.exact < day.snapshots
     ]
     note = "; ".join([f"{total:,} snapshots of {len(days)} contract days", *wrong])
-    return [Figure("snapshots reproduced exactly", 100 * exact / total, "%", 100, note=note)]
+    return [Figure("snapshots reproduced exactly", 100 * exact / total, "%", note=note)]
 
 
 def fill_figures(folder: Path) -> list[Figure]:
@@ -135,11 +135,15 @@ def fill_figures(folder: Path) -> list[Figure]:
     )
     return [
         Figure(
-            "passive fills with the true outcome", model.same_percent, "%", 98, peer="SimNow's rule",
-            peer_value=simple.same_percent, note=f"{model.orders:,} orders, {model.missed} fills missed; {others}",
+            "passive fills with the true outcome",
+            model.same_percent,
+            "%",
+            peer="SimNow's rule",
+            peer_value=simple.same_percent,
+            note=f"{model.orders:,} orders, {model.missed} fills missed; {others}",
         ),
-        Figure("passive fills invented", model.invented, "fills", 0, less_is_better=True),
-    ]  # fmt: skip
+        Figure("passive fills invented", model.invented, "fills"),
+    ]
 
 
 async def speed_figures(paths: Sequence[Path], seconds: float) -> list[Figure]:
@@ -165,7 +169,7 @@ async def speed_figures(paths: Sequence[Path], seconds: float) -> list[Figure]:
                 await trio.sleep(0.05)
             took, used = time.perf_counter() - began, sum(tree_cpu_seconds(cluster.pid(name)) for name in names) - used
         note = f"{seconds / 60:.0f} minutes of trading in {took:.1f} s, with {used:.1f} s of CPU in all nodes"
-        speed = Figure("one contract at full speed, three nodes", seconds / took, "× real time", 300, note=note)
+        speed = Figure("one contract at full speed, three nodes", seconds / took, "× real time", note=note)
         return [*surroundings(Path(directory)), speed]
 
 

@@ -62,7 +62,7 @@ def medians(saved: Run) -> list[Figure]:
     for newest in saved.report.figures:
         measured = [figure for run in saved.all_runs for figure in run.report.figures if figure.name == newest.name]
         middle = {}
-        for field in ("value", "peer_value", "gate", "aim"):  # a goal may be a multiple of the peer's value
+        for field in ("value", "peer_value"):
             values = [value for figure in measured if (value := getattr(figure, field)) is not None]
             if values:
                 middle[field] = median(values)

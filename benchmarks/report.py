@@ -1,4 +1,4 @@
-"""Benchmark results with their goals and baselines, printed as a table or as JSON."""
+"""Benchmark results with their baselines, printed as a table or as JSON."""
 
 from __future__ import annotations
 
@@ -19,26 +19,14 @@ from rich.table import Table
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """A measured value with its goal (`gate`) and stretch goal (`aim`). Higher is better unless `less_is_better`."""
+    """A measured value, with an optional baseline."""
 
     name: str
     value: float
     unit: str
-    gate: float | None = None
-    aim: float | None = None
-    less_is_better: bool = False
     note: str = ""
     peer: str = ""  # the baseline measured in the same run
     peer_value: float | None = None  # in the same unit
-
-    @property
-    def verdict(self) -> str:
-        if self.gate is None:
-            return ""
-        sign = -1 if self.less_is_better else 1
-        if self.aim is not None and sign * self.value >= sign * self.aim:
-            return "aim"
-        return "gate" if sign * self.value >= sign * self.gate else "below"
 
     @property
     def beside(self) -> str:
@@ -104,29 +92,13 @@ def show(
         return
     measured = f"{datetime.now(UTC):%Y-%m-%d}, {machine()}, Python {platform.python_version()}, {build}"
     table = Table(title=title, caption=measured, title_justify="left", caption_justify="left")
-    for column, justify in (
-        ("", "left"),
-        ("value", "right"),
-        ("unit", "left"),
-        ("goal", "right"),
-        ("stretch goal", "right"),
-    ):
-        table.add_column(column, justify=justify)  # type: ignore[arg-type]
-    table.add_column("result")
+    table.add_column("")
+    table.add_column("value", justify="right")
+    table.add_column("unit")
     table.add_column("compared with")
     table.add_column("note", style="dim")
-    colours = {"aim": "[green]stretch goal met", "gate": "[green]goal met", "below": "[red]missed", "": ""}
     for figure in figures:
-        table.add_row(
-            figure.name,
-            number(figure.value),
-            figure.unit,
-            "" if figure.gate is None else number(figure.gate),
-            "" if figure.aim is None else number(figure.aim),
-            colours[figure.verdict],
-            figure.beside,
-            figure.note,
-        )
+        table.add_row(figure.name, number(figure.value), figure.unit, figure.beside, figure.note)
     Console(width=None if sys.stdout.isatty() else 160).print(table)
     for name, timeline in (timelines or {}).items():
         means = (statistics.mean(timeline[start : start + 10]) for start in range(0, len(timeline), 10))

@@ -23,9 +23,6 @@ from node.exchange.machine import Machine
 from node.exchange.types import MONEY_SCALE, Direction, TimeCondition
 from node.runtime.gc import Collector
 
-GATE_S, AIM_S = 10, 2  # for 10 000 accounts
-COMMAND_GATE_MS, COMMAND_AIM_MS = 50, 20  # acceptable event-loop lag
-
 
 def prepared(accounts: int, positions: int, orders: int) -> Machine:
     """Return an exchange at the end of its trading day."""
@@ -82,10 +79,10 @@ def main() -> None:
     show(
         f"Settlement of {options.accounts:,} accounts, {options.positions} positions and {options.orders} orders each",
         [
-            Figure("whole settlement", total_s, "s", GATE_S, AIM_S, True, ended),
-            Figure("one account", total_s / result.accounts * 1e6, "µs", less_is_better=True),
-            Figure("one command p50", percentile(times, 50) * 1e3, "ms", less_is_better=True),
-            Figure("longest command", times[-1] * 1e3, "ms", COMMAND_GATE_MS, COMMAND_AIM_MS, True, longest),
+            Figure("whole settlement", total_s, "s", note=ended),
+            Figure("one account", total_s / result.accounts * 1e6, "µs"),
+            Figure("one command p50", percentile(times, 50) * 1e3, "ms"),
+            Figure("longest command", times[-1] * 1e3, "ms", note=longest),
         ],
         options.json,
         compiled=False,

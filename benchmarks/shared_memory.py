@@ -152,17 +152,11 @@ async def measure(seconds: float) -> list[Figure]:
                     told_in_s[f"{MANY} clients, {title}"] = await _publish_s(server)
     for title, ordered in latencies.items():
         figures += [
-            Figure(
-                f"a change of a book over {title} p{percent}",
-                percentile(ordered, percent) * 1_000,
-                "ms",
-                less_is_better=True,
-            )
+            Figure(f"a change of a book over {title} p{percent}", percentile(ordered, percent) * 1_000, "ms")
             for percent in (50, 99)
         ]
     return figures + [
-        Figure(f"CPU to publish an entry, {title}", least_s * 1e6, "µs", less_is_better=True)
-        for title, least_s in told_in_s.items()
+        Figure(f"CPU to publish an entry, {title}", least_s * 1e6, "µs") for title, least_s in told_in_s.items()
     ]
 
 

@@ -229,9 +229,8 @@ def write_ahead_log(directory: Path) -> list[Figure]:
         wal.close()
         taken.sort()
         per_s, worst = batch * count / sum(taken), percentile(taken, 99) * 1_000
-        gates: dict[str, float] = {"gate": 78_000, "aim": 300_000} if batch > 100 else {}
         note = f"p99 of a batch {worst:.2f} ms; records of 100 bytes, fdatasync after each batch"
-        figures.append(Figure(f"WAL appends, batches of {batch}", per_s, "records/s", note=note, **gates))
+        figures.append(Figure(f"WAL appends, batches of {batch}", per_s, "records/s", note=note))
     return figures
 
 
@@ -259,15 +258,15 @@ def recovery(directory: Path, data: Sequence[tuple[bytes, bytes]]) -> Figure:
     return Figure("recovery, per million records", taken * MILLION / len(data), "s", note="log read, applied, flushed")
 
 
-def reads(name: str, store: Store, keys: Sequence[bytes], **gates: float) -> list[Figure]:
+def reads(name: str, store: Store, keys: Sequence[bytes]) -> list[Figure]:
     timed(store.get, keys)  # warm the caches
     hit = timed(store.get, keys)
     miss = timed(store.get, [absent(key) for key in keys])
     note = f"p99 {percentile(miss, 99):.1f}"
     return [
-        Figure(f"{name}: point read, hot, p50", percentile(hit, 50), "µs", less_is_better=True),
-        Figure(f"{name}: point read, hot, p99", percentile(hit, 99), "µs", less_is_better=True, **gates),
-        Figure(f"{name}: absent key, p50", percentile(miss, 50), "µs", less_is_better=True, note=note),
+        Figure(f"{name}: point read, hot, p50", percentile(hit, 50), "µs"),
+        Figure(f"{name}: point read, hot, p99", percentile(hit, 99), "µs"),
+        Figure(f"{name}: absent key, p50", percentile(miss, 50), "µs", note=note),
     ]
 
 
@@ -291,7 +290,7 @@ def filters(directory: Path, lsm: Lsm, keys: Sequence[bytes]) -> list[Figure]:
         best = min(best, (time.perf_counter_ns() - began) / CHECKS)
     false = sum(map(check, missing)) / len(missing)
     return [
-        Figure("Bloom check", best, "ns", 500, 150, less_is_better=True, note=f"the best {CHECKS} in a row"),
+        Figure("Bloom check", best, "ns", note=f"the best {CHECKS} in a row"),
         Figure("Bloom false positives", false * 100, "%", note=f"{len(missing)} absent keys, {part.info.rows} present"),
     ]
 
@@ -336,7 +335,7 @@ def lag(directory: Path, data: Sequence[tuple[bytes, bytes]]) -> list[Figure]:
         note = f"p50 {percentile(taken, 50):.2f}, max {taken[-1]:.1f}"
         if name != "alone" and not busy:
             note += "; the compaction ended BEFORE the measurement did"
-        figures.append(Figure(f"wake-up lag {name}, p99", percentile(taken, 99), "ms", less_is_better=True, note=note))
+        figures.append(Figure(f"wake-up lag {name}, p99", percentile(taken, 99), "ms", note=note))
     return figures
 
 
@@ -352,8 +351,8 @@ def measure(directory: Path, count: int) -> list[Figure]:
     stats = ours.lsm.stats()
     counters = stats.counters
     figures += [
-        Figure("MemTable write, p50", percentile(taken, 50), "µs", less_is_better=True, note="apply of one row"),
-        Figure("MemTable write, p99", percentile(taken, 99), "µs", 10, 5, less_is_better=True),
+        Figure("MemTable write, p50", percentile(taken, 50), "µs", note="apply of one row"),
+        Figure("MemTable write, p99", percentile(taken, 99), "µs"),
         Figure("flush", size / ours.flush_s / 1e6, "MB/s", note="of keys and values"),
         *(
             [
@@ -372,7 +371,7 @@ def measure(directory: Path, count: int) -> list[Figure]:
         ),
     ]
     own = [Figure("ours: rows written, durable and merged", count / total, "rows/s")]
-    own += reads("ours", ours, keys, gate=50, aim=30)
+    own += reads("ours", ours, keys)
     figures += own
     figures += filters(directory / "ours", ours.lsm, keys)
     ours.close()

@@ -60,7 +60,7 @@ async def measure(build: builds.Build, rounds: int, seconds: float) -> list[Figu
             for name, microseconds in await costs(build, api, history, seconds):
                 used[name][setup].append(microseconds)
     return [
-        Figure(f"{name}, with {setup}", median(values), "µs", None, None, True, "", NONE, median(setups[NONE]))
+        Figure(f"{name}, with {setup}", median(values), "µs", peer=NONE, peer_value=median(setups[NONE]))
         for name, setups in used.items()
         for setup, values in setups.items()
         if setup != NONE

@@ -43,7 +43,6 @@ PARTS = ("pages", "duckdb", "restart")
 PAGE = 51  # a default page, and one row to tell whether more follow
 REPEATS = 15
 RESTARTS = 3
-PAGE_RATIO, DUCKDB_RATIO, RESTART_RATIO = 2.0, 2.0, 1.5  # the targets
 ALL: dict[str, Any] = dict.fromkeys(BY_NAME)
 RESTORE = """
 import gc, sys
@@ -134,15 +133,19 @@ async def _beside_duckdb(queries: QueryPool, history: History) -> list[Figure]:
 
         for name, sql in statements.items():
             cost, other = await _cost(partial(ours, sql)), await _cost(partial(theirs, sql))
-            figures.append(_compared(f"SQL, {name}", cost, "DuckDB", other, DUCKDB_RATIO))
+            figures.append(_compared(f"SQL, {name}", cost, "DuckDB", other))
     return figures
 
 
-def _compared(name: str, cost: Cost, peer: str, other: Cost, ratio: float) -> Figure:
+def _compared(name: str, cost: Cost, peer: str, other: Cost) -> Figure:
     return Figure(
-        name, cost.median_ms, "ms CPU", gate=ratio * other.median_ms, less_is_better=True, peer=peer,
-        peer_value=other.median_ms, note=f"first request {cost.first_ms:,.0f} ms; {peer}: {other.first_ms:,.0f} ms",
-    )  # fmt: skip
+        name,
+        cost.median_ms,
+        "ms CPU",
+        peer=peer,
+        peer_value=other.median_ms,
+        note=f"first request {cost.first_ms:,.0f} ms; {peer}: {other.first_ms:,.0f} ms",
+    )
 
 
 async def _queried(days: int, orders: int, accounts: int, parts: list[str]) -> tuple[dict[str, Cost], list[Figure]]:
@@ -168,7 +171,7 @@ async def queries(days: int, orders: int, accounts: int, parts: list[str]) -> li
         return figures
     small, _ = await _queried(days // 10, orders // 100, accounts, ["pages"])
     peer = f"{days // 10} days"
-    return [_compared(f"page of {name}", cost, peer, small[name], PAGE_RATIO) for name, cost in large.items()] + figures
+    return [_compared(f"page of {name}", cost, peer, small[name]) for name, cost in large.items()] + figures
 
 
 def _restore_s(path: Path) -> float:
@@ -194,8 +197,8 @@ def restart(days: int, accounts: int, daily_orders: int) -> list[Figure]:
     peer, machine = f"{days // 10} days", exchange.machine
     kept = f"{len(machine.orders):,} orders and {len(machine.instruments):,} instruments in the state"
     return [
-        Figure("snapshot", large_mb, "MB", less_is_better=True, note=kept, peer=peer, peer_value=small_mb),
-        Figure("restart", large_s, "s CPU", RESTART_RATIO * small_s, None, True, peer=peer, peer_value=small_s),
+        Figure("snapshot", large_mb, "MB", note=kept, peer=peer, peer_value=small_mb),
+        Figure("restart", large_s, "s CPU", peer=peer, peer_value=small_s),
     ]
 
 

@@ -47,7 +47,7 @@ def main() -> None:
                 shutil.move(copy, aged)
             shutil.copytree(aged, copy)
             for name, value, unit in json.loads(run(arguments.checkout, "probe.py", copy, f"--idle={arguments.idle}")):
-                figures.append(Figure(f"{days} days: {name}", value, unit, less_is_better=True))
+                figures.append(Figure(f"{days} days: {name}", value, unit))
     show("An exchange by age", figures, arguments.json)
 
 

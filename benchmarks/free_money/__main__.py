@@ -79,17 +79,16 @@ def main() -> None:
     if options.runs < 2:
         parser.error(f"--runs must be at least 2; got {options.runs}")
     figures = [
-        Figure(
-            f"{market}: {strategy}", score.t, "t", T_MAX, less_is_better=True,
-            note=f"{score.mean:+,.1f} ticks per run, {score.runs} runs",
-        )
+        Figure(f"{market}: {strategy}", score.t, "t", note=f"{score.mean:+,.1f} ticks per run, {score.runs} runs")
         for part in options.only
         for market, found in measure(part, options.runs)
         for strategy, score in found.items()
-    ]  # fmt: skip
-    figures.append(Figure("bought in a minute from an offer of one lot", retaken(), "lots", RETAKEN_MAX, None, True))
+    ]
+    wins_money = any(figure.value > T_MAX for figure in figures)
+    lots = retaken()
+    figures.append(Figure("bought in a minute from an offer of one lot", lots, "lots"))
     show("Naive strategies after fees", figures, options.json, compiled=False)
-    sys.exit(any(figure.verdict == "below" for figure in figures))
+    sys.exit(wins_money or lots > RETAKEN_MAX)
 
 
 if __name__ == "__main__":

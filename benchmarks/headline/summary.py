@@ -13,9 +13,6 @@ from benchmarks.headline.rounds import Measurements
 from benchmarks.report import Figure
 
 WINDOW_S: Final = 10
-# The goal of these metrics is to be no worse than the release.
-JUDGED: Final = ("sustained", "json", "alone", "singles", "offered", "one", "idle", "status", "memory", "reads")
-STEADINESS_TARGET: Final = (0.75, 0.9)  # goal and stretch goal for the slowest window, as shares of the mean rate
 TITLES: Final = {
     "sustained": "batches of 100",
     "json": "JSON batches from an older client, in a short run",
@@ -52,13 +49,9 @@ def mix(sample: Sample) -> str:
 def figures(ours: Measurements, theirs: Measurements | None, release: str) -> Iterator[Figure]:
     """Yield the median over the rounds of everything that was measured."""
 
-    def figure(
-        name: str, unit: str, read: Callable[[Measurements], Sequence[float]], target: str = "", note: str = ""
-    ) -> Figure:
+    def figure(name: str, unit: str, read: Callable[[Measurements], Sequence[float]], note: str = "") -> Figure:
         baseline = median(read(theirs)) if theirs else None
-        gate = aim = baseline if target in JUDGED else None
-        less_is_better = unit not in ("per s", "of the mean")
-        return Figure(name, median(read(ours)), unit, gate, aim, less_is_better, note, release, baseline)
+        return Figure(name, median(read(ours)), unit, note=note, peer=release, peer_value=baseline)
 
     def each(scenario: str, read: Callable[[Sample], float]) -> Callable[[Measurements], list[float]]:
         return lambda side: [read(sample) for sample in side.samples[scenario]]
@@ -72,10 +65,10 @@ def figures(ours: Measurements, theirs: Measurements | None, release: str) -> It
             print(f"{title}, on {release}: {found}", file=sys.stderr)
         note = "; ".join(filter(None, notes))
         if scenario in ("offered", "one", *USERS):
-            yield figure(f"{title}: median latency", "ms", each(scenario, lambda one: one.p50_ms), scenario, note)
+            yield figure(f"{title}: median latency", "ms", each(scenario, lambda one: one.p50_ms), note)
             yield figure(f"{title}: p99 latency", "ms", each(scenario, lambda one: one.p99_ms))
         else:
-            yield figure(title, "per s", each(scenario, lambda one: one.per_second), scenario, note)
+            yield figure(title, "per s", each(scenario, lambda one: one.per_second), note)
         if scenario != "sustained":
             continue
         (sample,) = ours.samples[scenario]
@@ -83,9 +76,9 @@ def figures(ours: Measurements, theirs: Measurements | None, release: str) -> It
             share = steadiness(sample.timeline)
             baseline = steadiness(theirs.samples[scenario][0].timeline) if theirs else None
             name = f"{title}: slowest {WINDOW_S} s"
-            yield Figure(name, share, "of the mean", *STEADINESS_TARGET, False, "", release, baseline)
+            yield Figure(name, share, "of the mean", peer=release, peer_value=baseline)
         memory = each(scenario, lambda one: median(one.megabytes))
-        yield figure(f"{title}: memory of a node, median", "MB", memory, "memory")
+        yield figure(f"{title}: memory of a node, median", "MB", memory)
         yield figure(f"{title}: memory of a node, peak", "MB", each(scenario, lambda one: max(one.megabytes)))
         if all(side.samples[scenario][0].history_s for side in (ours, theirs or ours)):
             yield figure(f"{title}: SQL counts every trade after", "s", each(scenario, lambda one: one.history_s or 0))
@@ -93,12 +86,12 @@ def figures(ours: Measurements, theirs: Measurements | None, release: str) -> It
             note = f"{release} did not count them all"
             yield Figure(f"{title}: SQL counts every trade after", sample.history_s, "s", note=note)
     if ours.reads_per_second:
-        yield figure("REST reads of an account", "per s", lambda side: side.reads_per_second, "reads")
+        yield figure("REST reads of an account", "per s", lambda side: side.reads_per_second)
         yield figure("REST reads of an account: CPU per request", "µs", lambda side: side.read_cpu_us)
     if ours.idle_cores:
-        yield figure("three idle nodes", "% of a core", lambda side: [100 * one for one in side.idle_cores], "idle")
+        yield figure("three idle nodes", "% of a core", lambda side: [100 * one for one in side.idle_cores])
     if ours.status_s:
-        yield figure("qaexchange status", "s", lambda side: side.status_s, "status")
+        yield figure("qaexchange status", "s", lambda side: side.status_s)
     for scenario in scenarios:
         for who in ours.samples[scenario][0].cpu_us:
             cpu = each(scenario, lambda one, who=who: one.cpu_us[who])  # type: ignore[misc]

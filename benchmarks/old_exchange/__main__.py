@@ -81,7 +81,7 @@ async def scan(node: Running, label: str, text: str, table: str, paths: list[str
     checksums = own_cpu_ms(lambda: [digest_of(Path(path)) for path in paths])
     peer = own_cpu_ms(lambda: database.sql(text).fetchall())
     return [
-        Figure(label, total - checksums, "ms", 3 * peer, peer, True, peer="DuckDB", peer_value=peer),
+        Figure(label, total - checksums, "ms", peer="DuckDB", peer_value=peer),
         Figure(f"{label}: checksums", checksums, "ms"),
     ]
 
@@ -93,7 +93,7 @@ async def measure(young: Path, old: Path) -> list[Figure]:
     async with running(old) as node:
         for label, value in (await charts(node)).items():
             peer = baselines[label]
-            figures.append(Figure(label, value, "ms", 2 * peer, peer, True, peer="four hours", peer_value=peer))
+            figures.append(Figure(label, value, "ms", peer="four hours", peer_value=peer))
         files = Archive(old / "data/n1/archive").files()
         trades = {day: file.path for day, file in files["trades"].items() if file and not is_import_part(day)}
         day = max(trades)

@@ -79,10 +79,7 @@ def main() -> None:
             configure(copy)
             results.append(trio.run(measure, copy))
     young, old = results
-    figures = [
-        Figure(label, old[label], "ms", 8 * peer, 3 * peer, True, peer="eight days", peer_value=peer)
-        for label, peer in young.items()
-    ]
+    figures = [Figure(label, old[label], "ms", peer="eight days", peer_value=peer) for label, peer in young.items()]
     show("CPU time of a chart's first load after a year", figures, arguments.json)
 
 

@@ -31,20 +31,17 @@ from benchmarks.headline.builds import Build
 from benchmarks.outages import idle, strikes
 from benchmarks.report import Figure, show
 
-ORDER_GOALS_S: Final = (1.0, 0.5)
-QUOTE_GOALS_S: Final = (2.0, 1.0)
-NO_GOALS: Final = (None, None)
 CLIENTS: Final = {
-    "socket": ("Python socket, sending", NO_GOALS),
-    "rest": ("Python REST, SyncClient", ORDER_GOALS_S),
-    "trio-rest": ("Python REST, TrioClient", ORDER_GOALS_S),
-    "proxy": ("REST through the local proxy", ORDER_GOALS_S),
-    "listener": ("Python socket, listening", QUOTE_GOALS_S),
-    "page": ("an order on the page", ORDER_GOALS_S),
-    "page-quotes": ("the page's quotes", QUOTE_GOALS_S),
-    "ctp": ("a CTP program", NO_GOALS),
-    "quickfix": ("stock QuickFIX", NO_GOALS),
-    "tqsdk": ("stock TqSdk through the local proxy", NO_GOALS),
+    "socket": "Python socket, sending",
+    "rest": "Python REST, SyncClient",
+    "trio-rest": "Python REST, TrioClient",
+    "proxy": "REST through the local proxy",
+    "listener": "Python socket, listening",
+    "page": "an order on the page",
+    "page-quotes": "the page's quotes",
+    "ctp": "a CTP program",
+    "quickfix": "stock QuickFIX",
+    "tqsdk": "stock TqSdk through the local proxy",
 }
 # Each group gets a cluster of its own, so that two cores are enough.
 GROUPS: Final = (
@@ -77,15 +74,11 @@ def outage_figures(ours: Build, release: Build | None, names: Sequence[str], pla
     before = trio.run(strikes.measure, release, names, plan) if release else {}
     figures = []
     for name in names:
-        title, (gate, aim) = CLIENTS[name]
         figures.append(
             Figure(
-                title,
+                CLIENTS[name],
                 median(now[name]),
                 "s",
-                gate,
-                aim,
-                less_is_better=True,
                 note=f"{min(now[name]):.2f} to {max(now[name]):.2f} s in {plan.strikes} pauses",
                 peer=release.name if release else "",
                 peer_value=median(before[name]) if release else None,
@@ -98,7 +91,7 @@ def idle_figure(ours: Build, release: Build, sockets: int) -> Figure:
     now = trio.run(idle.leader_cores, ours, sockets)
     before = trio.run(idle.leader_cores, release, sockets)
     name = f"the leader's CPU with {sockets:,} idle sockets"
-    return Figure(name, now, "cores", 2 * before, less_is_better=True, peer=release.name, peer_value=before)
+    return Figure(name, now, "cores", peer=release.name, peer_value=before)
 
 
 def main() -> None:
@@ -109,7 +102,7 @@ def main() -> None:
     parser.add_argument("--idle-sockets", type=int, default=10_000, help="sockets of the measurement `idle`")
     parser.add_argument("--balancer", action="store_true", help="put a load balancer before nodes that forward")
     parser.add_argument("--release", default=builds.LAST_RELEASE, help="release or git revision to compare with")
-    parser.add_argument("--no-release", action="store_true", help="run the release only for the goal of `idle`")
+    parser.add_argument("--no-release", action="store_true", help="run the release only for `idle`")
     parser.add_argument("--interpreted", action="store_true", help="do not compile the nodes")
     parser.add_argument("--json", action="store_true")
     arguments = parser.parse_args()

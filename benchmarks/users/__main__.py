@@ -1,11 +1,11 @@
 """What do thousands of connected users cost, and does watching the market slow trading down?
 
-    python -m benchmarks.users [--only latency etcd idle instructions] [--rounds N] [--seconds S] [--json]
+    python -m benchmarks.users [--only latency etcd idle] [--rounds N] [--seconds S] [--json]
     python -m benchmarks.users --python OTHER     # only compare this Python with another of the same minor version
 
 Each user has a socket on /ws of three compiled nodes with the shipped limits, and sends single orders at random times.
-etcd gets puts of one key, which each of its connections watches. `idle` and `instructions` compare the checkout with a
-release. Parts that lack etcd or Valgrind are skipped.
+etcd gets puts of one key, which each of its connections watches. It is skipped if etcd is not installed. `idle`
+compares the checkout with a release.
 """
 
 from __future__ import annotations
@@ -30,16 +30,23 @@ from benchmarks.headline import builds
 from benchmarks.headline.builds import Build
 from benchmarks.headline.rounds import leader_of
 from benchmarks.report import Figure, show
-from benchmarks.users import instructions, plot
+from benchmarks.users import plot
 from benchmarks.users.crowd import Phase, compile_client, connected, exchange
 from benchmarks.wire_load import many_files
 
-PARTS: Final = ("latency", "etcd", "idle", "instructions")
+PARTS: Final = ("latency", "etcd", "idle")
 FEW: Final = 50
 LOW: Final = plot.RATE
 HIGH: Final = 1_000  # orders per second
 IDLE_S: Final = 10.0  # two heartbeats
 CLOSING_S: Final = 0.0004  # time for a node to clean up after each socket
+# With the shipped timeouts, a release may not get all sockets connected.
+SLOW_TIMERS: Final = {
+    "heartbeat_ms": 40,
+    "election_min_ms": 1_000,
+    "election_max_ms": 2_000,
+    "submit_timeout_ms": 9_000,
+}
 
 
 def _median_ms(phases: list[Phase]) -> float:
@@ -47,10 +54,6 @@ def _median_ms(phases: list[Phase]) -> float:
     if len(found) < len(phases):
         raise SystemExit(f"most orders failed: {phases}")
     return median(found)
-
-
-def _ratio(name: str, value: float, unit: str, peer: str, theirs: float, gate: float, aim: float) -> Figure:
-    return Figure(name, value, unit, gate * theirs, aim * theirs, True, "", peer, theirs)
 
 
 def _sizes(most: int) -> tuple[int, ...]:
@@ -86,22 +89,20 @@ async def latency(client: Path, build: Build, most: int, rounds: int, seconds: f
             await trio.sleep(users * CLOSING_S)
         elections = (await leader_of(running.cluster)).term - term
     figures = []
-    for users, rate, baseline, targets, updates in (
-        (some, LOW, some, (1.5, 1.1), (4, 4)),
-        (most, HIGH, FEW, (5, 2), (1, 2)),
-    ):
+    for users, rate, baseline in ((some, LOW, some), (most, HIGH, FEW)):
         name, phases = f"{users:,} subscribers, {rate:,} orders per second", found[users, rate, True]
-        peer = f"{baseline:,} users who do not subscribe", _median_ms(found[baseline, rate, False])
+        peer = f"{baseline:,} users who do not subscribe"
+        peer_ms = _median_ms(found[baseline, rate, False])
         figures += [
-            _ratio(f"{name}: median latency", _median_ms(phases), "ms", *peer, *targets),
-            Figure(f"{name}: fewest updates", median(one.updates_per_s for one in phases), "1/s", *updates),
+            Figure(f"{name}: median latency", _median_ms(phases), "ms", peer=peer, peer_value=peer_ms),
+            Figure(f"{name}: fewest updates", median(one.updates_per_s for one in phases), "1/s"),
         ]
     every = [one for phases in found.values() for one in phases]
     failures = sum(one.failed + one.closed for one in every)
     return [
         *figures,
-        Figure("failed orders and lost sockets", failures, "", 0, 0, True, _causes(found)),
-        Figure("elections", elections, "", 0, 0, True),
+        Figure("failed orders and lost sockets", failures, "", note=_causes(found)),
+        Figure("elections", elections, ""),
         Figure("the client's highest load", max(one.client_cores for one in every), "cores"),
         *(plot.point("qaexchange", users, _median_ms(found[users, LOW, True])) for users in _sizes(most)),
     ]
@@ -131,8 +132,7 @@ async def etcd_latency(client: Path, folder: Path, most: int, seconds: float) ->
 async def _idle_cost(client: Path, build: Build, users: int) -> tuple[float, float]:
     """Return the leader's cores, and its kilobytes per socket."""
     limits = {"connections_max": users + 100, "address_connections_max": 0}
-    patient = instructions.SLOW_TIMERS | {"heartbeat_ms": 40}  # or a release may not get that many connected
-    async with exchange(build, users, api=limits, raft=patient) as running:
+    async with exchange(build, users, api=limits, raft=SLOW_TIMERS) as running:
         port, pid = await running.leader()
         megabytes = tree_megabytes(pid)
         async with connected(client, port, users, running.logins):
@@ -145,23 +145,10 @@ async def _idle_cost(client: Path, build: Build, users: int) -> tuple[float, flo
 async def idle(client: Path, ours: Build, release: Build, users: int) -> list[Figure]:
     (cores, memory), (old_cores, old_memory) = [await _idle_cost(client, build, users) for build in (ours, release)]
     return [
-        _ratio(f"the leader's CPU with {users:,} idle sockets", cores, "cores", release.name, old_cores, 1, 0.5),
-        _ratio("memory per idle socket", memory, "kB", release.name, old_memory, 1, 0.5),
-    ]
-
-
-async def instructions_per_order(ours: Build, release: Build) -> list[Figure]:
-    found = {}
-
-    async def count(build: Build) -> None:
-        found[build] = await instructions.per_order(build)
-
-    async with trio.open_nursery() as nursery:
-        for build in (ours, release):
-            nursery.start_soon(count, build)
-    return [
-        _ratio(f"instructions per order, {name}", value, "", release.name, found[release][name], 1, 0.85)
-        for name, value in found[ours].items()
+        Figure(
+            f"the leader's CPU with {users:,} idle sockets", cores, "cores", peer=release.name, peer_value=old_cores
+        ),
+        Figure("memory per idle socket", memory, "kB", peer=release.name, peer_value=old_memory),
     ]
 
 
@@ -195,20 +182,18 @@ async def measure(options: argparse.Namespace, folder: Path) -> list[Figure]:
     builds.prepare([ours])
     if options.python:
         return await pythons(client, ours, options.python, options.rounds, options.seconds)
-    for part, program in (("etcd", "etcd"), ("instructions", "valgrind")):
-        if part in parts and not shutil.which(program):
-            print(f"{part}: skipped, because {program} is not installed", file=sys.stderr)
-            parts.remove(part)
+    if "etcd" in parts and not shutil.which("etcd"):
+        print("etcd: skipped, because etcd is not installed", file=sys.stderr)
+        parts.remove("etcd")
     figures = []
     if "latency" in parts:
         figures += await latency(client, ours, options.users, options.rounds, options.seconds)
     if "etcd" in parts:
         figures += await etcd_latency(client, folder, options.users, options.seconds)
-    if parts & {"idle", "instructions"}:
+    if "idle" in parts:
         release = builds.release(options.release, folder, ours.compiled)
         builds.prepare([release])
-        figures += await idle(client, ours, release, options.users) if "idle" in parts else []
-        figures += await instructions_per_order(ours, release) if "instructions" in parts else []
+        figures += await idle(client, ours, release, options.users)
     return figures
 
 

@@ -16,7 +16,7 @@ INSET: Final = 30
 
 
 def point(system: str, users: int, median_ms: float) -> Figure:
-    return Figure(f"{system} with {users} subscribers", median_ms, "ms", less_is_better=True)
+    return Figure(f"{system} with {users} subscribers", median_ms, "ms")
 
 
 def svg(figures: Iterable[Figure]) -> str:

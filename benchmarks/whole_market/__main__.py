@@ -29,7 +29,7 @@ def main() -> None:
     parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS)
     parser.add_argument("--years", type=int, default=5)
     parser.add_argument("--entrants", type=int, default=1_000)
-    parser.add_argument("--release", default="0.12.0", help="a release or git revision; the targets assume the default")
+    parser.add_argument("--release", default="0.12.0", help="a release or git revision")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--interpreted", action="store_true")
     parser.add_argument("--json", action="store_true")

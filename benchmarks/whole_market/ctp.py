@@ -23,7 +23,6 @@ from benchmarks.whole_market import exchange
 from node.local.ports import free_ports
 
 QUERY, SUBSCRIBE = "CTP: CPU for the query of all quotes", "CTP: CPU for subscribing to all contracts"
-GATE, AIM = 0.2, 0.05
 QUIET_S: Final = 2.0  # for the work that precedes the request to end
 
 
@@ -36,7 +35,7 @@ async def measure(sides: list[Build], folder: Path, rounds: int) -> list[Figure]
     figures = []
     for name in (QUERY, SUBSCRIBE):
         now, before = (median(samples[name, build]) for build in sides)
-        figures.append(Figure(name, now, "s", GATE * before, AIM * before, True, "", sides[1].name, before))
+        figures.append(Figure(name, now, "s", peer=sides[1].name, peer_value=before))
     return figures
 
 

@@ -27,7 +27,6 @@ HELD: Final = 3  # contracts of each entrant
 NAMES_MAX: Final = 4_000  # in one message, which is limited to 64 kB
 WATCH_S: Final = 5.0
 STARTUP: Final = "_until_signalled"  # the task that builds a node before it opens a port
-GATE, AIM = 0.33, 0.15  # of the shortest election timeout
 
 
 class Run:
@@ -46,9 +45,8 @@ class Run:
         held_s, task = max(holds, default=(0, ""))
         timeout_ms = self.cluster.config.raft.election_min_ms
         note = f"mostly in {task.rpartition('.')[2]}"
-        limits = GATE * timeout_ms, AIM * timeout_ms
         self.figures.append(
-            Figure(f"hold: {name}", held_s * 1e3, "ms", *limits, True, note, "the election timeout", timeout_ms)
+            Figure(f"hold: {name}", held_s * 1e3, "ms", note=note, peer="the election timeout", peer_value=timeout_ms)
         )
 
     async def skip_year(self) -> None:

@@ -153,7 +153,7 @@ def test_others_are_compared_with_the_cluster_and_its_lone_request_with_etcds() 
     other = figures_of("etcd", "no accounts", [(Many(500.0, [0.02, 0.04], 0.001, 3), lone(0.002))])
     by_name = {figure.name: figure for figure in compared(ours + other)}
     p50 = by_name["cluster: one at a time p50"]
-    assert (p50.beside, p50.gate, p50.verdict, p50.note) == ("1.5 × etcd", 2.2, "below", f"{LEAST}: 0.9 ms")
+    assert (p50.beside, p50.note) == ("1.5 × etcd", f"{LEAST}: 0.9 ms")
     assert by_name["etcd: throughput"].beside == "0.5 × cluster"
     assert by_name["etcd: throughput"].note == "no accounts; 3 REFUSED"
     assert by_name["etcd: CPU of all its processes"].beside == "2 × cluster"

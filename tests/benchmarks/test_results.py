@@ -50,17 +50,17 @@ def headline() -> Run:
     return made("headline", Report("", list(summary.figures(ours, theirs, "0.9.0")), timelines))
 
 
-def test_the_page_shows_todays_figures_once_and_the_saved_run_keeps_the_goals(tmp_path: Path) -> None:
+def test_the_page_shows_todays_figures_once_and_the_saved_run_keeps_the_baselines(tmp_path: Path) -> None:
     results = Results(tmp_path)
     results.save(headline())
     page = (tmp_path / PAGE).read_text("utf-8")
     assert "| Batches of 100 | 28,000 per s | over 100,000 per s (**not reached**) |" in page
     assert page.count("5,600 per s") == 1 and "0.9.0" not in page
-    saved = {one.name: (one.peer_value, one.verdict) for one in Results(tmp_path).runs["headline"].report.figures}
-    assert saved["batches of 100"] == (10_000, "aim")
-    assert saved["REST reads of an account"] == (2_500, "aim")
-    assert saved["5,000 per second offered: median latency"] == (2, "aim")
-    assert saved["batches of 100: slowest 10 s"] == (1, "below")
+    saved = {one.name: (one.value, one.peer_value) for one in Results(tmp_path).runs["headline"].report.figures}
+    assert saved["batches of 100"] == (28_000, 10_000)
+    assert saved["REST reads of an account"] == (5_600, 2_500)
+    assert saved["5,000 per second offered: median latency"] == (1, 2)
+    assert saved["batches of 100: slowest 10 s"] == (18_000 / 28_000, 1)
     assert "1 × elections" in page
     assert results.missing("headline") == []
     assert all("28,000" in text for text in results.summaries().values()) and len(results.summaries()) == 2
@@ -160,7 +160,7 @@ def test_the_page_opens_with_the_main_figures_and_says_at_which_load_orders_fail
     results = Results(tmp_path)
     results.save(headline())
     load = "10,000 users at 1,000 orders per second: 7 unanswered"
-    failures = Figure("failed orders and lost sockets", 7, "", gate=0, less_is_better=True, note=load)
+    failures = Figure("failed orders and lost sockets", 7, "", note=load)
     results.runs["users"] = made("users", Report("", [failures]))
     page = results.page()
     assert re.findall(r"^## (.+)", page, re.MULTILINE)[0] == "In short"
