@@ -102,7 +102,7 @@ def masked(payload: bytes, *, binary: bool = False) -> bytes:
     return head + bytes(4) + payload
 
 
-def connect(port: int, token: str = "", protocol: str = "", path: str = "/ws") -> socket.socket:
+def connect(port: int, token: str = "") -> socket.socket:
     """Open a connection. With a token, upgrade it to an authenticated WebSocket."""
     sock = socket.create_connection(("127.0.0.1", port), timeout=ANSWER_S)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -110,11 +110,10 @@ def connect(port: int, token: str = "", protocol: str = "", path: str = "/ws") -
         sock = _trust(os.environ[TRUSTED]).wrap_socket(sock, server_hostname="127.0.0.1")
     if token:
         head = (
-            f"GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
+            f"GET /ws HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
             "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n"
             f"Authorization: Bearer {token}\r\n"
         )
-        head += f"Sec-WebSocket-Protocol: {protocol}\r\n" if protocol else ""
         sock.sendall(head.encode() + b"\r\n")
         answer = b""
         while b"\r\n\r\n" not in answer:
