@@ -30,6 +30,7 @@ from tests.install.ctp_clients import install, install_vnpy_ctp
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
+FIRST_SEED, LAST_SEED = map(int, os.environ.get("QAEXCHANGE_SEEDS", "1..2").split(".."))  # .ci/release sets new ones
 PROGRAMS = Path(__file__).with_name("programs")
 PLANTED = (sys.executable, PROGRAMS / "planted.py")
 # The planted fault, the injected one that exposes it, and words from the findings.
@@ -105,7 +106,7 @@ def test_a_program_that_cancels_only_as_it_exits_loses_that_cancel(tmp_path: Pat
 
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", CASES)
-@pytest.mark.parametrize("seed", range(1, 11))
+@pytest.mark.parametrize("seed", range(FIRST_SEED, LAST_SEED + 1))
 def test_a_planted_fault_is_caught_on_every_seed(fault: str, seed: int, tmp_path: Path) -> None:
     check_caught(fault, verdict_on(tmp_path, "client", "--seed", seed, "--wait", 8, "--", *PLANTED, fault, status=1))
 

@@ -101,7 +101,8 @@ def test_regression_seeds_pass(seed: int, seconds: float, nodes: int) -> None:
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_long_run_passes(nodes: int) -> None:
-    run(range(100, 1100), Settings(nodes=nodes))
+    first, last = map(int, os.environ.get("QAEXCHANGE_SEEDS", "100..1099").split(".."))  # .ci/release sets new ones
+    run(range(first, last + 1), Settings(nodes=nodes))
 
 
 def fingerprint(seed: int) -> str:

@@ -49,9 +49,9 @@ SITUATIONS = (
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(6, 60))])
+@pytest.mark.parametrize("seed", range(6))
 def test_a_mixed_stream_passes_its_checks(seed: int) -> None:
-    """Each six seeds cover both clocks, small and normal work limits, and an upgrade."""
+    """Six seeds cover both clocks, small and normal work limits, and an upgrade. `.ci/release seeds` runs new ones."""
     assert run_seed(seed, COMMANDS).told["TradeExecuted"] > 100
 
 
