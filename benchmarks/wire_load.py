@@ -89,10 +89,10 @@ def order_answers(buffer: bytearray, refused: list[bytes]) -> int:
     return count
 
 
-def masked(payload: bytes, *, binary: bool = False) -> bytes:
+def masked(payload: bytes) -> bytes:
     """Build a client frame. The mask is zero, which leaves the payload unchanged."""
     length = len(payload)
-    head = bytes([0x82 if binary else 0x81])
+    head = b"\x81"
     if length < 126:
         head += bytes([0x80 | length])
     elif length < 65_536:
