@@ -33,7 +33,7 @@ from node.exchange.types import MONEY_SCALE, Offset, PriceType, TimeCondition
 from node.generator.market import GeneratedMarket
 from node.generator.profile import STEP_NS
 from node.local import demo
-from node.tasks import bootstrap, rollover
+from node.tasks.market import bootstrap, rollover
 from node.terms.whole_market import extended
 from storage import parquet, times
 from storage.engine.lsm import Lsm

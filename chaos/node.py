@@ -42,7 +42,7 @@ from consensus.network.links import Links
 from consensus.raft import Raft
 from node.cli import main
 from node.config.loader import NodeConfig
-from node.tasks import api_handover
+from node.tasks.health import api_handover
 from storage.wal import SyncJob
 
 

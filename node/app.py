@@ -98,23 +98,24 @@ from node.snapshots import views as snapshots_views
 from node.snapshots.in_process import InProcessSnapshotter
 from node.snapshots.scheduler import SnapshotScheduler
 from node.snapshots.writer import Snapshotter
-from node.tasks import api_handover, bootstrap
-from node.tasks.advance_clock import ClockAdvancer
-from node.tasks.api_handover import ApiHandover
-from node.tasks.config_edits import ConfigEdits
-from node.tasks.daily_settlement import DailySettlement
-from node.tasks.disk_space import DiskMonitor
-from node.tasks.generator import MarketGenerator, demo_settings
-from node.tasks.held_orders import HoldingReplica
-from node.tasks.history_handover import HistoryHandover
-from node.tasks.log_probe import LogProbe
-from node.tasks.long_pauses import LongPauses
-from node.tasks.member_versions import MemberVersions
-from node.tasks.port_probe import PortProbe
-from node.tasks.quote_probe import QuoteProbe
-from node.tasks.rollover import Rollover
-from node.tasks.shared_settings import SettingsCheck, checksums, unloaded_edits
-from node.tasks.warnings import WarningLogger, log_lines
+from node.tasks.health import api_handover
+from node.tasks.health.api_handover import ApiHandover
+from node.tasks.health.disk_space import DiskMonitor
+from node.tasks.health.history_handover import HistoryHandover
+from node.tasks.health.log_probe import LogProbe
+from node.tasks.health.member_versions import MemberVersions
+from node.tasks.health.port_probe import PortProbe
+from node.tasks.health.shared_settings import SettingsCheck, checksums, unloaded_edits
+from node.tasks.health.warnings import WarningLogger, log_lines
+from node.tasks.market import bootstrap
+from node.tasks.market.advance_clock import ClockAdvancer
+from node.tasks.market.config_edits import ConfigEdits
+from node.tasks.market.daily_settlement import DailySettlement
+from node.tasks.market.generator import MarketGenerator, demo_settings
+from node.tasks.market.held_orders import HoldingReplica
+from node.tasks.market.long_pauses import LongPauses
+from node.tasks.market.quote_probe import QuoteProbe
+from node.tasks.market.rollover import Rollover
 from qaexchange import poller
 from qaexchange.bodies.admin.cluster import Problem
 from storage.errors import StorageError

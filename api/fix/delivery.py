@@ -10,8 +10,8 @@ from typing import Final
 
 import trio
 
-from api.backend.fix_gateway import FixGateway
-from api.backend.fix_streams import Stream
+from api.backend.fix.gateway import FixGateway
+from api.backend.fix.streams import Stream
 from api.context import ApiContext
 from api.fix.logon import day_start
 from api.fix.messages import compose

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from api.backend.fix_streams import Scope, Stream
+from api.backend.fix.streams import Scope, Stream
 from api.fix.messages import InvalidMessage, Message, Reason
 
 EXCHANGE_ID: Final = "QAEXCHANGE"

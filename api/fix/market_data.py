@@ -16,7 +16,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from api.backend.access import authorize
-from api.backend.fix_gateway import FixGateway
+from api.backend.fix.gateway import FixGateway
 from api.backend.interface import Backend
 from api.backend.queries import Book, MarketSnapshotOf, PrepareQuotes, ResolveInstrument
 from api.backend.values import BookUpdate, Caller, Contract, MarketSnapshot

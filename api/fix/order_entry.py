@@ -15,10 +15,10 @@ from msgspec.structs import replace
 
 from api.backend import requests
 from api.backend.access import authorize
-from api.backend.fix_client_ids import ClientIds, Earlier, is_resent
-from api.backend.fix_gateway import FixGateway
-from api.backend.fix_reports import Execution
-from api.backend.fix_streams import Stream
+from api.backend.fix.client_ids import ClientIds, Earlier, is_resent
+from api.backend.fix.gateway import FixGateway
+from api.backend.fix.reports import Execution
+from api.backend.fix.streams import Stream
 from api.backend.queries import ResolveInstrument
 from api.backend.values import Caller, Contract
 from api.errors import OVERLOADED, TOO_MANY_REQUESTS, ApiError, Refused, from_consensus

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from api.backend import requests
-from api.backend.fix_reports import Execution
+from api.backend.fix.reports import Execution
 from api.errors import ApiError, Refused
 from api.fix import instruments
 from api.fix.messages import ID_MAX, InvalidMessage, Message, Reason, compose

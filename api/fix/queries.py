@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from api.backend import requests
 from api.backend.access import authorize
-from api.backend.fix_gateway import FixGateway
-from api.backend.fix_reports import Execution
-from api.backend.fix_streams import Stream
+from api.backend.fix.gateway import FixGateway
+from api.backend.fix.reports import Execution
+from api.backend.fix.streams import Stream
 from api.backend.queries import AllListed, ClientQuery, MarketSnapshotOf, ResolveInstrument, TradingDay
 from api.backend.values import Caller, Contract, MarketSnapshot
 from api.errors import PERMISSION_DENIED, ApiError, Refused

@@ -1,4 +1,4 @@
-"""Encodes the reports of `api.backend.fix_reports` as FIX messages. This module is compiled (`node.native`)."""
+"""Encodes the reports of `api.backend.fix.reports` as FIX messages. This module is compiled (`node.native`)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from msgspec.structs import astuple
 
-from api.backend.fix_reports import RESTATED, STATUS, TRADE, Execution, OrderTerms, Reply, Report, Resent
+from api.backend.fix.reports import RESTATED, STATUS, TRADE, Execution, OrderTerms, Reply, Report, Resent
 from api.fix.framing import SOH, frame
 from api.fix.messages import compose, decimal, plain, timestamp
 from api.render.fields import CANCEL_REASONS, OFFSETS, SOURCES, order_id, trade_id

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from api.backend.fix_streams import Stream
+from api.backend.fix.streams import Stream
 from api.fix.logon import NEW_DAY_ATTEMPTS, Logon, day_start
 
 # The day starts at 12:00 UTC, which is 20:00 in Shanghai: after the settlement, and before the night session.

@@ -1,6 +1,6 @@
 """The outgoing half of a FIX session: assigns sequence numbers, logs them, and writes and resends messages.
 
-Reports get their numbers from the log (`api.backend.fix_streams`), and are read from there as fast as the client takes
+Reports get their numbers from the log (`api.backend.fix.streams`), and are read from there as fast as the client takes
 them. Every other message is *unlogged*. It takes the next number at once if no report can claim that number. Otherwise
 it is deferred until then, or until the next `AdvanceFixSession` command leaves a number free for it.
 
@@ -19,8 +19,8 @@ from typing import Final
 
 import trio
 
-from api.backend.fix_gateway import FixGateway
-from api.backend.fix_streams import UNLOGGED_MAX, Stream
+from api.backend.fix.gateway import FixGateway
+from api.backend.fix.streams import UNLOGGED_MAX, Stream
 from api.context import ApiContext
 from api.fix import reports
 from api.fix.messages import timestamp

@@ -17,9 +17,9 @@ import trio
 
 from api.audit_origin import origin_of
 from api.backend.access import deny
-from api.backend.fix_gateway import FixGateway
-from api.backend.fix_reports import BUSTED, Execution
-from api.backend.fix_streams import UNLOGGED_MAX, Scope, Stream
+from api.backend.fix.gateway import FixGateway
+from api.backend.fix.reports import BUSTED, Execution
+from api.backend.fix.streams import UNLOGGED_MAX, Scope, Stream
 from api.backend.queries import Admit, Arm, ExceedsKeyScope, OtherSessionCount
 from api.backend.values import Caller
 from api.errors import TOO_MANY_REQUESTS, ApiError, Forbidden, Malformed, Unavailable

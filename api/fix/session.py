@@ -10,8 +10,8 @@ from typing import Final
 
 import trio
 
-from api.backend.fix_gateway import FixGateway
-from api.backend.fix_streams import Stream
+from api.backend.fix.gateway import FixGateway
+from api.backend.fix.streams import Stream
 from api.backend.queries import IsTokenValid, MarkInUse, NodeEvents, ReadNow, SessionClaim
 from api.backend.values import Caller
 from api.errors import PERMISSION_DENIED, ApiError, Internal, Unavailable

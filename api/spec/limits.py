@@ -16,7 +16,7 @@ from operator import attrgetter
 from pathlib import Path
 from typing import Final
 
-from api.backend import fix_streams
+from api.backend.fix import streams as fix_streams
 from api.backend.publishing import private
 from api.diff import endpoints, notices, orders
 from api.diff.market_data import bars, chart_quota, charts, graphql, market

@@ -22,7 +22,7 @@ from node.generator.market import GeneratedMarket
 from node.generator.profile import STEP_NS
 from node.local import demo
 from node.market.candles import DAY
-from node.tasks import bootstrap, rollover
+from node.tasks.market import bootstrap, rollover
 from node.terms.whole_market import extended
 
 STUDENTS: Final = 40

@@ -210,7 +210,7 @@ class ClusterConfig:
     def market_commands(self) -> list[SetCalendar | ListInstrument | SetPriceBand]:
         """Return the commands that set up the market: calendars, then instruments, then price bands.
 
-        Contract months are not included: they depend on the date, so `node.tasks.rollover` creates them.
+        Contract months are not included: they depend on the date, so `node.tasks.market.rollover` creates them.
         """
         listed = [instrument.command() for instrument in self.instruments]
         holidays = sorted(map(state_day, self.holidays))

@@ -170,7 +170,7 @@ class HistoryConfig(Section, frozen=True, metaclass=Wrappable):
 
 
 class DiskConfig(Section, frozen=True):
-    """The `[disk]` table: free space thresholds (`node.tasks.disk_space`); 0 disables a threshold."""
+    """The `[disk]` table: free space thresholds (`node.tasks.health.disk_space`); 0 disables a threshold."""
 
     low_megabytes: Annotated[int, msgspec.Meta(ge=0, le=2**30)] = 2_048  # warn below this
     full_megabytes: Annotated[int, msgspec.Meta(ge=0, le=2**30)] = 256  # reject orders below this

@@ -16,7 +16,7 @@ from api.ctp.interface import table
 from node.config.loader import ClusterConfig, NodeConfig
 from node.doctor.findings import Finding
 from node.local import ctp_port
-from node.tasks.port_probe import Port, ctp_fronts, fix_port
+from node.tasks.health.port_probe import Port, ctp_fronts, fix_port
 
 GREETING_S: Final = 15.0  # a front loads the contracts for its first program
 ANSWER_BYTES_MAX: Final = 65_536

@@ -586,7 +586,7 @@ class LoseSession(Command, frozen=True, tag=37):
     connection: str
 
 
-# FIX sessions (`api.backend.fix_streams`)
+# FIX sessions (`api.backend.fix.streams`)
 
 
 class OpenFixSession(Command, frozen=True, tag=120):

@@ -1,4 +1,4 @@
-"""A seeded, simulated market. Nothing here reads a clock or does I/O; `node.tasks.generator` plays it on the exchange.
+"""A seeded, simulated market. Nothing here reads a clock or does I/O; `node.tasks.market.generator` plays it.
 
 * `profile`: the five numbers that describe how a product trades
 * `price_path`: the fair price and trading activity of a product; `book`: the order book and trades of one contract

@@ -39,8 +39,8 @@ from node.playback.contracts import Configured
 from node.recordings.contracts import Hours
 from node.runtime.clock import Clock
 from node.runtime.logs import fields
-from node.tasks.advance_clock import Proposer
-from node.tasks.contest_work import finish_due_work
+from node.tasks.market.advance_clock import Proposer
+from node.tasks.market.contest_work import finish_due_work
 from qaexchange.bodies.admin.live import LiveSnapshot
 
 log = logging.getLogger(__name__)

@@ -43,7 +43,7 @@ MODULES: Final = (
 # modules, and treats all other imports as untyped. It checks annotated types at run time, and it drops the annotations
 # that msgspec needs, so these modules define no Structs.
 OTHER_MODULES: Final = (
-    "api.backend.fix_executions", "api.backend.plain_commands", "api.backend.plain_encoding",
+    "api.backend.fix.executions", "api.backend.plain_commands", "api.backend.plain_encoding",
     "api.backend.publishing.private", "api.backend.publishing.private_update", "api.backend.publishing.saved_accounts",
     "api.backend.publishing.saved_orders", "api.backend.records", "api.backend.submissions",
     "api.commands.order_results", "api.fix.framing", "api.fix.plain_orders", "api.fix.reports",

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from api.backend import plain_commands
 from api.backend import requests as rq
-from api.backend.fix_streams import Scope, claim_of
+from api.backend.fix.streams import Scope, claim_of
 from api.backend.publishing.hub import Hub
 from api.backend.records import records_of
 from api.backend.submissions import AS_ROW, replies

@@ -35,8 +35,8 @@ from node.playback.files import BadFile, Manifest, Moment
 from node.playback.peers import SharedFiles
 from node.runtime.clock import Clock, SystemClock
 from node.runtime.logs import fields
-from node.tasks.advance_clock import Proposer
-from node.tasks.contest_work import finish_due_work
+from node.tasks.market.advance_clock import Proposer
+from node.tasks.market.contest_work import finish_due_work
 
 log = logging.getLogger(__name__)
 

@@ -56,8 +56,8 @@ from node.playback.player import Player
 from node.playback.store import Store
 from node.runtime.clock import SystemClock
 from node.snapshots import views as snapshots_views
-from node.tasks.disk_space import MEGABYTE, DiskMonitor
-from node.tasks.member_versions import MemberVersions
+from node.tasks.health.disk_space import MEGABYTE, DiskMonitor
+from node.tasks.health.member_versions import MemberVersions
 from tests.api.openapi_check import as_described
 from tests.node.exchange.driver import YUAN, copper
 from tests.raft_timings import RELAXED_TIMINGS

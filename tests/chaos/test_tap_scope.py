@@ -20,7 +20,7 @@ from chaos.program.options import ProgramOptions
 from chaos.tcp_proxy import LOOPBACK, TcpProxy
 from chaos.traffic import traffic
 from consensus.ports import Member
-from node.tasks.member_versions import MemberVersions
+from node.tasks.health.member_versions import MemberVersions
 
 pytestmark = pytest.mark.integration
 

@@ -30,7 +30,8 @@ from node.exchange.types import Comparison, ConditionType, Offset, PriceType
 from node.history import archiver, query_pool
 from node.local.cluster import loopback_nodes
 from node.observability.cluster_status import StatusPoller
-from node.tasks import api_handover, log_probe, long_pauses, port_probe, quote_probe, shared_settings, warnings
+from node.tasks.health import api_handover, log_probe, port_probe, shared_settings, warnings
+from node.tasks.market import long_pauses, quote_probe
 from qaexchange import TrioClient
 from tests.api.client.real import until
 from tests.fork_server import start_worker

@@ -15,7 +15,8 @@ from node.doctor.cluster import examine
 from node.exchange.commands import AdvanceClock, SetGenerator
 from node.local.cluster import loopback_nodes
 from node.observability.cluster_status import StatusPoller
-from node.tasks import daily_settlement, port_probe, quote_probe, rollover
+from node.tasks.health import port_probe
+from node.tasks.market import daily_settlement, quote_probe, rollover
 from node.terms.listings import state_day
 from tests.api.client.real import until
 from tests.monitoring import nodes as harness

@@ -8,7 +8,7 @@ from api.ports import MemberRules
 from node.cli.storage.backup_schedule import schedule
 from node.config.loader import config_of
 from node.config.writer import with_table
-from node.tasks.shared_settings import SettingsCheck, checksums
+from node.tasks.health.shared_settings import SettingsCheck, checksums
 from tests.node.backup.running import running_exchange
 
 BASE = '[cluster]\nid = "t"\n[[nodes]]\nname = "n1"\nraft = "127.0.0.1:1"\napi = "127.0.0.1:2"\n'

@@ -13,7 +13,7 @@ from node.exchange.commands import AdvanceClock, OpenAccount, PlaceOrder, Regist
 from node.exchange.queries import statements
 from node.exchange.trading_day.settlement import STEPS_PER_COMMAND
 from node.exchange.types import RECENT_STATEMENTS_KEPT, InstrumentStatus, Phase
-from node.tasks import daily_settlement, rollover
+from node.tasks.market import daily_settlement, rollover
 from node.terms.listings import state_day
 from tests.api.client.real import until
 from tests.monitoring import nodes as harness

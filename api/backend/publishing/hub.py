@@ -13,7 +13,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from api.backend.disconnects import SessionRegistry
-from api.backend.fix_streams import FixStreams
+from api.backend.fix.streams import FixStreams
 from api.backend.publishing.books import Books
 from api.backend.publishing.changes import Changes
 from api.backend.publishing.private import PrivateStreams, UserStream

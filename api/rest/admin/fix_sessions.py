@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Final, Literal
 
-from api.backend.fix_streams import FixStreams, Stream
+from api.backend.fix.streams import FixStreams, Stream
 from api.errors import RECORD_NOT_FOUND, ApiError, Refused
 from api.identity.permissions import P, any_of
 from api.queries.state import paged

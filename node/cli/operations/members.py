@@ -21,7 +21,7 @@ from node.config.loader import ClusterConfig, load_config
 from node.console.screen import console, print_json
 from node.observability.cluster_status import WHOLE, MemberView, NodeView, look_once
 from node.security import client_tls
-from node.tasks.member_versions import MemberVersions
+from node.tasks.health.member_versions import MemberVersions
 from qaexchange.errors import ClientError
 
 POLL_S: Final = 0.5

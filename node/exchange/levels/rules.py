@@ -169,7 +169,7 @@ class Rules(NamedTuple):
     fair_contests: bool = False
     tracks_lots: bool = False  # a position lists its fills, and the oldest close first (`open_lots`)
     nets_orders: bool = False  # an opening order reserves only the margin that it would add to the larger side
-    extends_fix: bool = False  # the commands with tags 180 to 184, and their part of `api.backend.fix_streams`
+    extends_fix: bool = False  # the commands with tags 180 to 184, and their part of `api.backend.fix.streams`
     stops_spare_new_lots: bool = False  # a stop closes only lots that were held when it triggered (`stop_lots`)
     clamps_band: bool = False  # the centre of a price band is kept within the day's price limits
     indicates_after_expiry: bool = False  # GTD orders that a new holiday ends update the indicative auction price

@@ -8,7 +8,7 @@ from typing import Any, Self
 import trio
 from msgspec.structs import astuple
 
-from api.backend.fix_streams import FixStreams, Stream
+from api.backend.fix.streams import FixStreams, Stream
 from api.fix.sender import AUTOMATIC_AFTER
 from chaos.workload.fix_initiator import Field, Received, encode, now, take_messages
 from node.exchange.commands import PlaceOrder

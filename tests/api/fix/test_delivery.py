@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from api.backend.fix_retention import surplus
+from api.backend.fix.retention import surplus
 from api.limits.rate import Bucket, Buckets
 from chaos.workload.fix_initiator import Field
 from node.exchange.commands import AdvanceFixSession, CancelOrder, ModifyOrder, OpenFixSession, RaiseRules

@@ -9,8 +9,8 @@ from unittest import mock
 import pytest
 import trio
 
-from api.backend import fix_streams
-from api.backend.fix_gateway import FixGateway
+from api.backend.fix import streams as fix_streams
+from api.backend.fix.gateway import FixGateway
 from api.limits.rate import Buckets
 from chaos.workload.fix_initiator import Field, encode, now
 from node.exchange.commands import Deposit, RevokeTokens

@@ -14,7 +14,7 @@ from websockets.trio.client import connect
 
 from api import rest
 from api.audit_trail import AuditTrail
-from api.backend.fix_streams import Scope
+from api.backend.fix.streams import Scope
 from api.backend.requests import AnyRow
 from api.ctp.front.trader import TraderSession
 from api.ctp.interface.abi import abi_of

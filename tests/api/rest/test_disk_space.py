@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from node.config.schema import DiskConfig
-from node.tasks import disk_space
+from node.tasks.health import disk_space
 from tests.api.diff.client import Client
 from tests.api.exchange import Node, client, exchange, order
 from tests.api.sockets import Trader

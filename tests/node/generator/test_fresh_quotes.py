@@ -7,7 +7,7 @@ from node.exchange.codec import encode_command
 from node.exchange.codes import BUY, LIMIT, OPEN
 from node.exchange.events import TradeExecuted
 from node.exchange.types import MARKET_ACCOUNT, Comparison, ConditionType, PriceType
-from node.tasks.generator import INDIRECT
+from node.tasks.market.generator import INDIRECT
 from tests.node.exchange.stream.mixed import MixedStream
 from tests.node.generator.test_whole_market import ACCOUNT, Exchange
 

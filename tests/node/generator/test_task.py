@@ -40,11 +40,11 @@ from node.exchange.markets.snapshot_orders import next_number
 from node.generator import backfill, market, term_structure, turns
 from node.generator.profile import STEP_NS
 from node.local import demo_lock
-from node.tasks import generator as task
-from node.tasks.generator import MarketGenerator, demo_settings
+from node.tasks.market import generator as task
+from node.tasks.market.generator import MarketGenerator, demo_settings
 from node.terms.products import shipped
 from tests.node.exchange.driver import BUY, MONDAY_NS, SELL, YUAN, Driver, code, copper, index_future
-from tests.node.tasks.test_advance_clock import STATUS
+from tests.node.tasks.market.test_advance_clock import STATUS
 
 NEAR, FAR, INDEX, REPLAY = "SHFE.cu2701", "SHFE.cu2702", "CFFEX.IF2701", "SIM.GOOG"
 

@@ -35,11 +35,11 @@ from node.history import query_pool
 from node.live import day_terms
 from node.local import demo
 from node.security.secrets import Administrator
-from node.tasks import bootstrap
-from node.tasks.generator import ENTRY_SNAPSHOTS, MarketGenerator
-from node.tasks.rollover import Rollover
+from node.tasks.market import bootstrap
+from node.tasks.market.generator import ENTRY_SNAPSHOTS, MarketGenerator
+from node.tasks.market.rollover import Rollover
 from node.terms.margin_coverage import thin_margin
-from tests.node.tasks.test_advance_clock import STATUS
+from tests.node.tasks.market.test_advance_clock import STATUS
 
 pytestmark = pytest.mark.integration
 

@@ -16,7 +16,7 @@ from node.exchange.contracts.main_contracts import rolls
 from node.exchange.trading_day.calendar import day_number, moment
 from node.generator import history, turns
 from node.history.first_bar import first_bar_ns
-from node.tasks.generator import MarketGenerator
+from node.tasks.market.generator import MarketGenerator
 from tests.api import exchange as harness
 from tests.api.diff.client import Client
 from tests.api.diff.market import SECOND, newest_exchange

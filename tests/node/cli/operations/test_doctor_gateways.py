@@ -12,7 +12,7 @@ from api.ctp.front.settings import FrontSettings
 from node.doctor import gateways
 from node.local import ctp_front
 from node.local.cluster import LocalCluster, loopback_nodes
-from node.tasks.port_probe import CLOSED_CHECKS, PortProbe
+from node.tasks.health.port_probe import CLOSED_CHECKS, PortProbe
 from qaexchange import TrioClient
 from tests.api.client.real import until
 from tests.monitoring.nodes import Disks, nodes
