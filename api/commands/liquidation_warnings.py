@@ -16,7 +16,7 @@ from api.queries.term_changes import Revision
 from api.queries.what_if import Scenario, effect_on, starts_liquidation
 from api.render.objects import money
 from node.exchange.commands import Withdraw
-from node.exchange.funds import debts
+from node.exchange.funds import debts, liquidation
 from node.exchange.funds.ledger import FEN, Account
 from node.exchange.funds.risk_monitor import CRITICAL, LIQUIDATION, level_of
 from node.exchange.machine import Machine
@@ -52,9 +52,7 @@ def _about_credit(machine: Machine, account: Account, credit: int) -> list[str]:
         return []
     if running.everything:
         return [f"an administrator is liquidating {account.account_id}, and no payment ends that"]
-    is_in_time = machine.rules.accepts_paid_calls and (running.is_carried_over or not running.order_ids)
-    percent = machine.risk.liquidation_percent if is_in_time else machine.risk.release_percent
-    missing = account.margin * 100 // percent + 1 - account.marked_balance() - credit
+    missing = liquidation.amount_to_end(machine, running) - credit
     if missing <= 0:
         return []
     missing += -missing % FEN

@@ -344,10 +344,22 @@ def _over(state: State, liquidation: Liquidation) -> bool:
         return True
     if liquidation.everything:
         return False
-    balance = account.marked_balance()
+    return not amount_to_end(state, liquidation)
+
+
+def amount_to_end(state: State, liquidation: Liquidation) -> int:
+    """Return the least deposit, in money units, that takes the risk ratio below the level at which a liquidation ends.
+
+    No deposit ends an administrator's liquidation.
+    """
     if state.rules.accepts_paid_calls and (liquidation.is_carried_over or not liquidation.order_ids):
-        return account.margin * 100 < balance * state.risk.liquidation_percent
-    return liquidation_plan.released(state.risk, account.margin, balance)
+        return amount_below(liquidation.account, state.risk.liquidation_percent)
+    return amount_below(liquidation.account, state.risk.release_percent)
+
+
+def amount_below(account: Account, percent: int) -> int:
+    """Return the least deposit, in money units, that takes an account's risk ratio below `percent`. It may be 0."""
+    return max(0, account.margin * 100 // percent + 1 - account.marked_balance())
 
 
 def _forget_ended(state: State, liquidation: Liquidation) -> None:
